@@ -47,6 +47,7 @@ include src/core/Makefile.inc
 include src/nameserver/Makefile.inc
 include src/notify/Makefile.inc
 include src/explain/Makefile.inc
+include src/render/Makefile.inc
 include src/protocol/Makefile.inc
 include src/http/Makefile.inc
 include src/daemon/Makefile.inc
@@ -64,7 +65,7 @@ endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
-PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libexplain.a libnotify.a libcore.a libhealth.a \
+PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
 	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \

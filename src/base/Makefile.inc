@@ -40,7 +40,9 @@ libbase_a_SOURCES = \
 	src/base/text/utf8.c \
 	src/base/text/utf8.h \
 	src/base/wheel.c \
-	src/base/wheel.h
+	src/base/wheel.h \
+	src/base/writer.c \
+	src/base/writer.h
 
 # A failed assertion aborts the process even in pure code, so every program needs the handler.
 libbase_a_SOURCES += src/base/io/must.c

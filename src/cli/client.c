@@ -22,6 +22,7 @@
 
 #include "base/io/clock.h"
 #include "net/tls.h"
+#include "protocol/version.h"
 
 #define PASSWORD_MAX 1024
 #define SERVER_MAX   (NI_MAXHOST + 16)
@@ -287,24 +288,80 @@ static int connect_any(struct client *c, struct tls *tls, struct err *e)
     return fd;
 }
 
-int client_open(struct client *c, struct err *e)
+/* Interprets the reply to HELLO. A server that refuses the connection sends its reason in place of that reply. */
+static int check_hello(const struct client *c, const struct reply *hello, struct err *e)
 {
-    struct err cause = {.code = 0};
-    client_close(c);
-    struct tls *tls = NULL;
+    char server[SERVER_MAX];
+    if (reply_is_error(hello, "NOAUTH"))
+        return 0; /* The client's request will be rejected too, and that error names the command. */
+    if (reply_is_error(hello, "LIMIT") || reply_is_unavailable(hello))
+        return err_set(e, ERR_UNAVAILABLE, "%s", hello->text);
+    server_at(c->options->server, c->server_index, server);
+    if (hello->type == REPLY_ERROR)
+        return err_set(e, ERR_FORMAT, "the server at %s rejected HELLO: %s", server, hello->text);
+    int64_t version = reply_field_number(hello, "rollcall_protocol", -1);
+    if (version < 0)
+        return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld", server);
+    if (version != PROTOCOL_VERSION)
+        return err_set(e, ERR_FORMAT,
+                       "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
+                       "client of rollcall %.32s",
+                       server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
+    return 0;
+}
+
+/* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is sent. */
+static int greet(struct client *c, struct err *e)
+{
+    struct reply hello;
+    if (c->options->password_file != NULL) {
+        int rc = authenticate(c, e);
+        if (rc != 0)
+            return rc;
+    }
+    int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
+    if (rc != 0)
+        return rc;
+    rc = check_hello(c, &hello, e);
+    reply_fini(&hello);
+    return rc;
+}
+
+/* Connects to the first server that accepts a connection. */
+static int open_transport(struct client *c, struct err *e)
+{
     const struct tls_files files = {.ca = c->options->tls_ca, .is_resp = true};
-    if ((c->options->has_tls || files.ca != NULL) && tls_new(&files, &tls, &cause) != 0)
-        return err_set(e, ERR_BADARG, "cannot read the CA file %s", cause.text);
+    struct err cause = {.code = 0};
+    struct tls *tls = NULL;
+    if (c->options->has_tls || files.ca != NULL) {
+        if (tls_new(&files, &tls, &cause) != 0)
+            return err_set(e, ERR_BADARG, "cannot read the CA file %s", cause.text);
+    }
     int fd = connect_any(c, tls, &cause);
     tls_free(tls);
+    if (fd == ERR_BADARG)
+        return err_set(e, fd, "invalid server address \"%s\": %s", c->options->server, cause.text);
     if (fd < 0)
-        return err_set(e, fd,
-                       fd == ERR_BADARG ? "invalid server address \"%s\": %s" : "cannot reach rollcalld at %s: %s",
-                       c->options->server, cause.text);
+        return err_set(e, fd, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
     reply_source_init(&c->source, source_read, c);
-    int rc = c->options->password_file != NULL ? authenticate(c, e) : 0;
-    if (rc != 0 && c->fd >= 0)
-        client_failover(c); /* During a rotation, the next node may know the token. */
+    return 0;
+}
+
+int client_open(struct client *c, struct err *e)
+{
+    int rc = ERR_IO;
+    client_close(c);
+    for (size_t left = client_server_count(c); left > 0; left--) {
+        rc = open_transport(c, e);
+        if (rc != 0)
+            return rc;
+        rc = greet(c, e);
+        if (rc != 0 && c->fd >= 0)
+            client_failover(c); /* During a rotation, the next node may know the token. */
+        bool is_fault_of_node = rc == ERR_IO || rc == ERR_UNAVAILABLE;
+        if (!is_fault_of_node)
+            break;
+    }
     return rc;
 }
 

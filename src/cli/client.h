@@ -42,8 +42,9 @@ struct client {
 
 /* Initializes an unconnected client, which borrows `options`. */
 void client_init(struct client *c, const struct client_options *options);
-/* Tries each server, starting with the current one, and authenticates if a password file is set. Returns 0, ERR_IO if
- * no server is reachable, ERR_BADARG for invalid options, or ERR_NOAUTH if the password is rejected. */
+/* Tries each server, starting with the current one, authenticates if a password file is set, and selects RESP3.
+ * Returns 0, ERR_IO if no server is reachable, ERR_UNAVAILABLE if it refuses connections, ERR_BADARG for invalid
+ * options, ERR_NOAUTH if the password is rejected, or ERR_FORMAT if the server speaks another protocol or version. */
 int client_open(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Closes the connection and makes the next client_open start with the following server. */

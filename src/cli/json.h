@@ -9,12 +9,10 @@
 struct json json_line(struct buf *out);
 void json_line_end(struct json *j);
 
-/* Writes a reply as a JSON string, number, null or array. */
+/* Writes a reply as the JSON value of the same type. The client knows no field names or types: RESP3 carries them. */
 void json_value(struct json *j, const struct reply *r);
-/* Writes a flat key-value list as a JSON object. `meta`, `region_addresses` and the elements of `checks` and `ports`
- * become nested objects. Other fields are written by json_value. */
-void json_fields(struct buf *out, const struct reply *map);
-/* Writes a list of flat maps as a JSON array of objects, followed by a newline. */
+void json_value_line(struct buf *out, const struct reply *r); /* the same, on a line of its own */
+/* Writes a list as a JSON array with one item per line. */
 void json_list(struct buf *out, const struct reply *list);
 
 #endif

@@ -46,7 +46,10 @@ static int schedule_retry(struct keepalive *k, const char *reason)
 
 static int handle_failure(struct keepalive *k, const struct err *e)
 {
-    return e->code == ERR_IO || k->never_fails ? schedule_retry(k, e->text) : cli_fail_err(e);
+    bool is_transient = e->code == ERR_IO || e->code == ERR_UNAVAILABLE;
+    if (is_transient || k->never_fails)
+        return schedule_retry(k, e->text);
+    return cli_fail_err(e);
 }
 
 static int handle_error(struct keepalive *k, struct reply *r)
@@ -70,7 +73,7 @@ static void print_registered(const struct keepalive *k, int64_t lease_s, int64_t
         json_text(&j, "event", "registered");
         json_text(&j, "service", k->registration->service);
         json_text(&j, "id", k->id);
-        json_int(&j, "lease", lease_s);
+        json_int(&j, "lease_s", lease_s);
         json_int(&j, "revision", revision);
         json_line_end(&j);
     } else {

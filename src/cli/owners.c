@@ -2,42 +2,31 @@
  *
  * If a node is unreachable, is stalled or rejects the password, its instances are shown without a remaining lease time.
  * The essential data is already in the list, so the timeout is short. */
-#include "config.h" /* _GNU_SOURCE */
 #include "cli/owners.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/cluster_status.h"
 
-#define PING_TIMEOUT_MS 500 /* timeout for connecting and PING; the LIST that follows may take longer */
+#define OPEN_TIMEOUT_MS 500 /* for connecting and HELLO; the LIST that follows may take longer */
 
 /* ── fields ── */
 
-static int copy_text(const char *text, struct reply *out)
+/* The server lists the owner as null if it is the owner itself. This names it, unless memory runs out. */
+static void name_owner(struct reply *instance, const char *node)
 {
-    *out = (struct reply){.type = REPLY_TEXT, .text = strdup(text), .len = strlen(text)};
-    return out->text != NULL ? 0 : ERR_NOMEM;
+    const struct reply *field = reply_field(instance, "owner");
+    if (field == NULL || field->type != REPLY_NULL)
+        return;
+    char *copy = strdup(node);
+    if (copy != NULL)
+        instance->items[field - instance->items] =
+            (struct reply){.type = REPLY_TEXT, .text = copy, .len = strlen(copy)};
 }
 
-/* Adds an "owner" field unless the map has one. The field is omitted if out of memory. */
-static void set_owner(struct reply *map, const char *owner)
-{
-    struct reply name, value, *items;
-    if (reply_field(map, "owner") != NULL)
-        return;
-    items = reallocarray(map->items, map->n + 2, sizeof(*items));
-    if (items == NULL)
-        return;
-    map->items = items;
-    if (copy_text("owner", &name) != 0 || copy_text(owner, &value) != 0) {
-        free(name.text);
-        return;
-    }
-    map->items[map->n++] = name;
-    map->items[map->n++] = value;
-}
-
+/* Returns the node that owns an instance, or "" if that is the node that listed it. */
 static const char *owner_of(const struct reply *instance)
 {
     return reply_field_text(instance, "owner", "");
@@ -54,17 +43,19 @@ static int compare_ids(const void *a, const void *b)
 /* Swaps the entries that `node` owns from its reply `remote` into `sorted`, which is ordered by instance ID. */
 static void merge_instances(struct reply **sorted, size_t n, struct reply *remote, const char *node)
 {
+    reply_trim_padding(remote);
     for (size_t i = 0; i < remote->n; i++) {
-        struct reply *entry = &remote->items[i], swap;
-        if (reply_field(entry, "remaining") == NULL)
-            continue; /* only the owner reports the remaining lease time */
+        struct reply *entry = &remote->items[i];
+        bool is_owned_by_node = owner_of(entry)[0] == '\0';
+        if (!is_owned_by_node)
+            continue;
         struct reply **found = bsearch(&entry, sorted, n, sizeof(*sorted), compare_ids);
         if (found == NULL || strcmp(owner_of(*found), node) != 0)
             continue;
-        swap = **found;
+        struct reply replaced = **found;
         **found = *entry;
-        *entry = swap;
-        set_owner(*found, node);
+        *entry = replaced; /* freed with `remote` */
+        name_owner(*found, node);
     }
 }
 
@@ -76,34 +67,22 @@ static bool owns_any(struct reply *const *sorted, size_t n, const char *node)
     return false;
 }
 
-/* Sends PING, because the kernel accepts connections and data even for a stalled process. */
-static bool is_live(struct client *c)
-{
-    static const char *const ping[] = {"PING"};
-    struct reply pong;
-    struct err e;
-    if (client_open(c, &e) != 0 || client_call(c, ping, 1, &pong, &e) != 0)
-        return false;
-    reply_fini(&pong);
-    return true;
-}
-
 static void query_node(const struct cli *cli, const char *service, const char *address, const char *node,
                        struct reply **sorted, size_t n)
 {
     const char *argv[3];
-    struct client_options o = cli->client;
+    struct client_options options = cli->client;
     struct client c;
     struct reply remote;
     struct err e;
-    o.server = address;
-    o.timeout_ms = o.timeout_ms < PING_TIMEOUT_MS ? o.timeout_ms : PING_TIMEOUT_MS;
-    client_init(&c, &o);
-    bool has_answered = is_live(&c);
-    o.timeout_ms = cli->client.timeout_ms;
-    if (has_answered && client_call(&c, argv, client_list_request(service, argv), &remote, &e) == 0) {
-        if (remote.type == REPLY_LIST)
-            merge_instances(sorted, n, &remote, node);
+    options.server = address;
+    options.timeout_ms = MIN(options.timeout_ms, OPEN_TIMEOUT_MS);
+    client_init(&c, &options);
+    if (client_open(&c, &e) != 0)
+        return;
+    options.timeout_ms = cli->client.timeout_ms;
+    if (client_call(&c, argv, client_list_request(service, argv), &remote, &e) == 0) {
+        merge_instances(sorted, n, &remote, node);
         reply_fini(&remote);
     }
     client_close(&c);
@@ -126,7 +105,7 @@ static void query_nodes(const struct cli *cli, const char *service, const struct
         info_item_text(node, "address", address);
         if (info_item_number(node, "self") != 0)
             for (size_t k = 0; k < list->n; k++)
-                set_owner(sorted[k], name); /* remote instances already have an owner and keep it */
+                name_owner(sorted[k], name); /* remote instances already have an owner and keep it */
         else if (info_item_number(node, "live") != 0 && owns_any(sorted, list->n, name))
             query_node(cli, service, address, name, sorted, list->n);
     }

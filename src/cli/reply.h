@@ -14,14 +14,15 @@
 #define REPLY_ITEMS_MAX 4000000                /* elements per list */
 #define REPLY_BYTES_MAX (UINT64_C(1024) << 20) /* total size of the bulk strings in one reply */
 
-enum reply_type { REPLY_NULL, REPLY_TEXT, REPLY_ERROR, REPLY_NUMBER, REPLY_LIST };
+enum reply_type { REPLY_NULL, REPLY_TEXT, REPLY_ERROR, REPLY_NUMBER, REPLY_BOOL, REPLY_LIST };
 
 struct reply {
     enum reply_type type;
-    char *text; /* for REPLY_TEXT and REPLY_ERROR; NUL-terminated and owned */
-    size_t len; /* length of `text` in bytes */
-    int64_t number;
-    struct reply *items; /* for REPLY_LIST; owned; a map is flattened to alternating keys and values */
+    bool is_map;         /* the REPLY_LIST is a map, whose keys and values alternate in `items` */
+    char *text;          /* for REPLY_TEXT and REPLY_ERROR; NUL-terminated and owned */
+    size_t len;          /* length of `text` in bytes */
+    int64_t number;      /* for REPLY_NUMBER; 1 or 0 for REPLY_BOOL */
+    struct reply *items; /* for REPLY_LIST; owned */
     size_t n;
 };
 
@@ -42,13 +43,18 @@ int reply_read(struct reply_source *s, struct reply *out, struct err *e) MUST_CH
  * reply_read. Any other reply is read completely, and *n is 0. */
 int reply_read_head(struct reply_source *s, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
 void reply_fini(struct reply *r);
+/* Removes the nulls with which the server pads a long list whose items were removed while it was being sent. */
+void reply_trim_padding(struct reply *list);
+/* Returns true for an error reply that starts with `code`, such as "NOAUTH". */
+bool reply_is_error(const struct reply *r, const char *code);
 /* Returns true for an UNAVAILABLE error. It is temporary, and another cluster node may be able to serve the request. */
 bool reply_is_unavailable(const struct reply *r);
 
-/* Returns the value of a field in a flat map, or NULL if `map` is not a list or lacks the field. */
+/* Returns the value of a field in a map, or NULL if `map` is not a list or lacks the field. */
 const struct reply *reply_field(const struct reply *map, const char *name);
 /* These return a string or an integer field, or `fallback` if the field is missing or has another type. */
 const char *reply_field_text(const struct reply *map, const char *name, const char *fallback);
 int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback);
+bool reply_field_is_true(const struct reply *map, const char *name); /* false unless the field is the boolean true */
 
 #endif

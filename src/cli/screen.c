@@ -71,6 +71,13 @@ void screen_endpoint(struct buf *out, const char *address, int64_t port)
     }
 }
 
+uint64_t screen_whole_seconds_ms(int64_t ms)
+{
+    if (ms <= 0)
+        return 0;
+    return ((uint64_t)ms + 999) / 1000 * 1000;
+}
+
 void screen_time(struct buf *out, int64_t wall_us, bool has_date)
 {
     char text[32];

@@ -25,6 +25,8 @@ void screen_endpoint(struct buf *out, const char *address, int64_t port);
 
 /* Appends the local time as "12:00:01", or as "2026-12-19 12:00:01" if has_date. */
 void screen_time(struct buf *out, int64_t wall_us, bool has_date);
+/* Rounds a remaining time up to whole seconds, so that a running countdown never shows 0. A negative time yields 0. */
+uint64_t screen_whole_seconds_ms(int64_t ms);
 
 /* A text table. Cells are buffered, because the column widths depend on all rows. */
 struct screen_table {

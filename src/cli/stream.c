@@ -9,71 +9,89 @@
 
 #include "cli/backoff.h"
 
-/* Saves the revision to resume from. Snapshot frames are skipped, because their revisions are unordered; the "live"
- * frame that follows them has the snapshot's revision. */
-static void save_revision(struct stream *s, const struct reply *f)
+/* The elements of a frame. A "live" frame has no object. */
+enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };
+
+/* Saves the revision to resume from, and passes on the frame's object. Returns an exit status. */
+static int handle_frame(struct stream *s, const struct reply *frame)
 {
-    bool is_live = f->n >= 2 && f->items[1].type == REPLY_NUMBER && f->items[0].type == REPLY_TEXT &&
-                   strcmp(f->items[0].text, "snapshot") != 0;
-    if (is_live)
-        snprintf(s->from, sizeof(s->from), "%" PRId64, f->items[1].number);
+    const struct reply *items = frame->items;
+    if (frame->n <= FRAME_NUMBER || items[FRAME_TYPE].type != REPLY_TEXT || items[FRAME_NUMBER].type != REPLY_NUMBER)
+        return CLI_OK;
+    /* The revisions within a snapshot are unordered. The "live" frame that follows has the one to resume from. */
+    if (strcmp(items[FRAME_TYPE].text, "snapshot") != 0)
+        snprintf(s->from, sizeof(s->from), "%" PRId64, items[FRAME_NUMBER].number);
+    if (frame->n <= FRAME_OBJECT)
+        return CLI_OK;
+    return s->on_object(s->cli, &items[FRAME_OBJECT]);
 }
 
-/* Streams over one connection. Returns CLI_UNREACHABLE and sets `e` when the connection is lost or rejected. */
-static int follow(struct stream *s, struct err *e)
+/* Connects and sends WATCH. Returns 0 with the server's reply, or an error of the client. */
+static int send_watch(struct stream *s, struct reply *out, struct err *e)
 {
     const char *argv[5];
     size_t n = s->argc;
-    struct reply r;
     memcpy(argv, s->argv, sizeof(s->argv));
     if (s->from[0] != '\0') {
         argv[n++] = "FROM";
         argv[n++] = s->from;
     }
+    int rc = client_open(&s->client, e);
+    if (rc != 0)
+        return rc;
+    return client_call(&s->client, argv, n, out, e);
+}
+
+/* Streams over one connection. Returns CLI_UNREACHABLE and sets `e` when the connection is lost or rejected. */
+static int follow(struct stream *s, struct err *e)
+{
+    struct reply r;
     s->has_received = false;
-    if (client_open(&s->client, e) != 0 || client_call(&s->client, argv, n, &r, e) != 0)
+    if (send_watch(s, &r, e) != 0)
         return CLI_UNREACHABLE;
-    int status = CLI_OK;
-    while (status == CLI_OK && r.type != REPLY_ERROR) {
+    while (r.type != REPLY_ERROR) {
         s->has_received = true;
+        int status = handle_frame(s, &r); /* ignores the first reply, which is OK */
         reply_fini(&r);
+        if (status != CLI_OK)
+            return status;
         if (client_next(&s->client, &r, e) != 0)
             return CLI_UNREACHABLE;
-        save_revision(s, &r);
-        status = r.type == REPLY_ERROR ? CLI_OK : s->on_frame(s->cli, &r);
     }
-    if (r.type == REPLY_ERROR) {
-        (void)err_set(e, ERR_UNAVAILABLE, "%s", r.text);
-        client_failover(&s->client);
-        status = CLI_UNREACHABLE;
-    }
+    (void)err_set(e, ERR_UNAVAILABLE, "%s", r.text);
     reply_fini(&r);
-    return status;
+    client_failover(&s->client);
+    return CLI_UNREACHABLE;
+}
+
+static void sleep_ms(uint32_t ms)
+{
+    const struct timespec duration = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
+    (void)nanosleep(&duration, NULL);
 }
 
 int stream_run(struct stream *s)
 {
     struct backoff backoff = backoff_new();
     bool was_connected = false;
-    int status;
     struct err previous = {.code = 0};
     client_init(&s->client, &s->cli->client);
     for (;;) {
         struct err e = {.code = 0};
-        status = follow(s, &e);
+        int status = follow(s, &e);
         client_close(&s->client);
         if (status != CLI_UNREACHABLE)
             return status;
-        was_connected |= s->has_received;
+        if (s->has_received) {
+            was_connected = true;
+            backoff.ms = 0;
+        }
         if (!was_connected)
             return cli_fail_err(&e);
-        if (s->has_received || strcmp(e.text, previous.text) != 0)
+        bool is_new_failure = s->has_received || strcmp(e.text, previous.text) != 0;
+        if (is_new_failure)
             (void)cli_fail(status, "%s; reconnecting", e.text);
         previous = e;
-        if (s->has_received)
-            backoff.ms = 0;
-        uint32_t pause_ms = backoff_next_ms(&backoff);
-        (void)nanosleep(&(struct timespec){.tv_sec = pause_ms / 1000, .tv_nsec = (long)(pause_ms % 1000) * 1000000},
-                        NULL);
+        sleep_ms(backoff_next_ms(&backoff));
     }
 }

@@ -9,13 +9,13 @@ struct stream {
     const char *argv[3]; /* the WATCH request, without the FROM argument */
     size_t argc;
     char from[24]; /* the last revision received, or "" if none */
-    /* Called for each frame. A result other than CLI_OK ends the stream. */
-    int (*on_frame)(const struct cli *cli, const struct reply *frame);
+    /* Called with the instance, change or event of each frame. A result other than CLI_OK ends the stream. */
+    int (*on_object)(const struct cli *cli, const struct reply *object);
     struct client client;
     bool has_received; /* the current connection has received a frame */
 };
 
-/* Runs until on_frame fails or the server reports an error. Prints the error and returns the exit status. */
+/* Runs until on_object fails or the server reports an error. Prints the error and returns the exit status. */
 int stream_run(struct stream *s);
 
 #endif

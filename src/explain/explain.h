@@ -2,6 +2,7 @@
 #ifndef EXPLAIN_EXPLAIN_H
 #define EXPLAIN_EXPLAIN_H
 
+#include "base/json.h"
 #include "core/core.h"
 #include "notify/alerts.h"
 

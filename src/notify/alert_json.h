@@ -1,12 +1,12 @@
-/* JSON encoding of alert events. EVENTS, GET /v1/history, webhooks and the environment of notifier programs use the
+/* The fields of an alert event. EVENTS, GET /v1/history, webhooks and the environment of notifier programs use the
  * same field names. External programs depend on these names, so they must remain stable. */
 #ifndef NOTIFY_ALERT_JSON_H
 #define NOTIFY_ALERT_JSON_H
 
-#include "base/json.h"
+#include "base/writer.h"
 #include "notify/alert_event.h"
 
-/* Writes the event's fields into an open JSON object. Inapplicable and unknown values are null. */
-void alert_event_json(struct json *j, const struct alert_event *n);
+/* Writes the event's fields into an open map. Inapplicable and unknown values are null. */
+void alert_event_write(struct writer *w, const struct alert_event *n);
 
 #endif

@@ -17,16 +17,18 @@ char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN +
 static void write_spec(struct json *j, const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX];
+    struct writer w = writer_json(j);
     json_text(j, "address", spec_address(d, address));
     json_uint(j, "port", d->port);
-    attribute_json(j, d, ATTRIBUTE_TAG);
-    attribute_json(j, d, ATTRIBUTE_META);
+    attribute_write(&w, d, ATTRIBUTE_TAG);
+    attribute_write(&w, d, ATTRIBUTE_META);
 }
 
 static void write_event(struct json *j, const struct alert_event *n)
 {
+    struct writer w = writer_json(j);
     json_open(j, NULL, '{');
-    alert_event_json(j, n);
+    alert_event_write(&w, n);
     if (n->spec != NULL)
         write_spec(j, n->spec);
     json_close(j, '}');

@@ -21,8 +21,11 @@ libprotocol_a_SOURCES = \
 	src/protocol/reply_fifo.h \
 	src/protocol/resp.c \
 	src/protocol/resp.h \
+	src/protocol/resp_backend.c \
+	src/protocol/resp_backend.h \
 	src/protocol/resp_write.c \
 	src/protocol/resp_write.h \
+	src/protocol/version.h \
 	src/protocol/watch.c \
 	src/protocol/watch.h
 

@@ -16,7 +16,6 @@
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-#define QUOTED_MAX 40 /* maximum bytes of an invalid argument quoted in an error */
 #define ANY_NUMBER 0
 
 #define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
@@ -111,8 +110,10 @@ bool command_is(const struct resp_arg *a, const char *keyword)
 
 const struct command *command_find(const struct resp_arg *name)
 {
+    int initial = name->text[0] & ~ASCII_CASE_BIT; /* in upper case, to skip most string comparisons */
+
     for (size_t i = 0; i < TABLE_LEN; i++)
-        if ((name->text[0] & 0xdf) == table[i].name[0] && command_is(name, table[i].name))
+        if (initial == table[i].name[0] && command_is(name, table[i].name))
             return &table[i];
     return NULL;
 }
@@ -128,11 +129,32 @@ bool command_number(const struct resp_arg *a, uint64_t *out)
 
     for (size_t i = 0; i < a->len; i++) {
         unsigned digit = (unsigned char)a->text[i] - (unsigned)'0';
-        if (digit > 9 || __builtin_mul_overflow(value, 10, &value) || __builtin_add_overflow(value, digit, &value))
+        if (digit > 9)
             return false;
+        bool would_overflow = value > (UINT64_MAX - digit) / 10;
+        if (would_overflow)
+            return false;
+        value = value * 10 + digit;
     }
     *out = value;
     return a->len > 0;
+}
+
+struct render_context command_render_context(const struct command_server *s, const struct access_client *client)
+{
+    return (struct render_context){.registry = s->registry,
+                                   .publisher = s->publisher,
+                                   .host_instances = s->host_instances,
+                                   .changelog = s->changelog,
+                                   .alerts = s->alerts,
+                                   .notify = s->notify,
+                                   .time = s->time,
+                                   .client = client};
+}
+
+struct render_context command_context(const struct command_call *call)
+{
+    return command_render_context(call->server, &call->client->access);
 }
 
 /* ── status and error replies ── */
@@ -161,17 +183,24 @@ enum command_outcome command_bad_arg(struct command_call *call, size_t at, const
                         expected);
 }
 
+enum command_outcome command_fail_nomem(struct command_call *call)
+{
+    return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+}
+
 enum command_outcome command_ok(struct command_call *call)
 {
     resp_simple(&call->reply, "OK");
     return COMMAND_REPLIED;
 }
 
+/* Recognizes the request line of HTTP, such as "POST / HTTP/1.1", and its Host header. */
 static bool is_http(const struct command_call *call)
 {
-    const struct resp_arg *last = &call->argv[call->argc - 1];
-    return (call->argc == 3 && last->len >= 7 && memcmp(last->text, "HTTP/1.", 7) == 0) ||
-           command_is(&call->argv[0], "host:");
+    static const char version[] = "HTTP/1.";
+    bool is_request_line = call->argc == 3 && strncmp(call->argv[2].text, version, strlen(version)) == 0;
+
+    return is_request_line || command_is(&call->argv[0], "host:");
 }
 
 static enum command_outcome reply_unknown(struct command_call *call)
@@ -201,39 +230,64 @@ static enum command_outcome reply_wrong_arity(const struct command *cmd, struct 
                         n_args == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
+static void reply_denied(struct command_call *call, enum access_right right, const char *service)
+{
+    const char *token = access_name(&call->client->access);
+    const char *scope = service != NULL ? service : "*";
+
+    if (right == RIGHT_READ)
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right read=%.64s", token, scope);
+    else if (right == RIGHT_WRITE)
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right write=%.64s", token, scope);
+    else
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
+}
+
 bool command_authorize(struct command_call *call, enum access_right right, const char *service)
 {
     const struct access_client *c = &call->client->access;
 
     if (access_allows(c, right, service))
         return true;
-    if (!access_is_authenticated(c))
-        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <token>");
+    if (access_is_authenticated(c))
+        reply_denied(call, right, service);
     else
-        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right %s%.64s", access_name(c),
-                           right == RIGHT_READ    ? "read="
-                           : right == RIGHT_WRITE ? "write="
-                                                  : "admin",
-                           right == RIGHT_ADMIN ? ""
-                           : service != NULL    ? service
-                                                : "*");
+        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <token>");
     return false;
+}
+
+bool command_check_readable(struct command_call *call, const char *service)
+{
+    struct err e;
+
+    if (service_name_check(service, &e) != 0) {
+        (void)command_fail_err(call, &e);
+        return false;
+    }
+    return command_authorize(call, RIGHT_READ, service);
 }
 
 /* Checks that the client may run the command now. If not, writes an error reply and returns false. */
 static bool may_run(const struct command *cmd, struct command_call *call)
 {
-    const struct command_client *client = call->client;
+    const char *service = call->argc > 1 ? call->argv[1].text : NULL;
 
-    if (cmd->right != RIGHT_NONE && client->is_node)
+    if (cmd->right != RIGHT_NONE && call->client->is_node) {
         (void)command_fail(call, ERR_NOAUTH, "only PEER is allowed on a connection between cluster nodes");
-    else if (!command_authorize(call, cmd->right, call->argc > 1 ? call->argv[1].text : NULL))
         return false;
-    else if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting)
+    }
+    if (!command_authorize(call, cmd->right, service))
+        return false;
+    if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting) {
         (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
-    else
-        return true;
-    return false;
+        return false;
+    }
+    return true;
+}
+
+bool command_accepts_argc(const struct command *cmd, size_t argc)
+{
+    return argc >= cmd->min && (cmd->max == ANY_NUMBER || argc <= cmd->max);
 }
 
 enum command_outcome command_run(const struct command *cmd, struct command_call *call)
@@ -242,7 +296,7 @@ enum command_outcome command_run(const struct command *cmd, struct command_call 
         return reply_unknown(call);
     if (!may_run(cmd, call))
         return COMMAND_REPLIED;
-    if (call->argc < cmd->min || (cmd->max != ANY_NUMBER && call->argc > cmd->max))
+    if (!command_accepts_argc(cmd, call->argc))
         return reply_wrong_arity(cmd, call);
     return cmd->run(call);
 }

@@ -17,14 +17,15 @@
 #include "core/core.h"
 #include "protocol/resp.h"
 #include "protocol/resp_write.h"
+#include "protocol/version.h"
 #include "publish/publish.h"
 #include "registry/changelog.h"
 #include "registry/registry.h"
+#include "render/render.h"
 
 #define CLIENT_NAME_MAX 64 /* maximum size of a connection name, including the NUL */
 
 struct listing;
-struct alert_event;
 struct alert_tracker;
 struct notify;
 struct proxy_request;
@@ -141,19 +142,9 @@ struct command_test {
     uint32_t duration_ms;
     const char *reason, *remedy, *transcript; /* see struct notifier_result */
 };
-void command_write_test(struct resp_writer *w, const struct command_test *t);
-/* A position in the alert history, merged by time with the changes that clients made. */
-struct event_cursor {
-    uint64_t number;                 /* last alert event read */
-    uint64_t revision;               /* last change read; UINT64_MAX selects only alerts */
-    const struct alert_event *alert; /* the current item, or NULL if it is `change` */
-    const struct change *change;
-};
-/* Advances to the next readable item about `service` (folded; "" for all). Returns false at the end. */
-bool event_cursor_next(struct event_cursor *c, const struct command_server *s, const struct access_client *client,
-                       const char *service);
-uint64_t event_cursor_number(const struct event_cursor *c); /* the number from which a client can resume */
-void event_cursor_write(const struct event_cursor *c, struct resp_writer *w); /* writes the item as a map */
+void command_write_test(struct resp_writer *out, const struct command_test *t);
+/* Returns the context in which objects are rendered for a client. It borrows from both arguments. */
+struct render_context command_render_context(const struct command_server *s, const struct access_client *client);
 /* Releases the references held by the event that a command returned with COMMAND_EVENT. */
 void command_event_release(struct event *ev);
 /* Encodes the registry's reply to an event of the given type as RESP. */

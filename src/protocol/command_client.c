@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "protocol/command_private.h"
+#include "protocol/resp_backend.h"
 #include "protocol/watch.h"
 
 /* The user "default" matches any token, because Redis clients send it if they have no user name. On failure, writes an
@@ -58,19 +59,23 @@ static bool set_name(struct command_call *call, const struct resp_arg *name)
     return true;
 }
 
+/* Writes the fields that Redis clients expect, and the version of the rollcall protocol. */
 static void hello_reply(struct command_call *call)
 {
-    struct resp_writer *w = &call->reply;
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
 
-    resp_map(w, 7);
-    resp_field_text(w, "server", "rollcall");
-    resp_field_text(w, "version", call->server->version);
-    resp_field_int(w, "proto", w->is_resp3 ? 3 : 2);
-    resp_field_int(w, "id", call->client->id);
-    resp_field_text(w, "mode", "standalone");
-    resp_field_text(w, "role", "master");
-    resp_text(w, "modules");
-    resp_array(w, 0);
+    writer_open_map(w, NULL);
+    writer_text(w, "server", "rollcall");
+    writer_text(w, "version", call->server->version);
+    writer_number(w, "proto", call->reply.is_resp3 ? 3 : 2);
+    writer_number(w, "id", call->client->id);
+    writer_text(w, "mode", "standalone");
+    writer_text(w, "role", "master");
+    writer_open_array(w, "modules");
+    writer_close_array(w);
+    writer_number(w, "rollcall_protocol", PROTOCOL_VERSION);
+    writer_close_map(w);
 }
 
 /* HELLO [2|3 [AUTH user password] [SETNAME name]]. The protocol version changes only if all arguments are valid. */

@@ -6,8 +6,7 @@
 #include <stdio.h>
 
 #include "protocol/command_private.h"
-
-#define QUOTED_MAX 40
+#include "protocol/resp_backend.h"
 
 /* ── INFO ── */
 
@@ -128,13 +127,17 @@ static void write_command(struct resp_writer *w, const struct command *cmd)
     resp_int(w, 0);
 }
 
-static void write_docs(struct resp_writer *w, const struct command *cmd)
+static void write_docs(struct resp_writer *out, const struct command *cmd)
 {
-    write_lower(w, cmd->name);
-    resp_map(w, 3);
-    resp_field_text(w, "summary", cmd->help);
-    resp_field_text(w, "since", "0.1.0");
-    resp_field_text(w, "group", "generic");
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, out);
+
+    write_lower(out, cmd->name);
+    writer_open_map(w, NULL);
+    writer_text(w, "summary", cmd->help);
+    writer_text(w, "since", "0.1.0");
+    writer_text(w, "group", "generic");
+    writer_close_map(w);
 }
 
 /* COMMAND INFO: describes the named commands, or all commands. An unknown name yields null. */

@@ -4,6 +4,9 @@
 
 #include "protocol/command.h"
 
+#define QUOTED_MAX     40   /* maximum bytes of an invalid argument quoted in an error */
+#define ASCII_CASE_BIT 0x20 /* set in lower-case letters */
+
 typedef enum command_outcome command_handler(struct command_call *call);
 
 /* command_write.c: commands that modify the registry */
@@ -11,10 +14,9 @@ command_handler command_register, command_renew, command_deregister, command_dra
     command_host;
 /* command_read.c */
 command_handler command_pick, command_list, command_regions, command_explain;
-/* Takes ownership of the listing and writes its first part. The connection sends the rest. */
+/* Takes ownership of the listing and writes its first part; the connection sends the rest. Replies with an error if
+ * `listing` is NULL because memory ran out. */
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing);
-/* Lists the instances of a host, or the overrides if `host` is NULL. */
-enum command_outcome command_list_matches(struct command_call *call, const char *host);
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */
@@ -32,6 +34,7 @@ command_handler command_info, command_help, command_command, command_config;
 /* These write an error reply ("-PREFIX message", for a code from base/err.h) or "+OK", and return COMMAND_REPLIED. */
 enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e);
+enum command_outcome command_fail_nomem(struct command_call *call);
 enum command_outcome command_ok(struct command_call *call);
 /* Replies with an error saying that argv[at] is invalid and what was expected instead. */
 enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected);
@@ -39,6 +42,12 @@ enum command_outcome command_bad_arg(struct command_call *call, size_t at, const
 /* Returns the result of access_allows. If it is false, writes a -NOAUTH or -NOPERM reply. */
 bool command_authorize(struct command_call *call, enum access_right right, const char *service) MUST_CHECK;
 
+/* Returns true if `service` is a valid name that the client may read. Otherwise writes an error reply. */
+bool command_check_readable(struct command_call *call, const char *service) MUST_CHECK;
+/* Returns the context in which objects are rendered for the call's client. */
+struct render_context command_context(const struct command_call *call);
+
+bool command_accepts_argc(const struct command *cmd, size_t argc); /* `argc` includes the command name */
 /* Returns true if the argument equals the keyword, ignoring case. */
 bool command_is(const struct resp_arg *a, const char *keyword);
 /* Parses an unsigned 64-bit decimal number. Returns false if the argument is invalid or overflows. */

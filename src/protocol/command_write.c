@@ -5,8 +5,7 @@
 #include "base/duration.h"
 #include "base/text/nearest.h"
 #include "protocol/command_private.h"
-
-#define QUOTED_MAX 40 /* maximum bytes of an invalid argument quoted in an error */
+#include "protocol/listing.h"
 
 /* ── REGISTER ── */
 
@@ -181,12 +180,19 @@ static const char **override_setting(struct override_request *q, const struct re
     return NULL;
 }
 
+static enum command_outcome list_overrides(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+
+    return command_start_listing(call, listing_of_overrides(&context));
+}
+
 enum command_outcome command_override(struct command_call *call)
 {
     struct override_request q = {0};
 
     if (call->argc == 1)
-        return command_list_matches(call, NULL);
+        return list_overrides(call);
     if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
         return COMMAND_REPLIED;
     if (call->argc == 2)
@@ -208,10 +214,21 @@ enum command_outcome command_override(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+static enum command_outcome list_host(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct override_host host;
+    struct err e;
+
+    if (override_host_parse(call->argv[1].text, &host, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_host(&context, &host));
+}
+
 enum command_outcome command_host(struct command_call *call)
 {
     if (call->argc == 2)
-        return command_list_matches(call, call->argv[1].text);
+        return list_host(call);
     if (!command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
     bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");

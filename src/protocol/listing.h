@@ -1,9 +1,8 @@
-/* Writes the reply to LIST incrementally, because it may exceed a connection's output limit. Performs no I/O; control
- * thread only.
+/* Writes the reply to LIST, HOST, OVERRIDE, EVENTS or AUDIT incrementally, because it may exceed a connection's output
+ * limit. Performs no I/O; control thread only.
  *
- * Each service or instance appears in its state at the time it is written. Every item that exists throughout the
- * listing appears once. The array length is fixed at the start, so the array is padded with nulls if items were
- * removed. */
+ * Each item appears in its state at the time it is written. Every item that exists throughout the listing appears
+ * once. The array length is fixed at the start, so the array is padded with nulls if items were removed. */
 #ifndef PROTOCOL_LISTING_H
 #define PROTOCOL_LISTING_H
 
@@ -12,23 +11,22 @@
 
 #include "protocol/command.h"
 #include "registry/override/override.h"
+#include "render/event_cursor.h"
 
 struct listing;
 
-/* Lists the instances of `service` (none if it is unknown), or if it is NULL, all services that the client may read.
- * Borrows `client`. Returns 0 or ERR_NOMEM. */
-int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
-                struct listing **out) MUST_CHECK;
-void listing_show_secrets(struct listing *l); /* lists checks without redaction while the client is an admin */
-/* Turns a new list of services into the instances of `host`, or one of OVERRIDE_SERVICE into the overrides. */
-void listing_select(struct listing *l, const struct override_host *host);
-/* Turns a new list of the unknown service "" into the `n` events after `from` that concern `service` (folded). */
-void listing_select_events(struct listing *l, const struct event_cursor *from, const char *service, uint64_t n);
+/* These create a listing of what the client may read, or return NULL if out of memory. They copy `context`, and
+ * borrow what it points to. A listing of an unknown service is empty. */
+struct listing *listing_of_services(const struct render_context *context);
+struct listing *listing_of_instances(const struct render_context *context, const char *service);
+struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
+struct listing *listing_of_overrides(const struct render_context *context);
+/* Lists the latest `count` events of a new cursor. */
+struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
+                                  uint64_t count);
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
-/* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
-bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);
 
-/* Writes an instance's check tags as an array. */
-void listing_write_check_tags(struct resp_writer *w, const struct instance_spec *d);
+/* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
+bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget);
 
 #endif

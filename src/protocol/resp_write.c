@@ -6,20 +6,27 @@
 
 #include "base/text/utf8.h"
 
-#define LINE_MAX_BYTES 24 /* holds a type byte, 20 digits and CRLF */
+size_t resp_number_line(char type, uint64_t n, char out[RESP_NUMBER_LINE_MAX])
+{
+    size_t n_digits = 1;
+
+    for (uint64_t rest = n; rest >= 10; rest /= 10)
+        n_digits++;
+    out[0] = type;
+    for (size_t at = n_digits; at > 0; at--) {
+        out[at] = (char)('0' + n % 10);
+        n /= 10;
+    }
+    out[n_digits + 1] = '\r';
+    out[n_digits + 2] = '\n';
+    return n_digits + 3;
+}
 
 static void write_number(struct resp_writer *w, char type, uint64_t n)
 {
-    char line[LINE_MAX_BYTES];
-    char *at = line + sizeof(line);
+    char line[RESP_NUMBER_LINE_MAX];
 
-    *--at = '\n';
-    *--at = '\r';
-    do
-        *--at = (char)('0' + n % 10);
-    while ((n /= 10) != 0);
-    *--at = type;
-    buf_append(w->out, at, (size_t)(line + sizeof(line) - at));
+    buf_append(w->out, line, resp_number_line(type, n, line));
 }
 
 void resp_simple(struct resp_writer *w, const char *text)
@@ -31,16 +38,21 @@ void resp_simple(struct resp_writer *w, const char *text)
 
 void resp_error(struct resp_writer *w, const char *prefix, const char *text)
 {
+    const char *end = text + strlen(text);
+
     buf_putc(w->out, '-');
     buf_puts(w->out, prefix);
     buf_putc(w->out, ' ');
-    for (size_t len = strlen(text), n; len > 0; text += n, len -= n) {
-        size_t valid_len = utf8_char_len((const uint8_t *)text, len);
-        n = valid_len > 0 ? valid_len : 1;
-        if (valid_len == 0 || (unsigned char)*text < 0x20 || *text == 0x7f)
+    while (text < end) {
+        size_t char_len = utf8_char_len((const uint8_t *)text, (size_t)(end - text));
+        bool is_control = (unsigned char)*text < 0x20 || *text == 0x7f;
+        if (char_len == 0 || is_control) {
             buf_putc(w->out, '?');
-        else
-            buf_append(w->out, text, n);
+            text++;
+        } else {
+            buf_append(w->out, text, char_len);
+            text += char_len;
+        }
     }
     buf_append(w->out, "\r\n", 2);
 }
@@ -50,11 +62,30 @@ void resp_int(struct resp_writer *w, uint64_t n)
     write_number(w, ':', n);
 }
 
+void resp_bool(struct resp_writer *w, bool value)
+{
+    if (w->is_resp3)
+        buf_append(w->out, value ? "#t\r\n" : "#f\r\n", 4);
+    else
+        resp_int(w, value);
+}
+
+/* Appends in one step, because a listing consists mostly of short strings. */
 void resp_bulk(struct resp_writer *w, const char *data, size_t len)
 {
-    write_number(w, '$', len);
-    buf_append(w->out, data, len);
-    buf_append(w->out, "\r\n", 2);
+    char header[RESP_NUMBER_LINE_MAX];
+    size_t header_len = resp_number_line('$', len, header);
+    size_t total = header_len + len + 2;
+    uint8_t *to = buf_reserve(w->out, total);
+
+    if (to == NULL)
+        return;
+    memcpy(to, header, header_len);
+    if (len > 0)
+        memcpy(to + header_len, data, len);
+    to[total - 2] = '\r';
+    to[total - 1] = '\n';
+    w->out->len += total;
 }
 
 void resp_text(struct resp_writer *w, const char *text)
@@ -77,22 +108,13 @@ void resp_array(struct resp_writer *w, size_t n)
 
 void resp_map(struct resp_writer *w, size_t n)
 {
-    write_number(w, w->is_resp3 ? '%' : '*', w->is_resp3 ? n : 2 * n);
+    if (w->is_resp3)
+        write_number(w, '%', n);
+    else
+        resp_array(w, 2 * n);
 }
 
 void resp_push(struct resp_writer *w, size_t n)
 {
     write_number(w, w->is_resp3 ? '>' : '*', n);
-}
-
-void resp_field_text(struct resp_writer *w, const char *name, const char *value)
-{
-    resp_text(w, name);
-    resp_text(w, value);
-}
-
-void resp_field_int(struct resp_writer *w, const char *name, uint64_t value)
-{
-    resp_text(w, name);
-    resp_int(w, value);
 }

@@ -1,8 +1,5 @@
-/* Turns the change log into frames for one client.
- *
- * Each change yields one frame and advances the watch's revision. A client without a starting revision first receives
- * every instance in "snapshot" frames. The snapshot may exceed the connection's output limit, so it pauses when the
- * budget is used up and resumes on the next call. */
+/* Frames changes and events for one client. A frame of WATCH has a type, the number from which to resume, and the
+ * object. A subscriber receives the same object as JSON, because Redis clients expect a string as the message. */
 #include "protocol/watch.h"
 
 #include <fnmatch.h>
@@ -10,12 +7,10 @@
 #include <string.h>
 
 #include "base/array.h"
-#include "base/json.h"
-#include "notify/alert_event.h"
-#include "protocol/listing.h"
+#include "protocol/resp_backend.h"
+#include "render/change_cursor.h"
 
-#define SCAN_MAX     4096 /* changes and subscriptions examined per call, since most may concern other services */
-#define FRAME_FIELDS 10
+#define JSON_MAX 4096 /* bytes; enough for one change, whose names, address and check tags have bounded lengths */
 
 struct subscription {
     char *name; /* as the client spelled it; owns the allocation, which also holds `folded` */
@@ -23,79 +18,60 @@ struct subscription {
     bool is_pattern;
 };
 
+enum watch_kind { WATCH_CHANGES, WATCH_SUBSCRIPTION, WATCH_EVENTS };
+
 struct watch {
-    bool is_subscription, is_alert_stream, in_snapshot, is_live_pending;
-    uint64_t revision;                  /* last revision processed */
-    struct event_cursor events;         /* position of an alert stream */
-    char service[SERVICE_NAME_MAX + 1]; /* normalised name of the watched service, or "" for all services */
-    struct registry_cursor walk;        /* snapshot position, valid while in_snapshot is set */
-    struct subscription *channels;      /* owned array of n_channels entries */
+    enum watch_kind kind;
+    struct change_cursor changes;  /* unused for WATCH_EVENTS */
+    struct event_cursor events;    /* for WATCH_EVENTS */
+    bool are_events_live;          /* for WATCH_EVENTS: the "live" frame has been sent */
+    struct subscription *channels; /* for WATCH_SUBSCRIPTION; owned array of n_channels entries */
     size_t n_channels, cap;
 };
 
-static int new_watch(const struct command_server *s, struct watch **out)
+static struct watch *allocate(enum watch_kind kind, const char *service, uint64_t revision)
 {
     struct watch *w = calloc(1, sizeof(*w));
 
     if (w == NULL)
-        return ERR_NOMEM;
-    w->revision = registry_revision(s->registry);
-    *out = w;
-    return 0;
-}
-
-static int new_stream(const struct command_server *s, const char *service, struct watch **out)
-{
-    if (new_watch(s, out) != 0)
-        return ERR_NOMEM;
-    if (service != NULL && strlen(service) < sizeof((*out)->service))
-        (void)label_fold(service, (*out)->service);
-    (*out)->is_live_pending = true;
-    return 0;
-}
-
-int watch_new_events(const struct command_server *s, const char *service, uint64_t from, bool is_audit,
-                     struct watch **out)
-{
-    if (new_stream(s, service, out) != 0)
-        return ERR_NOMEM;
-    (*out)->is_alert_stream = true;
-    (*out)->events = (struct event_cursor){.number = from, .revision = UINT64_MAX};
-    if (is_audit) { /* One number stands for two positions, so it can be ahead of either history. */
-        uint64_t newest = alert_history_tail(s->alerts, 0);
-        (*out)->events.number = from < newest ? from : newest;
-        (*out)->events.revision = from / 2 < (*out)->revision ? from / 2 : (*out)->revision;
-    }
-    return 0;
-}
-
-static void end_snapshot(struct watch *w)
-{
-    if (w->in_snapshot)
-        registry_walk_end(&w->walk);
-    w->in_snapshot = false;
+        return NULL;
+    w->kind = kind;
+    change_cursor_init(&w->changes, service, revision);
+    return w;
 }
 
 int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out)
 {
-    struct watch *w;
+    bool can_resume = from != NULL && *from <= registry_revision(s->registry) && changelog_covers(s->changelog, *from);
+    struct watch *w = allocate(WATCH_CHANGES, service, can_resume ? *from : 0);
 
-    if (new_stream(s, service, &w) != 0)
+    if (w == NULL)
         return ERR_NOMEM;
-    w->in_snapshot = from == NULL || *from > w->revision || !changelog_covers(s->changelog, *from);
-    if (w->in_snapshot)
-        registry_walk(s->registry, service != NULL ? registry_service(s->registry, service) : NULL, &w->walk);
-    else
-        w->revision = *from;
+    if (!can_resume)
+        change_cursor_snapshot(&w->changes, s->registry);
+    *out = w;
+    return 0;
+}
+
+int watch_new_events(const struct event_cursor *events, struct watch **out)
+{
+    struct watch *w = allocate(WATCH_EVENTS, NULL, 0);
+
+    if (w == NULL)
+        return ERR_NOMEM;
+    w->events = *events;
     *out = w;
     return 0;
 }
 
 int watch_new_subscription(const struct command_server *s, struct watch **out)
 {
-    if (new_watch(s, out) != 0)
+    struct watch *w = allocate(WATCH_SUBSCRIPTION, NULL, registry_revision(s->registry));
+
+    if (w == NULL)
         return ERR_NOMEM;
-    (*out)->is_subscription = true;
+    w->changes.phase = CHANGE_PHASE_LIVE; /* Pub/Sub has no "live" frame. */
+    *out = w;
     return 0;
 }
 
@@ -103,7 +79,7 @@ void watch_free(struct watch *w)
 {
     if (w == NULL)
         return;
-    end_snapshot(w);
+    change_cursor_fini(&w->changes);
     for (size_t i = 0; i < w->n_channels; i++)
         free(w->channels[i].name);
     free(w->channels);
@@ -112,7 +88,7 @@ void watch_free(struct watch *w)
 
 bool watch_is_subscription(const struct watch *w)
 {
-    return w != NULL && w->is_subscription;
+    return w != NULL && w->kind == WATCH_SUBSCRIPTION;
 }
 
 /* ── channels ── */
@@ -171,42 +147,45 @@ const char *watch_any_channel(const struct watch *w, bool is_pattern)
 
 /* ── frames ── */
 
-static void write_frame(struct resp_writer *w, const char *type, const char *kind, const struct change *c)
-{
-    char address[ADDRESS_TEXT_MAX];
+/* The state of one call of watch_pump, and the argument of its change_sink. */
+struct framer {
+    struct watch *watch;
+    struct render_context context;
+    struct resp_writer *out;
+    struct resp_backend backend;
+};
 
-    resp_push(w, change_shows_check_tags(c) ? FRAME_FIELDS + 1 : FRAME_FIELDS);
-    resp_text(w, type);
-    resp_int(w, c->revision);
-    resp_text(w, kind);
-    resp_text(w, c->service);
-    resp_text(w, c->spec->id);
-    resp_text(w, instance_state_name(c->old_state));
-    resp_text(w, instance_state_name(c->new_state));
-    resp_text(w, spec_address(c->spec, address));
-    resp_int(w, c->spec->port);
-    resp_int(w, c->wall_us);
-    if (change_shows_check_tags(c))
-        listing_write_check_tags(w, c->spec);
+/* Starts a frame, and returns the writer for its object. */
+static struct writer *begin_frame(struct framer *f, const char *type, uint64_t number)
+{
+    resp_push(f->out, 3);
+    resp_text(f->out, type);
+    resp_int(f->out, number);
+    return resp_backend_init(&f->backend, f->out);
 }
 
-static void write_live(struct resp_writer *w, uint64_t revision)
+static void write_snapshot_frame(void *framer, const struct instance *i)
 {
-    resp_push(w, 2);
-    resp_text(w, "live");
-    resp_int(w, revision);
+    struct framer *f = framer;
+
+    render_present(begin_frame(f, "snapshot", i->revision), &f->context, i);
 }
 
-static void write_json(struct buf *out, const struct change *c)
+static void write_change_frame(void *framer, const struct change *c)
 {
-    struct json j = json_begin(out, false);
+    struct framer *f = framer;
 
-    json_open(&j, NULL, '{');
-    change_json(&j, change_kind_name(c->kind), c);
-    json_close(&j, '}');
+    render_change(begin_frame(f, "change", c->revision), &f->context, c);
 }
 
-#define JSON_MAX 2048 /* bytes; enough for one change, whose names, address and check tags have bounded lengths */
+static void write_live_frame(void *framer, uint64_t number)
+{
+    struct framer *f = framer;
+
+    resp_push(f->out, 2);
+    resp_text(f->out, "live");
+    resp_int(f->out, number);
+}
 
 static bool channel_matches(const struct subscription *c, const char *folded)
 {
@@ -215,122 +194,85 @@ static bool channel_matches(const struct subscription *c, const char *folded)
     return strcmp(c->folded, "*") == 0 || strcmp(c->folded, folded) == 0;
 }
 
-static void write_messages(struct watch *w, struct resp_writer *out, const struct change *c)
+static void write_message(struct resp_writer *out, const struct subscription *channel, const char *service,
+                          const struct buf *payload)
 {
+    if (channel->is_pattern) {
+        resp_push(out, 4);
+        resp_text(out, "pmessage");
+        resp_text(out, channel->name);
+        resp_text(out, service);
+    } else {
+        resp_push(out, 3);
+        resp_text(out, "message");
+        resp_text(out, channel->name);
+    }
+    resp_bulk(out, (const char *)payload->data, payload->len);
+}
+
+/* Writes one Pub/Sub message for each subscription that matches the change. */
+static void write_messages(void *framer, const struct change *c)
+{
+    struct framer *f = framer;
     char folded[SERVICE_NAME_MAX + 1];
-    struct buf json;
+    struct buf payload;
 
     (void)label_fold(c->service, folded);
-    buf_init(&json, JSON_MAX);
-    for (size_t i = 0; i < w->n_channels; i++) {
-        const struct subscription *ch = &w->channels[i];
-        if (!channel_matches(ch, folded))
+    buf_init(&payload, JSON_MAX);
+    for (size_t i = 0; i < f->watch->n_channels; i++) {
+        const struct subscription *channel = &f->watch->channels[i];
+        if (!channel_matches(channel, folded))
             continue;
-        if (json.len == 0)
-            write_json(&json, c);
-        resp_push(out, ch->is_pattern ? 4 : 3);
-        resp_text(out, ch->is_pattern ? "pmessage" : "message");
-        resp_text(out, ch->name);
-        if (ch->is_pattern)
-            resp_text(out, c->service);
-        resp_bulk(out, (const char *)json.data, json.len);
-    }
-    if (json.failed)
-        out->out->failed = true;
-    buf_fini(&json);
-}
-
-static void write_change(struct watch *w, struct resp_writer *out, const struct change *c)
-{
-    char folded[SERVICE_NAME_MAX + 1];
-
-    if (w->is_subscription) {
-        write_messages(w, out, c);
-        return;
-    }
-    if (w->service[0] != '\0' && strcmp(label_fold(c->service, folded), w->service) != 0)
-        return;
-    write_frame(out, "change", change_kind_name(c->kind), c);
-}
-
-/* ── snapshot ── */
-
-/* Returns the next instance of the snapshot, or NULL at the end. */
-static const struct instance *next_instance(struct watch *w, const struct access_client *client)
-{
-    const struct instance *i;
-
-    while ((i = registry_walk_instance(&w->walk)) == NULL || !access_allows(client, RIGHT_READ, i->service->name))
-        if (w->service[0] != '\0' || registry_walk_service(&w->walk) == NULL)
-            return NULL;
-    return i;
-}
-
-/* Continues the snapshot. Returns false if the output reached length `end` before the snapshot was complete. */
-static bool write_snapshot(struct watch *w, const struct command_server *s, const struct access_client *client,
-                           struct resp_writer *out, size_t end)
-{
-    const struct instance *i;
-
-    while (w->in_snapshot) {
-        if (out->out->len >= end || out->out->failed)
-            return false;
-        if ((i = next_instance(w, client)) == NULL) {
-            end_snapshot(w);
-            break;
+        if (payload.len == 0) {
+            struct json j = json_begin(&payload, false);
+            struct writer w = writer_json(&j);
+            render_change(&w, &f->context, c);
         }
-        struct change c = change_present(i, s->time->wall_us);
-        write_frame(out, "snapshot", "present", &c);
+        write_message(f->out, channel, c->service, &payload);
     }
-    return true;
+    if (payload.failed)
+        f->out->out->failed = true;
+    buf_fini(&payload);
 }
 
 bool watch_is_lost(const struct watch *w, const struct command_server *s)
 {
-    return !w->is_alert_stream && !changelog_covers(s->changelog, w->revision);
+    return w->kind != WATCH_EVENTS && change_cursor_is_lost(&w->changes, s->changelog);
 }
 
-static enum watch_result pump_events(struct watch *w, const struct command_server *s,
-                                     const struct access_client *client, struct resp_writer *out, size_t end)
+static enum watch_result pump_events(struct framer *f, size_t budget)
 {
-    while (event_cursor_next(&w->events, s, client, w->service)) {
-        resp_push(out, 3);
-        resp_text(out, "event");
-        resp_int(out, event_cursor_number(&w->events));
-        event_cursor_write(&w->events, out);
-        if (out->out->len >= end || out->out->failed)
+    struct event_cursor *events = &f->watch->events;
+    const struct buf *bytes = f->out->out;
+    size_t end_len = bytes->len + budget;
+
+    while (event_cursor_next(events, &f->context)) {
+        event_cursor_write(events, begin_frame(f, "event", event_cursor_number(events)));
+        if (bytes->len >= end_len || bytes->failed)
             return WATCH_MORE;
     }
-    if (w->is_live_pending)
-        write_live(out, event_cursor_number(&w->events));
-    w->is_live_pending = false;
+    if (!f->watch->are_events_live)
+        write_live_frame(f, event_cursor_number(events));
+    f->watch->are_events_live = true;
     return WATCH_CURRENT;
 }
 
 enum watch_result watch_pump(struct watch *w, const struct command_server *s, const struct access_client *client,
                              struct resp_writer *out, size_t budget)
 {
-    size_t end = out->out->len + budget;
-    const struct change *c;
+    struct framer framer = {.watch = w, .context = command_render_context(s, client), .out = out};
 
-    if (w->is_alert_stream)
-        return pump_events(w, s, client, out, end);
+    if (w->kind == WATCH_EVENTS)
+        return pump_events(&framer, budget);
     if (watch_is_lost(w, s))
         return WATCH_LOST;
-    if (!write_snapshot(w, s, client, out, end))
-        return WATCH_MORE;
-    for (size_t scanned = 0; (c = changelog_after(s->changelog, w->revision)) != NULL; scanned += 1 + w->n_channels) {
-        if (out->out->len >= end || out->out->failed || scanned >= SCAN_MAX)
-            return WATCH_MORE;
-        if (access_allows(client, RIGHT_READ, c->service) && !service_name_is_internal(c->service))
-            write_change(w, out, c);
-        w->revision = c->revision;
-    }
-    if (registry_revision(s->registry) > w->revision)
-        w->revision = registry_revision(s->registry); /* skip revisions that did not change an instance */
-    if (w->is_live_pending) {
-        w->is_live_pending = false;
-        write_live(out, w->revision);
-    }
-    return WATCH_CURRENT;
+    const struct change_sink sink = {.arg = &framer,
+                                     .present = write_snapshot_frame,
+                                     .change = w->kind == WATCH_SUBSCRIPTION ? write_messages : write_change_frame,
+                                     .live = write_live_frame,
+                                     .out = out->out,
+                                     .budget = budget,
+                                     .n_filters = w->n_channels};
+    bool is_current = change_cursor_pump(&w->changes, &framer.context, &sink);
+    return is_current ? WATCH_CURRENT : WATCH_MORE;
 }

@@ -1,14 +1,6 @@
-/* The state of one connection's WATCH or subscriptions. A watch holds only a revision and a snapshot cursor, not a
- * queue, so a slow client costs no memory. The server disconnects a client that falls behind the change log. Performs
- * no I/O; control thread only.
- *
- *     WATCH ──► [snapshot, in chunks] ──► changes since the snapshot began ──► "live" ──► new changes
- *
- * The snapshot is not atomic, but the changes made during it follow, so at the "live" frame the client has the exact
- * state of that revision.
- *
- * WATCH ... EVENTS streams alert events (notify/alert_event.h) instead. Events that leave the history before the client
- * reads them are skipped. */
+/* The state of one connection's WATCH or subscriptions. It frames what a cursor of `render` reads: changes for WATCH and
+ * SUBSCRIBE, and events for WATCH ... EVENTS. The server disconnects a client that falls behind the change log.
+ * Performs no I/O; control thread only. */
 #ifndef PROTOCOL_WATCH_H
 #define PROTOCOL_WATCH_H
 
@@ -17,6 +9,7 @@
 #include <stdint.h>
 
 #include "protocol/command.h"
+#include "render/event_cursor.h"
 
 #define WATCH_CHANNELS_MAX 256 /* maximum subscriptions per connection */
 
@@ -25,9 +18,8 @@ struct watch;
 /* Watches `service`, or all services if it is NULL. Resumes after revision *from, or starts with a snapshot if `from`
  * is NULL or outside the change log. Returns 0 or ERR_NOMEM. */
 int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out) MUST_CHECK;
-/* Watches the alert events numbered above `from`, and with `is_audit` the clients' changes. Returns 0 or ERR_NOMEM. */
-int watch_new_events(const struct command_server *s, const char *service, uint64_t from, bool is_audit,
-                     struct watch **out) MUST_CHECK;
+/* Watches the events after the position of `events`, which is copied. Returns 0 or ERR_NOMEM. */
+int watch_new_events(const struct event_cursor *events, struct watch **out) MUST_CHECK;
 /* Creates a Pub/Sub watch without channels, starting at the current revision. Returns 0 or ERR_NOMEM. */
 int watch_new_subscription(const struct command_server *s, struct watch **out) MUST_CHECK;
 void watch_free(struct watch *w);                  /* call before freeing the registry; accepts NULL */

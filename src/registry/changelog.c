@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "spec/spec_text.h"
 
 struct changelog {
     struct change *ring; /* owned, `cap` entries */
@@ -148,21 +147,4 @@ struct change change_present(const struct instance *i, uint64_t wall_us)
                            .new_state = i->state,
                            .service = (char *)(uintptr_t)i->service->name, /* The string is never modified. */
                            .spec = i->spec};
-}
-
-void change_json(struct json *j, const char *kind, const struct change *c)
-{
-    char address[ADDRESS_TEXT_MAX];
-
-    json_uint(j, "revision", c->revision);
-    json_text(j, "kind", kind);
-    json_text(j, "service", c->service);
-    json_text(j, "id", c->spec->id);
-    json_text(j, "old", instance_state_name(c->old_state));
-    json_text(j, "new", instance_state_name(c->new_state));
-    json_text(j, "address", spec_address(c->spec, address));
-    json_uint(j, "port", c->spec->port);
-    json_uint(j, "time_us", c->wall_us);
-    if (change_shows_check_tags(c))
-        check_tags_json(j, c->spec);
 }

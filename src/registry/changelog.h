@@ -8,7 +8,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/json.h"
 #include "registry/registry.h"
 
 struct change {
@@ -27,8 +26,6 @@ static inline bool change_shows_check_tags(const struct change *c)
 {
     return c->kind == CHANGE_TAGS || c->spec->n_check_tags > 0;
 }
-/* Writes a change as members of an open JSON object. `kind` is the result of change_kind_name, or "present". */
-void change_json(struct json *j, const char *kind, const struct change *c);
 
 struct changelog;
 

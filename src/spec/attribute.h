@@ -25,11 +25,11 @@
     ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535, lowest first (default: 0)", \
         .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct instance_spec, priority)) \
     MANY(TAG, tags, "TAG t", "tag", "TAG", "add a tag; repeatable", \
-        .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \
+        .type = ATTR_LIST, .stored_as = "tag") \
     MANY(META, meta, "META k v", "meta", "KEY=VALUE", "add a metadata entry; repeatable", \
-        .type = ATTR_MAP, .stored_as = "meta", .separator = "=", .is_listed_empty = true) \
+        .type = ATTR_MAP, .stored_as = "meta", .separator = "=") \
     MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "add a named port; repeatable", \
-        .type = ATTR_MAP, .stored_as = "port", .separator = " ", .is_listed_empty = true) \
+        .type = ATTR_MAP, .stored_as = "port", .separator = " ") \
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
         "add a health check, such as \"http://:8080/healthz\"; repeatable", \
         .type = ATTR_LIST, .stored_as = "check") \
@@ -83,8 +83,7 @@ struct attribute {
     /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
     uint16_t member;
     bool is_repeatable;
-    bool is_folded;       /* the string is normalized by label_fold */
-    bool is_listed_empty; /* LIST includes it even without items */
+    bool is_folded; /* the string is normalized by label_fold */
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
 

@@ -135,33 +135,43 @@ int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struc
     return 0;
 }
 
-void attribute_json(struct json *j, const struct instance_spec *d, enum attribute_id id)
+static void write_items(struct writer *w, const struct instance_spec *d, enum attribute_id id)
 {
-    const struct attribute *a = &attribute_table[id];
     size_t n = attribute_count_shown(d, id);
-    if (a->is_repeatable) {
-        json_open(j, a->name, a->type == ATTR_MAP ? '{' : '[');
-        for (size_t i = 0; i < n; i++) {
-            struct attribute_item item;
-            attribute_get(d, id, i, &item);
-            if (item.key != NULL)
-                json_name(j, item.key);
-            json_text(j, NULL, item.value);
-        }
-        json_close(j, a->type == ATTR_MAP ? '}' : ']');
-    } else if (a->type == ATTR_FLAG) {
-        json_bool(j, a->name, n > 0);
-    } else if (a->type == ATTR_NUMBER && n > 0) {
-        json_uint(j, a->name, attribute_number(d, id));
-    } else {
-        json_text(j, a->name, attribute_text(d, id));
+    for (size_t i = 0; i < n; i++) {
+        struct attribute_item item;
+        attribute_get(d, id, i, &item);
+        if (item.key != NULL)
+            writer_key(w, item.key);
+        writer_text(w, NULL, item.value);
     }
 }
 
-void check_tags_json(struct json *j, const struct instance_spec *d)
+void attribute_write(struct writer *w, const struct instance_spec *d, enum attribute_id id)
 {
-    json_open(j, "check_tags", '[');
-    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
-        json_text(j, NULL, d->more->tags[k]);
-    json_close(j, ']');
+    const struct attribute *a = &attribute_table[id];
+    switch (a->type) {
+    case ATTR_MAP:
+        writer_open_map(w, a->name);
+        write_items(w, d, id);
+        writer_close_map(w);
+        break;
+    case ATTR_LIST:
+        writer_open_array(w, a->name);
+        write_items(w, d, id);
+        writer_close_array(w);
+        break;
+    case ATTR_FLAG:
+        writer_bool(w, a->name, attribute_count(d, id) > 0);
+        break;
+    case ATTR_NUMBER:
+        if (attribute_count(d, id) > 0)
+            writer_number(w, a->name, attribute_number(d, id));
+        else
+            writer_null(w, a->name);
+        break;
+    case ATTR_STRING:
+        writer_text(w, a->name, attribute_text(d, id));
+        break;
+    }
 }

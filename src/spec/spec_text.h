@@ -13,14 +13,14 @@
 #define SPEC_SPEC_TEXT_H
 
 #include "base/buf.h"
-#include "base/json.h"
+#include "base/writer.h"
 #include "spec/spec.h"
 
 /* Appends one line for each optional attribute value of `d`, without a final newline. */
 void spec_text_write(const struct instance_spec *d, struct buf *out);
 
-/* Writes an attribute as a member of an open object. A number or string that is not set is null. */
-void attribute_json(struct json *j, const struct instance_spec *d, enum attribute_id id);
+/* Writes an attribute as a member of an open map. A number or string that is not set is null. */
+void attribute_write(struct writer *w, const struct instance_spec *d, enum attribute_id id);
 
 /* Reusable scratch memory for parsing. Zero it before use, and free it with spec_text_fini. */
 struct spec_text {
@@ -31,7 +31,5 @@ struct spec_text {
  * validated later, by spec_new. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struct err *e) MUST_CHECK;
 void spec_text_fini(struct spec_text *t);
-/* Writes the member "check_tags" of an open JSON object. */
-void check_tags_json(struct json *j, const struct instance_spec *d);
 
 #endif

@@ -58,7 +58,7 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
                        "warning: a name does not cover instances registered by IP address; also drain the address");
     uint64_t safe_ms = clock_mono_ms() + (uint64_t)(r.number > 0 ? r.number : 0) * 1000;
     if (cli->is_json)
-        printf("{\"safe_in\":%lld}\n", is_off ? 0 : (long long)r.number);
+        printf("{\"safe_s\":%lld}\n", is_off ? 0 : (long long)r.number);
     else if (is_off)
         printf("no longer draining; %s instance is served if it is healthy\n", host != NULL ? "each" : "the");
     else

@@ -49,53 +49,69 @@ static void write_text(const struct reply *e, struct buf *out)
     buf_putc(out, '\n');
 }
 
-static int print(const struct cli *cli, const struct reply *events, size_t n)
+static int print_event(const struct cli *cli, const struct reply *event)
 {
     struct buf out;
     buf_init(&out, 0);
-    for (size_t i = 0; i < n; i++) {
-        if (cli->is_json)
-            json_fields(&out, &events[i]);
-        else
-            write_text(&events[i], &out);
-        buf_puts(&out, cli->is_json ? "\n" : "");
-    }
+    if (cli->is_json)
+        json_value_line(&out, event);
+    else
+        write_text(event, &out);
     return cli_print(&out);
 }
 
-/* Prints a WATCH frame, which has the form ["event", sequence number, fields]. */
-static int print_frame(const struct cli *cli, const struct reply *f)
+struct events_request {
+    const char *command; /* AUDIT, or EVENTS for alerts only */
+    const char *service; /* NULL for all */
+    const char *count;
+};
+
+/* Prints the recent events, and sets the position from which `stream` continues them. */
+static int print_recent(struct cli *cli, const struct events_request *request, struct stream *stream)
 {
-    return f->type == REPLY_LIST && f->n >= 3 ? print(cli, &f->items[2], 1) : CLI_OK;
+    const char *argv[4] = {request->command};
+    size_t n = 1;
+    struct reply list;
+    if (request->service != NULL)
+        argv[n++] = request->service;
+    argv[n++] = "COUNT";
+    argv[n++] = request->count;
+    int status = cli_request(cli, argv, n, REPLY_LIST, &list);
+    if (status != CLI_OK)
+        return status;
+    reply_trim_padding(&list);
+    for (size_t i = 0; i < list.n && status == CLI_OK; i++)
+        status = print_event(cli, &list.items[i]);
+    if (list.n > 0) {
+        long long newest = reply_field_number(&list.items[list.n - 1], "number", 0);
+        snprintf(stream->from, sizeof(stream->from), "%lld", newest);
+    }
+    reply_fini(&list);
+    return status;
 }
 
 int cli_cmd_events(struct cli *cli, struct args *a)
 {
-    const struct arg_row *o;
-    const char *count = "100", *command = "AUDIT";
+    struct events_request request = {.command = "AUDIT", .count = "100"};
     bool should_follow = false;
-    struct reply r;
-    while ((o = cli_next_option(cli, a)) != NULL) {
-        should_follow = should_follow || o->key == KEY_FOLLOW;
-        command = o->key == KEY_ALERTS ? "EVENTS" : command;
-        count = o->key == KEY_COUNT ? a->value : count;
-    }
+    const struct arg_row *option;
+    while ((option = cli_next_option(cli, a)) != NULL)
+        if (option->key == KEY_FOLLOW)
+            should_follow = true;
+        else if (option->key == KEY_ALERTS)
+            request.command = "EVENTS";
+        else
+            request.count = a->value;
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
-    const char *service = a->n_operands > 0 ? a->operands[0] : NULL;
-    const char *const argv[] = {command, service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count, count};
-    status = cli_request(cli, argv, service != NULL ? 4 : 3, REPLY_LIST, &r);
-    if (status != CLI_OK)
+    if (a->n_operands > 0)
+        request.service = a->operands[0];
+    const char *watched = request.service != NULL ? request.service : "*";
+    struct stream stream = {
+        .cli = cli, .argv = {"WATCH", watched, request.command}, .argc = 3, .on_object = print_event};
+    status = print_recent(cli, &request, &stream);
+    if (status != CLI_OK || !should_follow)
         return status;
-    struct stream s = {
-        .cli = cli, .argv = {"WATCH", service != NULL ? service : "*", command}, .argc = 3, .on_frame = print_frame};
-    size_t n = r.n;
-    while (n > 0 && r.items[n - 1].type == REPLY_NULL) /* Events left the history while the server sent the list. */
-        n--;
-    if (n > 0)
-        snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[n - 1], "number", 0));
-    status = print(cli, r.items, n);
-    reply_fini(&r);
-    return status == CLI_OK && should_follow ? stream_run(&s) : status;
+    return stream_run(&stream);
 }

@@ -21,15 +21,14 @@ const struct arg_row ls_options[] = {
 
 /* ── services ── */
 
-static const char *const state_names[] = {"starting", "warning", "critical", "draining", "maintenance", "held", "lost"};
-
 /* Summarizes the instances that are not passing, for example "1 critical, 2 draining". */
 static void write_states(const struct reply *service, struct buf *out)
 {
-    for (size_t i = 0; i < sizeof(state_names) / sizeof(state_names[0]); i++) {
-        int64_t n = reply_field_number(service, state_names[i], 0);
-        if (n > 0)
-            buf_printf(out, "%s%lld %s", out->len > 0 ? ", " : "", (long long)n, state_names[i]);
+    const struct reply *states = reply_field(service, "states");
+    for (size_t i = 0; states != NULL && i + 1 < states->n; i += 2) {
+        const struct reply *state = &states->items[i];
+        if (state->type == REPLY_TEXT && strcmp(state->text, "passing") != 0)
+            buf_printf(out, "%s%lld %s", out->len > 0 ? ", " : "", (long long)states->items[i + 1].number, state->text);
     }
 }
 
@@ -37,10 +36,10 @@ static void write_states(const struct reply *service, struct buf *out)
 static void write_protection(const struct reply *service, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(service, "protection", 0);
+    int64_t left = reply_field_number(service, "protection_ms", 0);
     if (left > 0)
         buf_printf(out, "%sprotection mode for %s", out->len > 0 ? ", " : "",
-                   duration_format((uint64_t)left * 1000, text));
+                   duration_format(screen_whole_seconds_ms(left), text));
 }
 
 /* Lists the regions in spillover, whose clients also receive instances from other regions. */
@@ -91,12 +90,12 @@ static void write_endpoint(const struct reply *i, struct buf *out)
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "state_remaining", 0);
+    int64_t left = reply_field_number(i, "state_remaining_ms", 0);
     const char *state = reply_field_text(i, "state", "?");
     buf_puts(out, state);
     if (left > 0)
-        buf_printf(out, " %s", duration_format((uint64_t)left * 1000, text));
-    if (reply_field_number(i, "served", 0) != 0 && strcmp(state, "passing") != 0 && strcmp(state, "warning") != 0)
+        buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(left), text));
+    if (reply_field_is_true(i, "served") && strcmp(state, "passing") != 0 && strcmp(state, "warning") != 0)
         buf_puts(out, ", served");
     const struct reply *resolved = reply_field(i, "resolved");
     if (resolved != NULL && resolved->n == 0)
@@ -114,14 +113,14 @@ static void write_weight(const struct reply *i, struct buf *out)
 static void write_lease(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "remaining", -1);
+    int64_t left = reply_field_number(i, "remaining_ms", -1);
     const char *file = reply_field_text(i, "file", "");
     if (file[0] != '\0') /* the instance comes from a service file or an etcd key, such as etcd:/svc/web/a */
         buf_printf(out, "%s%s", strncmp(file, "etcd:", 5) == 0 ? "" : "file ", file);
-    else if (reply_field(i, "remaining") == NULL)
+    else if (left < 0 && reply_field_number(i, "lease_ms", 0) > 0)
         buf_putc(out, '?'); /* the node that owns the lease is unreachable */
     else
-        buf_puts(out, left < 0 ? "permanent" : duration_format((uint64_t)left * 1000, text));
+        buf_puts(out, left < 0 ? "permanent" : duration_format(screen_whole_seconds_ms(left), text));
 }
 
 static void cell_names(struct screen_table *t, const struct reply *i, const char *field)
@@ -131,8 +130,8 @@ static void cell_names(struct screen_table *t, const struct reply *i, const char
     const struct reply *list = reply_field(i, field);
     for (size_t k = 0; list != NULL && k < list->n; k++) {
         const struct reply *item = &list->items[k];
-        const struct reply *name = item->type == REPLY_LIST && item->n > 0 ? &item->items[0] : item;
-        buf_printf(&text, "%s%s", k > 0 ? "," : "", name->type == REPLY_TEXT ? name->text : "?");
+        const struct reply *name = item->is_map ? reply_field(item, "name") : item;
+        buf_printf(&text, "%s%s", k > 0 ? "," : "", name != NULL && name->type == REPLY_TEXT ? name->text : "?");
     }
     screen_cell(t, buf_cstr(&text));
     buf_fini(&text);
@@ -209,7 +208,8 @@ static void write_checks(const struct reply *list, struct buf *out)
 static bool has_region(const struct reply *list)
 {
     for (size_t i = 0; i < list->n; i++)
-        if (reply_field(&list->items[i], "region") != NULL || reply_field(&list->items[i], "in_region") != NULL)
+        if (reply_field_text(&list->items[i], "region", NULL) != NULL ||
+            reply_field_text(&list->items[i], "in_region", NULL) != NULL)
             return true;
     return false;
 }
@@ -317,20 +317,18 @@ static void write_matches(const struct reply *list, bool is_host, struct buf *ou
     screen_table_fini(&t);
 }
 
-/* The server streams long lists and pads the array with a null for each entry that was removed meanwhile. */
-static void trim_nulls(struct reply *list)
-{
-    while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)
-        list->n--;
-}
-
+/* Appends the services that vanished because their last instance failed, as the HTTP API does. */
 static void append_expired(const struct cli *cli, struct reply *list)
 {
-    struct reply down, *items;
+    struct reply down;
     cli_fetch_optional(cli, "EXPLAIN", NULL, &down);
-    if (down.n > 0 && (items = realloc(list->items, (list->n + down.n) * sizeof(*items))) != NULL)
-        for (list->items = items; down.n > 0;)
-            items[list->n++] = down.items[--down.n];
+    struct reply *items = down.n > 0 ? realloc(list->items, (list->n + down.n) * sizeof(*items)) : NULL;
+    if (items != NULL) {
+        memcpy(items + list->n, down.items, down.n * sizeof(*items));
+        list->items = items;
+        list->n += down.n;
+        down.n = 0; /* The list owns the items now. */
+    }
     reply_fini(&down);
 }
 
@@ -351,7 +349,7 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    trim_nulls(&r);
+    reply_trim_padding(&r);
     if (!has_service && option == NULL)
         append_expired(cli, &r);
     bool is_cluster = has_service && r.n > 0 && owners_fetch(cli, a->operands[0], &r);

@@ -23,13 +23,12 @@ static void write_transcript(char *lines, struct buf *out)
 static int show_test(const struct cli *cli, const struct reply *r)
 {
     const struct reply *transcript = reply_field(r, "transcript");
-    bool is_delivered = reply_field_number(r, "delivered", 0) != 0;
+    bool is_delivered = reply_field_is_true(r, "delivered");
     const char *detail = reply_field_text(r, "reason", ""), *remedy = reply_field_text(r, "remedy", "");
     struct buf out;
     buf_init(&out, 0);
     if (cli->is_json) {
-        json_fields(&out, r);
-        buf_putc(&out, '\n');
+        json_value_line(&out, r);
     } else if (is_delivered) {
         buf_puts(&out, "delivered to ");
         screen_text(&out, detail);

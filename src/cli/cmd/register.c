@@ -48,7 +48,7 @@ static int register_once(struct cli *cli, const struct registration *r)
         struct json j = json_line(&out);
         json_text(&j, "service", r->service);
         json_text(&j, "id", id);
-        json_int(&j, "lease", reply.items[1].number);
+        json_int(&j, "lease_s", reply.items[1].number);
         json_int(&j, "revision", reply.items[2].number);
         json_line_end(&j);
     } else {

@@ -14,7 +14,7 @@ int cli_cmd_renew(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     if (cli->is_json)
-        printf("{\"lease\":%lld}\n", (long long)r.number);
+        printf("{\"lease_s\":%lld}\n", (long long)r.number);
     else if (r.number > 0)
         printf("renewed, lease %llds\n", (long long)r.number);
     else

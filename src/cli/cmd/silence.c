@@ -24,9 +24,9 @@ static void write_table(const struct reply *list, struct buf *out)
     screen_cell(&t, "REMAINING");
     screen_cell(&t, "NOTE");
     for (size_t i = 0; i < list->n; i++) {
+        int64_t remaining_ms = reply_field_number(&list->items[i], "remaining_ms", 0);
         screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
-        screen_cell(&t,
-                    duration_format_approx((uint64_t)reply_field_number(&list->items[i], "remaining", 0) * 1000, left));
+        screen_cell(&t, duration_format_approx(screen_whole_seconds_ms(remaining_ms), left));
         screen_cell(&t, reply_field_text(&list->items[i], "note", ""));
     }
     screen_table_write(&t, out);

@@ -8,39 +8,12 @@
 #include "cli/screen.h"
 #include "cli/stream.h"
 
-#define FRAME_FIELDS 10
-
 enum { KEY_FROM = 1 };
 
 const struct arg_row watch_options[] = {
     {KEY_FROM, 0, "from", "REVISION", "skip the initial snapshot and print only the changes after REVISION"},
     {0, 0, NULL, NULL, NULL},
 };
-
-/* Positions of the fields in a WATCH frame. */
-enum { AT_TYPE, AT_REVISION, AT_KIND, AT_SERVICE, AT_ID, AT_OLD, AT_NEW, AT_ADDRESS, AT_PORT, AT_TIME, AT_CHECK_TAGS };
-
-static bool has_check_tags(const struct reply *f)
-{
-    return f->n > AT_CHECK_TAGS && f->items[AT_CHECK_TAGS].type == REPLY_LIST;
-}
-
-static void write_json(const struct reply *f, struct buf *out)
-{
-    static const char *const names[FRAME_FIELDS] = {
-        NULL, "revision", "kind", "service", "id", "old", "new", "address", "port", "time_us",
-    };
-    struct json j = json_line(out);
-    for (size_t i = AT_REVISION; i < FRAME_FIELDS; i++) {
-        json_name(&j, names[i]);
-        json_value(&j, &f->items[i]);
-    }
-    if (has_check_tags(f)) {
-        json_name(&j, "check_tags");
-        json_value(&j, &f->items[AT_CHECK_TAGS]);
-    }
-    json_line_end(&j);
-}
 
 static void write_state(const char *state, bool has_color, struct buf *out)
 {
@@ -60,56 +33,44 @@ static void write_check_tags(const struct reply *tags, struct buf *out)
 }
 
 /* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". */
-static void write_text(const struct reply *f, struct buf *out)
+static void write_text(const struct reply *change, struct buf *out)
 {
     bool has_color = screen_has_color();
-    const char *old = f->items[AT_OLD].text, *new = f->items[AT_NEW].text;
-    screen_time(out, f->items[AT_TIME].number, false);
-    buf_printf(out, "  %-12s  ", f->items[AT_KIND].text);
-    screen_text(out, f->items[AT_SERVICE].text);
+    const char *old = reply_field_text(change, "old", "none");
+    const char *new = reply_field_text(change, "new", "none");
+    const struct reply *check_tags = reply_field(change, "check_tags");
+    screen_time(out, reply_field_number(change, "time_us", 0), false);
+    buf_printf(out, "  %-12s  ", reply_field_text(change, "kind", "?"));
+    screen_text(out, reply_field_text(change, "service", "?"));
     buf_putc(out, ' ');
-    screen_text(out, f->items[AT_ID].text);
+    screen_text(out, reply_field_text(change, "id", "?"));
     buf_puts(out, "  ");
-    screen_endpoint(out, f->items[AT_ADDRESS].text, f->items[AT_PORT].number);
+    screen_endpoint(out, reply_field_text(change, "address", "?"), reply_field_number(change, "port", 0));
     buf_puts(out, "  ");
     if (strcmp(old, "none") != 0 && strcmp(old, new) != 0) {
         write_state(old, has_color, out);
         buf_puts(out, " -> ");
     }
     write_state(strcmp(new, "none") == 0 ? "removed" : new, has_color, out);
-    if (has_check_tags(f))
-        write_check_tags(&f->items[AT_CHECK_TAGS], out);
+    if (check_tags != NULL)
+        write_check_tags(check_tags, out);
     buf_putc(out, '\n');
 }
 
-static bool is_change_frame(const struct reply *f)
-{
-    if (f->type != REPLY_LIST || f->n < FRAME_FIELDS)
-        return false;
-    for (size_t i = 0; i < FRAME_FIELDS; i++) {
-        bool is_number = i == AT_REVISION || i == AT_PORT || i == AT_TIME;
-        if (f->items[i].type != (is_number ? REPLY_NUMBER : REPLY_TEXT))
-            return false;
-    }
-    return true;
-}
-
-static int print_frame(const struct cli *cli, const struct reply *f)
+static int print_change(const struct cli *cli, const struct reply *change)
 {
     struct buf out;
-    if (!is_change_frame(f))
-        return CLI_OK; /* ignore the "live" marker and unknown frame types */
     buf_init(&out, 0);
     if (cli->is_json)
-        write_json(f, &out);
+        json_value_line(&out, change);
     else
-        write_text(f, &out);
+        write_text(change, &out);
     return cli_print(&out);
 }
 
 int cli_cmd_watch(struct cli *cli, struct args *a)
 {
-    struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .on_frame = print_frame};
+    struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .on_object = print_change};
     while (cli_next_option(cli, a) != NULL)
         snprintf(s.from, sizeof(s.from), "%s", a->value);
     int status = cli_check_operands(cli, a, 0, 1);

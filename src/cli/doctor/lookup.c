@@ -143,8 +143,8 @@ static void add_served(const struct doctor *d, struct buf *expected)
     if (client_open(&c, NULL) == 0 &&
         client_call(&c, argv, client_list_request(doctor_service_label(d, name), argv), &list, NULL) == 0) {
         for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
-            for (size_t k = 0;
-                 reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
+            for (size_t k = 0; reply_field_is_true(&list.items[i], "served") && k < sizeof(fields) / sizeof(fields[0]);
+                 k++)
                 add_addresses(reply_field(&list.items[i], fields[k]), expected);
         reply_fini(&list);
     }

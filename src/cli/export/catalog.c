@@ -48,11 +48,10 @@ static void collect_ports(struct catalog_scratch *p, const struct reply *list)
 {
     for (size_t i = 0; i < list->n && p->in.n_ports < ITEMS_MAX; i++) {
         const struct reply *port = &list->items[i];
-        if (port->n < 3)
-            continue;
         char *number = p->numbers[p->in.n_ports];
-        snprintf(number, NUMBER_TEXT_MAX, "%" PRId64 "/%.3s", port->items[1].number, text_of(&port->items[2]));
-        p->ports[p->in.n_ports++] = (struct port_input){text_of(&port->items[0]), number};
+        snprintf(number, NUMBER_TEXT_MAX, "%" PRId64 "/%.3s", reply_field_number(port, "number", 0),
+                 reply_field_text(port, "protocol", ""));
+        p->ports[p->in.n_ports++] = (struct port_input){reply_field_text(port, "name", ""), number};
     }
 }
 
@@ -74,13 +73,20 @@ static void collect_items(struct catalog_scratch *p, enum attribute_id id, const
         attribute_add(&p->in, &lists, id, text_of(&list->items[i]), text_of(&list->items[i + step - 1]));
 }
 
-/* Ignores a field that is missing or has the wrong type. */
+static enum reply_type reply_type_of(const struct attribute *a)
+{
+    if (a->is_repeatable)
+        return REPLY_LIST;
+    if (a->type == ATTR_STRING)
+        return REPLY_TEXT;
+    return a->type == ATTR_FLAG ? REPLY_BOOL : REPLY_NUMBER;
+}
+
+/* Ignores a field that is missing or null, or has the wrong type. */
 static void collect_attribute(struct catalog_scratch *p, enum attribute_id id, const struct reply *field)
 {
     const struct attribute *a = &attribute_table[id];
-    if (field == NULL || field->type != (a->is_repeatable         ? REPLY_LIST
-                                         : a->type == ATTR_STRING ? REPLY_TEXT
-                                                                  : REPLY_NUMBER))
+    if (field == NULL || field->type != reply_type_of(a))
         return;
     if (id == ATTRIBUTE_PORT)
         collect_ports(p, field);
@@ -136,7 +142,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
         .ports = p->ports,
         .checks = p->checks,
     };
-    int64_t lease_ms = reply_field_number(map, "lease_ms", 1000 * reply_field_number(map, "lease", 0));
+    int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
     p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
@@ -169,7 +175,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_i
     if (rc != 0)
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
-    out->is_served = reply_field_number(map, "served", 0) != 0;
+    out->is_served = reply_field_is_true(map, "served");
     return 0;
 }
 
@@ -345,31 +351,19 @@ static void names_sort(struct name_list *names)
 
 /* ── reading all services ── */
 
-/* An earlier server rejects the keyword, but does not redact either. */
-static bool knows_secrets_keyword(struct client *c)
-{
-    struct reply r;
-    if (client_call(c, (const char *const[]){"HELP", "LIST"}, 2, &r, NULL) != 0)
-        return true; /* The next request reports the error. */
-    bool is_known = r.n == 0 || strstr(text_of(&r.items[0]), "SECRETS") != NULL;
-    reply_fini(&r);
-    return is_known;
-}
-
 static int read_services(struct client *c, const struct name_list *names, const struct catalog_reader *reader,
                          struct err *e)
 {
     struct collection scratch = {NULL, 0, 0};
     struct buf requests;
     int rc = 0;
-    bool asks_secrets = reader->needs_secrets && knows_secrets_keyword(c);
     buf_init(&requests, 0);
     for (size_t at = 0; at < names->n && rc == 0;) {
         size_t end = names->n - at > BATCH_SIZE ? at + BATCH_SIZE : names->n;
         buf_reset(&requests);
         const char *argv[3];
         for (size_t i = at; i < end; i++)
-            if (asks_secrets)
+            if (reader->needs_secrets)
                 client_encode(&requests, (const char *const[]){"LIST", names->items[i], "SECRETS"}, 3);
             else
                 client_encode(&requests, argv, client_list_request(names->items[i], argv));

@@ -4,6 +4,7 @@
 
 #include "base/json.h"
 #include "http/http.h"
+#include "render/render.h"
 
 typedef enum http_outcome api_handler(struct http_call *call);
 api_handler api_events; /* events.c */
@@ -15,8 +16,8 @@ api_handler api_targets, api_endpoints;                    /* discovery.c */
 api_handler api_metrics, api_alive, api_ready, api_server; /* status.c */
 extern const struct metric_table service_metrics;          /* status.c */
 
-/* Writes the JSON member "states": the number of instances in each state. `s` may be NULL. */
-void api_write_states(struct json *j, const struct service *s);
+/* Returns the context in which objects are rendered for the call's client. */
+struct render_context api_context(const struct http_call *call);
 /* Starts an uncacheable JSON response with an X-Rollcall-Revision header. Returns false if out of memory; the handler
  * must then return HTTP_RESPONDED. */
 bool api_begin(struct http_call *call, struct json *j) MUST_CHECK;

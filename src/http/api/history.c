@@ -3,47 +3,41 @@
 #include <stdlib.h>
 
 #include "http/api/api.h"
-#include "notify/alert_json.h"
 #include "querylog/querylog.h"
+#include "render/event_cursor.h"
 
 #define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
 
-static bool is_visible(const struct http_call *call, const char *folded, const struct alert_event *n)
-{
-    return alert_event_matches(n, folded) && http_is_allowed(call, RIGHT_READ, n->service);
-}
-
 enum http_outcome api_history(struct http_call *call)
 {
-    const struct alert_tracker *events = call->server->alert_events;
-    const char *service = http_param(call, "service"), *count = http_param(call, "count");
-    char folded[SERVICE_NAME_MAX + 1] = "";
-    size_t limit = count != NULL ? strtoul(count, NULL, 10) : COUNT_DEFAULT, n = 0;
+    const struct render_context context = api_context(call);
+    const char *service = http_param(call, "service");
+    const char *count_text = http_param(call, "count");
+    uint64_t count = COUNT_DEFAULT;
+    struct event_cursor events;
     struct json j;
     struct err e;
-    if (service != NULL && service_name_check(service, &e) != 0)
-        return http_fail(call, 400, "%s", e.text);
-    if (service != NULL && !http_is_allowed(call, RIGHT_READ, service))
-        return http_fail(call, 403, "Permission denied");
-    if (count != NULL && (count[0] == '\0' || count[strspn(count, "0123456789")] != '\0'))
-        return http_fail(call, 400, "invalid count: expected a number");
-    if (service != NULL)
-        (void)label_fold(service, folded);
+    if (service != NULL) {
+        if (service_name_check(service, &e) != 0)
+            return http_fail(call, 400, "%s", e.text);
+        if (!http_is_allowed(call, RIGHT_READ, service))
+            return http_fail(call, 403, "Permission denied");
+    }
+    if (count_text != NULL) {
+        size_t n_digits = strspn(count_text, "0123456789");
+        if (n_digits == 0 || count_text[n_digits] != '\0')
+            return http_fail(call, 400, "invalid count: expected a number");
+        count = strtoull(count_text, NULL, 10);
+    }
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
-    for (const struct alert_event *x = alert_history_next(events, 0); x != NULL;
-         x = alert_history_next(events, x->number))
-        n += is_visible(call, folded, x);
-    json_open(&j, NULL, '[');
-    for (const struct alert_event *x = alert_history_next(events, 0); x != NULL;
-         x = alert_history_next(events, x->number)) {
-        if (!is_visible(call, folded, x) || n-- > limit)
-            continue;
-        json_open(&j, NULL, '{');
-        alert_event_json(&j, x);
-        json_close(&j, '}');
-    }
-    json_close(&j, ']');
+    struct writer w = writer_json(&j);
+    event_cursor_init(&events, service, false);
+    (void)event_cursor_seek_latest(&events, &context, count);
+    writer_open_array(&w, NULL);
+    while (event_cursor_next(&events, &context))
+        event_cursor_write(&events, &w);
+    writer_close_array(&w);
     return HTTP_RESPONDED;
 }
 

@@ -1,13 +1,23 @@
-/* Native API handlers that list services and instances, and drain or deregister an instance. The JSON fields match
- * those of LIST in rollcall-protocol(7), with lease times in milliseconds. */
+/* Native API handlers that list services, instances and overrides, and that drain, override or deregister. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "http/api/api.h"
 #include "http/consul/consul.h"
-#include "notify/alerts.h"
 #include "registry/override/override.h"
-#include "spec/spec_text.h"
+
+struct render_context api_context(const struct http_call *call)
+{
+    const struct http_server *s = call->server;
+    return (struct render_context){.registry = s->deps->registry,
+                                   .publisher = s->deps->publisher,
+                                   .host_instances = s->deps->host_instances,
+                                   .changelog = s->deps->changelog,
+                                   .alerts = s->alert_events,
+                                   .notify = s->notify,
+                                   .time = s->time,
+                                   .client = &call->access};
+}
 
 bool api_begin(struct http_call *call, struct json *j)
 {
@@ -22,47 +32,18 @@ bool api_begin(struct http_call *call, struct json *j)
 
 /* ── reading ── */
 
-static uint64_t until_ms(uint64_t now_ms, uint64_t then_ms)
-{
-    return then_ms > now_ms && then_ms != UINT64_MAX ? then_ms - now_ms : 0;
-}
-
-void api_write_states(struct json *j, const struct service *s)
-{
-    json_open(j, "states", '{');
-    for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
-        if (s->by_state[state] > 0)
-            json_uint(j, instance_state_name(state), s->by_state[state]);
-    json_close(j, '}');
-}
-
-/* `s` is NULL if no service of this name is registered. */
-static void service_members(struct json *j, const char *name, const struct service *s, uint64_t now_ms)
-{
-    json_text(j, "name", name);
-    json_uint(j, "registered", s != NULL ? s->n_registered : 0);
-    json_uint(j, "served", s != NULL ? service_served_count(s) : 0);
-    api_write_states(j, s);
-    json_uint(j, "revision", s != NULL ? s->revision : 0);
-    json_uint(j, "protection_ms", s != NULL ? until_ms(now_ms, service_protection_end_ms(s)) : 0);
-}
-
 static void list_service(struct http_call *call, struct json *j, struct service *s)
 {
-    json_open(j, NULL, '{');
-    service_members(j, s->name, s, call->server->time->now_ms);
-    json_close(j, '}');
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(j);
+    render_service(&w, &context, s);
 }
 
 static void list_down(struct http_call *call, struct json *j)
 {
-    const struct alert_event *x;
-    for (struct alert *at = NULL;
-         (x = alert_next_vanished(call->server->alert_events, &call->access, NULL, &at)) != NULL;) {
-        json_open(j, NULL, '{');
-        service_members(j, x->service, NULL, 0);
-        json_close(j, '}');
-    }
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(j);
+    render_vanished_services(&w, &context);
 }
 
 enum http_outcome api_services(struct http_call *call)
@@ -73,145 +54,28 @@ enum http_outcome api_services(struct http_call *call)
     return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
 }
 
-/* The checks that another node runs are listed without results. */
-static void write_checks(struct json *j, const struct http_call *call, const struct instance *i, uint64_t now_ms)
-{
-    const struct check_state unknown = {.since_ms = now_ms};
-    bool is_local = instance_n_checks(i) > 0, shows_body = http_is_allowed(call, RIGHT_WRITE, i->service->name);
-    char text[CHECK_SPEC_TEXT_MAX];
-    json_open(j, "checks", '[');
-    for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->spec->n_checks); k++) {
-        const struct check_state *c = is_local ? &i->checks->states[k] : &unknown;
-        const struct check_spec *spec = is_local ? &i->checks->specs[k] : &i->spec->more->checks[k];
-        json_open(j, NULL, '{');
-        json_text(j, "check", check_redact(spec, text));
-        if (spec->has_tag)
-            json_text(j, "tag", check_tag(spec, text));
-        json_text(j, "from", i->spec->n_checks > 0 ? "instance" : "service");
-        json_text(j, "status", check_status_name(c->status));
-        json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
-        json_text(j, "output", c->output == NULL ? "" : shows_body ? c->output : check_output_public(c->output, text));
-        json_close(j, '}');
-    }
-    json_close(j, ']');
-}
-
-static void write_ports(struct json *j, const struct instance_spec *d)
-{
-    json_open(j, "ports", '[');
-    for (uint16_t i = 0; i < d->n_ports; i++) {
-        json_open(j, NULL, '{');
-        json_text(j, "name", d->more->ports[i].name);
-        json_uint(j, "number", d->more->ports[i].number);
-        json_text(j, "protocol", d->more->ports[i].is_udp ? "udp" : "tcp");
-        json_close(j, '}');
-    }
-    json_close(j, ']');
-}
-
-/* Writes the owner node and the remaining lease time, if known here. The time is capped at the lease duration, because
- * a cluster node expires a lease slightly later than it granted. */
-static void write_lease_end(struct json *j, const struct instance *i, uint64_t now_ms)
-{
-    uint64_t left_ms = until_ms(now_ms, i->deadline_ms);
-    json_text(j, "owner", i->owner != NULL ? i->owner->name : NULL);
-    if (i->deadline_ms == UINT64_MAX)
-        json_text(j, "remaining_ms", NULL);
-    else
-        json_uint(j, "remaining_ms", left_ms < i->spec->lease_ms ? left_ms : i->spec->lease_ms);
-}
-
-/* Writes the resolved addresses of the instance's host name, and the reason if they are missing or may be stale. */
-static void write_host(struct json *j, const struct core_deps *deps, const struct instance *i)
-{
-    const struct host_addresses *a = registry_addresses(deps->registry, i);
-    char text[IP_ADDRESS_TEXT_MAX];
-    json_open(j, "resolved", '[');
-    for (unsigned n = 0; a != NULL && host_addresses_text(a, n, text) != NULL; n++)
-        json_text(j, NULL, text);
-    json_close(j, ']');
-    json_text(j, "unresolved", host_instances_error(deps->host_instances, i));
-}
-
 static void write_instance(struct http_call *call, struct json *j, struct instance *i)
 {
-    uint64_t now_ms = call->server->time->now_ms;
-    const struct core_deps *deps = call->server->deps;
-    char address[ADDRESS_TEXT_MAX];
-    json_open(j, NULL, '{');
-    if (call->route->run == api_host)
-        json_text(j, "service", i->service->name);
-    json_text(j, "id", i->spec->id);
-    json_text(j, "address", spec_address(i->spec, address));
-    json_uint(j, "port", i->spec->port);
-    json_text(j, "state", instance_state_name(i->state));
-    json_bool(j, "served", instance_is_served(i));
-    json_bool(j, "draining", i->is_draining);
-    json_uint(j, "state_remaining_ms", until_ms(now_ms, instance_state_end_ms(i)));
-    json_uint(j, "lease_ms", i->spec->lease_ms);
-    write_lease_end(j, i, now_ms);
-    json_uint(j, "registered_ms", now_ms > i->registered_ms ? now_ms - i->registered_ms : 0);
-    json_uint(j, "revision", i->revision);
-    json_text(j, "file", registry_file(deps->registry, i));
-    json_text(j, "in_region", publish_region_of(deps->publisher, i));
-    if (i->has_override) {
-        json_uint(j, "override_weight", instance_weight(i));
-        json_uint(j, "override_priority", instance_priority(i));
-    }
-    if (i->is_host_drained)
-        json_text(j, "host_drain", instance_drain_reason(i));
-    if (instance_is_overdue(i))
-        json_text(j, "overdue", checks_reason(i->checks, (char[CHECKS_REASON_MAX]){0}));
-    if (i->spec->has_host)
-        write_host(j, deps, i);
-    ATTRIBUTE_FOREACH (id)
-        if (id == ATTRIBUTE_PORT)
-            write_ports(j, i->spec);
-        else if (id != ATTRIBUTE_CHECK)
-            attribute_json(j, i->spec, id);
-    if (i->spec->n_check_tags > 0)
-        check_tags_json(j, i->spec);
-    write_checks(j, call, i, now_ms);
-    json_close(j, '}');
-}
-
-/* Writes the same data as the REGIONS command. In "answered_by", the region's own percentage comes first. */
-static void write_regions(struct json *j, struct publisher *p, const struct service *s)
-{
-    struct publish_shares regions = {.n = 0};
-    if (s != NULL)
-        publish_shares(p, s, &regions);
-    json_open(j, "regions", '[');
-    for (size_t i = 0; i < regions.n; i++) {
-        json_open(j, NULL, '{');
-        json_text(j, "region", publish_region_name(p, i));
-        json_uint(j, "served", regions.served[i]);
-        json_uint(j, "registered", regions.present[i]);
-        json_uint(j, "expected", regions.expected[i]);
-        json_open(j, "answered_by", '{');
-        for (size_t k = 0; regions.is_regional && k < regions.n; k++) {
-            size_t to = (i + k) % regions.n;
-            uint8_t share = regions.shares[i * regions.n + to];
-            if (share > 0)
-                json_uint(j, publish_region_name(p, to), spillover_percent(share));
-        }
-        json_close(j, '}');
-        json_close(j, '}');
-    }
-    json_close(j, ']');
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(j);
+    render_instance(&w, &context, i);
 }
 
 static void open_service(struct http_call *call, struct json *j)
 {
-    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    service_members(j, s != NULL ? s->name : call->args[0], s, call->server->time->now_ms);
-    json_open(j, "instances", '[');
+    const struct render_context context = api_context(call);
+    const struct service *s = registry_service(context.registry, call->args[0]);
+    struct writer w = writer_json(j);
+    render_service_fields(&w, &context, s != NULL ? s->name : call->args[0], s);
+    writer_open_array(&w, "instances");
 }
 
 static void close_service(struct http_call *call, struct json *j)
 {
-    json_close(j, ']');
-    write_regions(j, call->server->deps->publisher, registry_service(call->server->deps->registry, call->args[0]));
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(j);
+    writer_close_array(&w);
+    render_regions(&w, "regions", &context, registry_service(context.registry, call->args[0]));
 }
 
 enum http_outcome api_service(struct http_call *call)
@@ -231,8 +95,11 @@ enum http_outcome api_service(struct http_call *call)
 
 static void write_if_on_host(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (override_host_has(call->state, i))
-        write_instance(call, j, i);
+    if (!override_host_has(call->state, i))
+        return;
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(j);
+    render_host_instance(&w, &context, i);
 }
 
 enum http_outcome api_host(struct http_call *call)
@@ -250,16 +117,9 @@ enum http_outcome api_host(struct http_call *call)
 
 static void write_override(struct http_call *call, struct json *j, struct instance *i)
 {
-    const struct instance_spec *d = i->spec;
-    if (!http_is_allowed(call, RIGHT_READ, spec_meta(d, "service")))
-        return;
-    json_open(j, NULL, '{');
-    for (size_t k = 0; k < d->n_meta; k++)
-        if (override_number(&d->more->meta[k]) >= 0)
-            json_int(j, d->more->meta[k].key, override_number(&d->more->meta[k]));
-        else
-            json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
-    json_close(j, '}');
+    struct writer w = writer_json(j);
+    if (http_is_allowed(call, RIGHT_READ, spec_meta(i->spec, "service")))
+        render_override(&w, i->spec);
 }
 
 enum http_outcome api_overrides(struct http_call *call)

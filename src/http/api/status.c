@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "notify/alerts.h"
-#include "notify/notify.h"
 
 #define LABELLED_MAX 1000 /* services with their own series */
 
@@ -90,7 +89,6 @@ enum http_outcome api_server(struct http_call *call)
     const char *reason = s->app.not_ready_reason != NULL ? s->app.not_ready_reason(s->app.arg) : NULL;
     const struct dns_name *domain;
     char text[DNS_NAME_TEXT_MAX];
-    struct notify_silence silence;
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
@@ -112,17 +110,9 @@ enum http_outcome api_server(struct http_call *call)
         if (o->is_listed)
             json_text_named(&j, o->name, o->is_live ? "live" : o->is_down ? "down" : "disconnected");
     json_close(&j, '}');
-    json_open(&j, "silences", '[');
-    for (size_t i = 0; s->notify != NULL && notify_silence_at(s->notify, i, &silence); i++) {
-        if (!http_is_allowed(call, RIGHT_READ, silence.service))
-            continue;
-        json_open(&j, NULL, '{');
-        json_text(&j, "service", silence.service);
-        json_uint(&j, "until_us", silence.until_us);
-        json_text(&j, "note", silence.note);
-        json_close(&j, '}');
-    }
-    json_close(&j, ']');
+    const struct render_context context = api_context(call);
+    struct writer w = writer_json(&j);
+    render_silences(&w, "silences", &context);
     json_close(&j, '}');
     return HTTP_RESPONDED;
 }

@@ -13,8 +13,8 @@ function covers(pattern, service) {
   return new RegExp(`^${source}$`).test(fold(service))
 }
 
-function silence_line({service, until_us, note}) {
-  const left = duration((until_us - server.time_us) / 1000)
+function silence_line({service, remaining_ms, note}) {
+  const left = duration(remaining_ms)
   return h("li", {}, `Alerts for ${service} are silenced for ${left}${note ? `: ${note}` : "."}`)
 }
 

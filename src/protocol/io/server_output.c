@@ -36,7 +36,7 @@ static bool write_list(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
 
-    if (!listing_pump(c->client.listing, &c->server->shared, &w, budget))
+    if (!listing_pump(c->client.listing, &w, budget))
         return true;
     listing_free(c->client.listing);
     c->client.listing = NULL;

@@ -298,7 +298,7 @@ static bool continue_listing(struct protocol_fixture *w)
 {
     struct resp_writer out = writer(w);
 
-    if (!listing_pump(w->client.listing, &w->server, &out, OUTPUT_MAX / 2))
+    if (!listing_pump(w->client.listing, &out, OUTPUT_MAX / 2))
         return false;
     listing_free(w->client.listing);
     w->client.listing = NULL;

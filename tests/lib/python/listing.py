@@ -31,5 +31,11 @@ def check(server, service, id, index=0):
     return found["status"], found["output"]
 
 
+def transition(frame):
+    """The part of a WATCH frame that depends neither on the node nor on the time."""
+    change = pairs(frame[2])
+    return [*frame[:2], *(change[name] for name in ("kind", "service", "id", "old", "new"))]
+
+
 def ids(server, service):
     return {pairs(item)["id"] for item in server.call("LIST", service)}

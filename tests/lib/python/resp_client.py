@@ -105,6 +105,8 @@ class RespClient:
             return Error(rest)
         if kind == b":":
             return int(rest)
+        if kind == b"#":
+            return rest == "t"
         if kind == b"_" or rest == "-1":
             return None
         if kind == b"$":

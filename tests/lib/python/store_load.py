@@ -25,7 +25,8 @@ def description(version):
     words = (address, port, "TTL", f"{LEASE_S}s", "WEIGHT", weight, "PRIORITY", version % 100, "TAG", tag, "META", "v",
              version, "META", "filler", filler, "PORT", "metrics", port)
     shown = {"address": address, "port": port, "weight": weight, "priority": version % 100, "tags": [tag],
-             "meta": {"v": str(version), "filler": filler}, "ports": [["metrics", port, "tcp"]], "lease": LEASE_S}
+             "meta": {"v": str(version), "filler": filler}, "lease_ms": LEASE_S * 1000,
+             "ports": [["name", "metrics", "number", port, "protocol", "tcp"]]}
     return words, shown
 
 

@@ -2,10 +2,12 @@
 
 import json
 import os
+import socket
 import subprocess
 
 import pytest
 
+from cli_process import CliProcess
 from waiting import TIMEOUT_S
 
 REFUSED, USAGE, UNREACHABLE = 1, 2, 3
@@ -27,7 +29,7 @@ def test_register_is_seen_by_dns(server):
     assert s.ask("v2.web.service.local", "A") == ["10.0.0.5"]
     assert s.ask("10-0-0-5-8080.web.service.local", "TXT") == ['"zone=a=b"']
     [instance] = json.loads(s.cli("ls", "web", "--json").stdout)
-    assert instance["weight"] == 3 and instance["lease"] == 20 and instance["meta"] == {"zone": "a=b"}
+    assert instance["weight"] == 3 and instance["lease_ms"] == 20000 and instance["meta"] == {"zone": "a=b"}
     assert instance["ports"] == [{"name": "metrics", "number": 9100, "protocol": "tcp"}]
     assert instance["checks"][0]["output"] == "all is well" and instance["state"] == "passing"
     assert instance["region"] == "eu-1" and instance["region_addresses"] == {"office": "203.0.113.7"}
@@ -37,7 +39,7 @@ def test_register_is_seen_by_dns(server):
 def test_register_as_json(server):
     s = server()
     reply = json.loads(s.cli("--json", "register", "web", "2001:db8::1", "80", "--id", "a", "--ttl", "0").stdout)
-    assert reply["service"] == "web" and reply["id"] == "a" and reply["lease"] == 0 and reply["revision"] > 0
+    assert reply["service"] == "web" and reply["id"] == "a" and reply["lease_s"] == 0 and reply["revision"] > 0
     assert s.cli("register", "web", "10.0.0.1", "80", "--ttl", "0").stdout == "registered web 10-0-0-1-80, permanent\n"
 
 
@@ -45,7 +47,7 @@ def test_renew_and_deregister_of_known_and_unknown_instances(server):
     s = server(options={"registry.lease_default": "30s"})
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.cli("renew", "web", "10-0-0-1-80").stdout == "renewed, lease 30s\n"
-    assert json.loads(s.cli("renew", "web", "10-0-0-1-80", "--json").stdout) == {"lease": 30}
+    assert json.loads(s.cli("renew", "web", "10-0-0-1-80", "--json").stdout) == {"lease_s": 30}
     assert s.cli("deregister", "web", "10-0-0-1-80").stdout == "deregistered\n"
     done = s.cli("deregister", "web", "10-0-0-1-80")
     assert done.stdout == "instance 10-0-0-1-80 of service web was not registered\n"
@@ -71,7 +73,7 @@ def test_drain_removes_from_dns_and_off_restores(server):
     assert s.ask("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
-    assert "safe_in" in json.loads(s.cli("drain", "web", "10-0-0-1-80", "--json").stdout)
+    assert "safe_s" in json.loads(s.cli("drain", "web", "10-0-0-1-80", "--json").stdout)
     assert s.cli("drain", "--off", "--wait", "web", "a", check=False).returncode == USAGE
 
 
@@ -104,7 +106,7 @@ def test_ls_aligns_columns_and_shows_unhealthy_instances(server):
         "\n"
         "10-0-0-2-8080  critical  ttl 1h  no?[31m disk\n")
     services = json.loads(s.cli("ls", "--json").stdout)
-    assert [x["name"] for x in services] == ["api", "user_service"] and services[1]["critical"] == 1
+    assert [x["name"] for x in services] == ["api", "user_service"] and services[1]["states"]["critical"] == 1
     assert s.cli("ls", "nobody").stderr == "no instances of nobody; see `rollcall explain`\n"
 
 
@@ -209,3 +211,18 @@ def test_wrong_port_is_diagnosed(server):
         done = plain("-s", address, "--timeout", "1s", "ls")
         assert done.returncode == UNREACHABLE and done.stderr.startswith(f"rollcall: rollcalld at {address}: ")
         assert "; check that this is the registration port (default: 5380)" in done.stderr
+
+
+@pytest.mark.parametrize("hello, message", [
+    (b"%2\r\n+version\r\n+9.0\r\n+rollcall_protocol\r\n:2\r\n",
+     "speaks protocol version 2, but this client speaks version 1; use the client of rollcall 9.0"),
+    (b"%1\r\n+server\r\n+redis\r\n", "is not rollcalld"),
+    (b"-ERR unknown command\r\n", "rejected HELLO: ERR unknown command")])
+def test_unknown_protocol_is_refused_before_any_request(server, hello, message):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        with CliProcess(server(), "deregister", "web", "a", registry=address) as cli, listener.accept()[0] as peer:
+            assert b"HELLO" in peer.recv(4096)
+            peer.sendall(hello)
+            assert cli.end() == 3 and message in cli.stderr()
+            assert peer.recv(4096) == b""

@@ -304,9 +304,9 @@ def test_import_with_dry_run_json_and_ttl(server):
     done = s.cli("import", s.path("good.json"), "--json")
     assert json.loads(done.stdout) == {"event": "imported", "file": s.path("good.json"), "instances": 2, "leased": 1,
                                        "refused": 0}
-    assert [i["lease"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 600]
+    assert [i["lease_ms"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 600000]
     s.cli("import", s.path("good.json"), "--ttl", "0")
-    assert [i["lease"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 0]
+    assert [i["lease_ms"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 0]
 
 
 def test_import_reports_rejected_lines_and_continues(server):

@@ -18,7 +18,7 @@ def test_default(server, options, timeout):
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", *options) as client:
         client.wait_line("registered")
         assert json.loads(s.cli("ls", "web", "--json").stdout)[0].get("renew_timeout") == timeout
-    assert "renew_timeout" not in s.cli("ls", "once", "--json").stdout
+    assert json.loads(s.cli("ls", "once", "--json").stdout)[0]["renew_timeout"] is None
 
 
 def test_silent_client_leaves_dns_and_returns(server):

@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from dns_client import DnsClient
-from listing import listed
+from listing import listed, transition
 from ports import free_ports
 from resp_client import RespClient, encode
 from rollcall_server import LEASE_S, Server
@@ -95,7 +95,7 @@ def test_instances_outlive_their_node(cluster):
         time.sleep(0.5)
         return True
 
-    wait_until(lambda: keeps_serving() and {f.get("owner", "self") for f in listed(c[1], "web")} == {"self", "n2"})
+    wait_until(lambda: keeps_serving() and {f["owner"] or "self" for f in listed(c[1], "web")} == {"self", "n2"})
     stays(keeps_serving, 9, "the instances outlive their initial lease")
     assert [n["live"] for n in nodes(c[1]) if n["name"] == "n0"] in ([], [0])
 
@@ -109,7 +109,7 @@ def test_stopped_node_hands_over_immediately(cluster):
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     c.wait_answer("web", ["10.0.0.1"])
     c[0].stop()
-    wait_until(lambda: "remaining" in listed(c[1], "web")[0], what="the other node has taken over")
+    wait_until(lambda: listed(c[1], "web")[0]["owner"] is None, what="the other node has taken over")
 
 
 def test_restarted_node_finds_its_instances(cluster):
@@ -220,7 +220,7 @@ def test_status_and_ls_cover_all_nodes(cluster):
     assert re.search(r"^10-0-0-1-80 .* \d+[hms]\w* .* n0$", shown, re.M), shown
     assert re.search(r"^10-0-0-1-80 +warning +ttl 1h +slow today$", shown, re.M), shown
     entry = json.loads(c[1].cli("--json", "ls", "web").stdout)[0]
-    assert entry["owner"] == "n0" and entry["remaining"] > 0
+    assert entry["owner"] == "n0" and entry["remaining_ms"] > 0
     status = wait_until(lambda: members(c[1]), what="the etcd members are listed")
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
     assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
@@ -285,13 +285,13 @@ def test_changes_have_the_same_revisions_everywhere(cluster):
             c[i % 2].call("REGISTER", "web", f"10.0.0.{i}", 80)
         c[0].call("DRAIN", "web", "10-0-0-1-80")
         c[1].call("DEREGISTER", "web", "10-0-0-0-80")
-        seen = [[client.read()[:7] for _ in range(7)] for client in (a, b)]
+        seen = [[transition(client.read()) for _ in range(7)] for client in (a, b)]
     assert seen[0] == seen[1]
     revisions = [frame[1] for frame in seen[0]]
     assert revisions == sorted(set(revisions))
     with RespClient((c[1].registry_host, c[1].registry_port)) as b:  # a watch can resume on another node
         assert b.call("WATCH", "FROM", revisions[4]) == "OK"
-        assert [b.read()[:7] for _ in range(2)] == seen[0][5:]
+        assert [transition(b.read()) for _ in range(2)] == seen[0][5:]
         assert b.read() == ["live", revisions[-1]]
 
 

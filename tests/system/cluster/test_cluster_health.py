@@ -8,7 +8,7 @@ import pytest
 
 import hosts
 from http_client import ask
-from listing import pairs
+from listing import pairs, transition
 from resp_client import RespClient
 from waiting import wait_until
 
@@ -100,7 +100,7 @@ def test_results_apply_while_etcd_accepts_no_writes(cluster, listen, fault):
         first.close()
         new_index, passing = consul_passing(b, index)
         assert new_index > index and passing == [y]
-        assert watcher.read()[5:7] == ["passing", "critical"]
+        assert transition(watcher.read())[5:7] == ["passing", "critical"]
     c.wait_answer("web", [y])
     if fault == "quota":
         wait_until(lambda: ask(a, "GET", "/readyz")[0] == ask(b, "GET", "/readyz")[0] == 503)

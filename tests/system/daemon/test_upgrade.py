@@ -80,7 +80,7 @@ def test_remaining_lease_time_is_preserved(server, store):
     s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
 
     def left(id):
-        return instance(s, "web", id)["remaining"]
+        return instance(s, "web", id)["remaining_ms"] / 1000
 
     with RespClient((s.registry_host, s.registry_port)) as client:
         client.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "TTL", "1h", "SESSION")

@@ -231,7 +231,7 @@ def test_closing_a_large_session_does_not_stall_the_server(server):
             assert c.call("PING") == "PONG"
             worst = max(worst, cpu_seconds(s.pid) - before)
             last = (c.call("LIST", "web") or [None])[-1]  # excluded from the measurement
-            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining"] <= 5  # None: already expired
+            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining_ms"] <= 5000  # None: expired
     assert worst < 1
 
 

@@ -284,12 +284,12 @@ def test_list_returns_services_and_instances(server):
     r.execute_command("REGISTER", "db", "10.0.0.6", 5432, "TTL", "0")
     services = [pairs(x) for x in r.execute_command("LIST")]
     assert [x["name"] for x in services] == ["web", "db"]
-    assert services[0]["served"] == services[0]["passing"] == services[0]["registered"] == 1
+    assert services[0]["served"] == services[0]["registered"] == 1 and services[0]["states"] == ["passing", 1]
     (web,) = [pairs(x) for x in r.execute_command("LIST", "WEB")]
     assert web["address"] == "10.0.0.5,2001:db8::1" and web["tags"] == ["t"] and web["meta"] == ["k", "v"]
-    assert web["ports"] == [["m", 9, "udp"]] and 0 < web["remaining"] <= LEASE_S
+    assert web["ports"] == [["name", "m", "number", 9, "protocol", "udp"]] and 0 < web["remaining_ms"] <= LEASE_S * 1000
     (db,) = [pairs(x) for x in r.execute_command("LIST", "db")]
-    assert db["lease"] == 0 and db["remaining"] is None
+    assert db["lease_ms"] == 0 and db["remaining_ms"] is None
 
 
 def test_all_commands_are_documented(server):

@@ -1,15 +1,16 @@
 """WATCH over sockets: snapshot, stream, resumption, slow readers, many watchers."""
 
+from listing import pairs
 from memory import MEASURED, resident_kb
 from resp_client import Push, RespClient
 from rollcall_server import LEASE_S
 from waiting import wait_until
 
-FIELDS = ["type", "revision", "kind", "service", "id", "old", "new", "address", "port", "time_us"]
-
 
 def frame(value):
-    return dict(zip(FIELDS, value))
+    kind, revision, change = value
+    assert pairs(change)["revision"] == revision
+    return {"type": kind, **pairs(change)}
 
 
 def connect(s, **kw):
@@ -68,11 +69,11 @@ def test_requests_on_a_watching_connection(server):
         assert c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[0] == "a"
         assert c.call("WATCH", "web") == "OK"
         snapshot, live = c.read(), c.read()
-        assert isinstance(snapshot, Push) and snapshot[4] == "a"
+        assert isinstance(snapshot, Push) and frame(snapshot)["id"] == "a"
         assert live == ["live", revision_of(s)]
         assert c.call("RENEW", "web", "a") == LEASE_S
         s.call("DRAIN", "web", "a")
-        assert c.read()[6] == "draining"
+        assert frame(c.read())["new"] == "draining"
         assert c.call("PING") == "PONG"
 
 

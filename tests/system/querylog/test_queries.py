@@ -114,6 +114,8 @@ def test_rankings_fail_without_the_list_of_nodes():
         command = [os.environ["ROLLCALL"], "-s", f"127.0.0.1:{listener.getsockname()[1]}", "queries", "--top"]
         with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
             with listener.accept()[0] as connection:
+                assert b"HELLO" in connection.recv(4096)
+                connection.sendall(b"%1\r\n+rollcall_protocol\r\n:1\r\n")
                 assert b"INFO" in connection.recv(4096)
                 connection.sendall(b"-ERR out of memory\r\n")
                 errors = process.communicate(timeout=TIMEOUT_S)[1]

@@ -14,7 +14,7 @@ SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG"
            "PORT": ["stats", "9/udp"],
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
            "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"]}
-VOLATILE = ("remaining", "registered", "revision", "state", "served")
+VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served")
 
 
 def register(s, without=None):
@@ -73,7 +73,7 @@ def test_http_api(server):
     with urllib.request.urlopen(f"http://{s.http}/v1/services/web", timeout=20) as response:
         [instance] = json.load(response)["instances"]
     instance["checks"] = [check["check"] for check in instance["checks"]]
-    expected = {key: value for key, value in listed(s).items() if key not in (*VOLATILE, "lease", "state_remaining")}
+    expected = {key: value for key, value in listed(s).items() if key not in VOLATILE}
     assert {key: instance.get(key) for key in expected} == expected
 
 
@@ -84,7 +84,7 @@ def test_service_file(server):
     static = server(files={"web.json": text}, options={"registry.services_dir": "{folder}"})
     imported.cli("import", static.path("web.json"))
     assert listed(imported) == listed(s)
-    assert {**listed(static), "file": None} == {**listed(s), "file": None, "lease": 0, "lease_ms": 0}
+    assert {**listed(static), "file": None} == {**listed(s), "file": None, "lease_ms": 0}
 
 
 def test_cluster(server, cluster):

@@ -5,6 +5,7 @@ import json
 import pytest
 from certificates import reload
 from http_client import ask, register
+from listing import listed
 from ports import free_port
 from waiting import wait_until
 
@@ -32,7 +33,7 @@ def override(s, other):
     s.cli("set", "WEB", "A", "--weight", 7)
     assert json.loads(other.cli("set", "--json", "web", "a", "--priority", 2).stdout) == {"override": "set"}
     for node in (s, other):
-        assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_in":5}\n'
+        assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_s":5}\n'
 
 
 def undo(s):
@@ -303,7 +304,7 @@ def test_cluster(cluster):
     assert served(c[0]) == served(c[1]) == {"a": (2, 7)}
     assert "weight=7" in c[0].cli("events").stdout
     c[0].stop()
-    wait_until(lambda: "owner" not in str(c[1].call("LIST", "web")))
+    wait_until(lambda: all(row["owner"] is None for row in listed(c[1], "web")))
     c[0].start()
     assert served(c[0]) == served(c[1]) == {"a": (2, 7)}
     undo(c[0])

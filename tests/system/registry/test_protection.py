@@ -42,7 +42,7 @@ def test_mass_expiry_starts_protection_mode(server):
     wait_until(lambda: ede_text(s) == "protection mode: 10 registered, 0 passing, 10 served", what="protection starts")
     assert sorted(s.ask(WEB)) == ALL
     assert 1 <= s.query(WEB).answer[0].ttl <= 5
-    assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining"] <= 3600
+    assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining_ms"] <= 3600000
     assert info(s, "services_protected") == 1 and info(s, "protections_total") == 1 and info(s, "state_lost") == N
     listing = s.cli("ls").stdout
     assert re.search(r"web +10 +10 +10 lost, protection mode for (1h|\d+[ms])", listing), listing
@@ -101,11 +101,11 @@ def test_flapping_instance_is_suppressed(server):
         s.call("REPORT", "web", "a", "PASSING")
         s.call("REPORT", "web", "a", "CRITICAL")
     s.call("REPORT", "web", "a", "PASSING")
-    assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_remaining"] <= 8
+    assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_remaining_ms"] <= 8000
     assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
     assert info(s, "flap_suppressions_total") == 1 and info(s, "state_held") == 1
     s.wait_log('new=held reason="flapping, consecutive suppression 1')
     stays(lambda: s.ask(WEB) == [], 1.0, "the suppressed instance is not served")
     wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="flap suppression ends")
     s.call("REPORT", "web", "a", "CRITICAL")
-    assert instance(s, "web", "a")["state_remaining"] in range(9, 17)  # twice as long
+    assert 8000 < instance(s, "web", "a")["state_remaining_ms"] <= 16000  # twice as long

@@ -67,7 +67,7 @@ def test_files_are_loaded_before_the_first_query(site):
     assert addresses(s, "main.db") == ["10.0.0.7"]
     assert info(s) == (2, 0, 3)
     one = listed(s, "db")["d1"]
-    assert (one["file"], one["remaining"], one["weight"]) == ("db.json", None, 3)
+    assert (one["file"], one["remaining_ms"], one["weight"]) == ("db.json", None, 3)
     assert "file db.json" in s.cli("ls", "db").stdout
     assert json.loads(s.cli("--json", "ls", "web").stdout)[0]["file"] == "web.json"
 
@@ -223,7 +223,7 @@ def test_file_takes_precedence_over_registration(site):
     wait_for(s, "web", [])
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x")
     assert addresses(s, "web") == ["10.0.0.1"]
-    assert "file" not in listed(s, "web")["x"]
+    assert listed(s, "web")["x"]["file"] is None
 
 
 def test_run_accepts_only_a_matching_static_instance(site):

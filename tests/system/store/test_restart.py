@@ -148,12 +148,12 @@ def test_registry_contents_are_preserved(store_server, kill):
     restart(s, LEASE_S // 2, kill)
     assert s.redis().info("registry")["revision"] >= revision
     assert [x[1] for x in s.call("LIST")] == services == ["Web_1", "web"]
-    shown = ("id", "address", "port", "state", "weight", "priority", "tags", "meta", "ports", "lease", "checks")
+    shown = ("id", "address", "port", "state", "weight", "priority", "tags", "meta", "ports", "lease_ms", "checks")
     for old, new in zip(before + full, rows(s) + rows(s, "web-1"), strict=True):
         assert {k: new[k] for k in shown} == {k: old[k] for k in shown}
         # The lease restarts in full. It would be 150 s shorter if the downtime counted.
-        assert new["remaining"] is None if new["id"] == "forever" \
-            else new["lease"] - 100 < new["remaining"] <= new["lease"]
+        assert new["remaining_ms"] is None if new["id"] == "forever" \
+            else new["lease_ms"] - 100000 < new["remaining_ms"] <= new["lease_ms"]
     assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
     assert state(s, "web", "i3") == "draining"
     with pytest.raises(Exception, match="is blocked from re-registering for"):
@@ -188,7 +188,7 @@ def test_unrenewed_leases_expire_after_a_restart(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "4s")
     restart(s)
-    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining"] <= 4
+    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining_ms"] <= 4000
     wait_until(lambda: instance(s, "web", "a") is None)
     restart(s)
     assert instance(s, "web", "a") is None

@@ -1,6 +1,7 @@
 /* Tests which request the client sends to keep an instance registered. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,18 +15,33 @@
 
 #include "cli/keepalive.h"
 
+/* Accepts one connection and answers its HELLO. Replaces the listening socket in *arg with the connection. */
+static void *accept_and_greet(void *arg)
+{
+    static const char hello[] = "%1\r\n+rollcall_protocol\r\n:1\r\n";
+    int *fd = arg;
+    char request[64];
+    *fd = accept(*fd, NULL, NULL);
+    if (recv(*fd, request, sizeof(request), 0) > 0)
+        (void)!write(*fd, hello, strlen(hello));
+    return NULL;
+}
+
 /* Connects the client to a temporary Unix socket at `address` and returns the server's end of the connection. */
 static int connect_client(struct keepalive *k, struct sockaddr_un *address)
 {
     struct err e = {.code = 0};
     char directory[] = "/tmp/rollcall-XXXXXX";
+    pthread_t server;
     assert_non_null(mkdtemp(directory));
     snprintf(address->sun_path, sizeof(address->sun_path), "%s/socket", directory);
     int listener = socket(AF_UNIX, SOCK_STREAM, 0);
+    int fd = listener;
     assert_int_equal(bind(listener, (struct sockaddr *)address, sizeof(*address)), 0);
     assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(pthread_create(&server, NULL, accept_and_greet, &fd), 0);
     assert_int_equal(client_open(&k->client, &e), 0);
-    int fd = accept(listener, NULL, NULL);
+    assert_int_equal(pthread_join(server, NULL), 0);
     close(listener);
     unlink(address->sun_path);
     rmdir(directory);

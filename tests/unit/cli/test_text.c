@@ -98,25 +98,24 @@ static void assert_json(const char *resp, const char *expected)
     reply_source_init(&s, text_read, &text);
     assert_int_equal(reply_read(&s, &r, NULL), 0);
     buf_init(&out, 0);
-    json_fields(&out, &r);
+    struct json j = json_begin(&out, false);
+    json_value(&j, &r);
     assert_string_equal(buf_cstr(&out), expected);
     buf_fini(&out);
     reply_fini(&r);
 }
 
-static void fields_become_an_object(void **state)
+static void replies_keep_their_types(void **state)
 {
-    assert_json("*0\r\n", "{}");
-    assert_json("*6\r\n+id\r\n+a\"b\r\n+left\r\n$-1\r\n+n\r\n:-1\r\n", "{\"id\":\"a\\\"b\",\"left\":null,\"n\":-1}");
-    assert_json("*4\r\n+tags\r\n*2\r\n+a\r\n+b\r\n+meta\r\n*2\r\n+k\r\n+v\r\n",
+    assert_json("%0\r\n", "{}");
+    assert_json("*0\r\n", "[]");
+    assert_json("%3\r\n+id\r\n+a\"b\r\n+left\r\n_\r\n+n\r\n:-1\r\n", "{\"id\":\"a\\\"b\",\"left\":null,\"n\":-1}");
+    assert_json("%2\r\n+served\r\n#t\r\n+draining\r\n#f\r\n", "{\"served\":true,\"draining\":false}");
+    assert_json("%2\r\n+tags\r\n*2\r\n+a\r\n+b\r\n+meta\r\n%1\r\n+k\r\n+v\r\n",
                 "{\"tags\":[\"a\",\"b\"],\"meta\":{\"k\":\"v\"}}");
-    assert_json("*2\r\n+region_addresses\r\n*2\r\n+eu\r\n+10.0.0.1\r\n",
-                "{\"region_addresses\":{\"eu\":\"10.0.0.1\"}}");
-    assert_json("*2\r\n+ports\r\n*1\r\n*3\r\n+m\r\n:9\r\n+udp\r\n",
-                "{\"ports\":[{\"name\":\"m\",\"number\":9,\"protocol\":\"udp\"}]}");
-    assert_json("*2\r\n+checks\r\n*2\r\n*2\r\n+status\r\n+passing\r\n*0\r\n",
+    assert_json("%1\r\n+checks\r\n*2\r\n%1\r\n+status\r\n+passing\r\n%0\r\n",
                 "{\"checks\":[{\"status\":\"passing\"},{}]}");
-    assert_json("*2\r\n+new\r\n*1\r\n*2\r\n+a\r\n:1\r\n", "{\"new\":[[\"a\",1]]}");
+    assert_json("%1\r\n+meta\r\n*1\r\n*2\r\n+a\r\n:1\r\n", "{\"meta\":[[\"a\",1]]}"); /* A name implies no type. */
 }
 
 /* ── Command-line parsing ── */
@@ -214,7 +213,7 @@ int main(void)
         cmocka_unit_test(colors_do_not_affect_column_width),
         cmocka_unit_test(control_characters_are_sanitized),
         cmocka_unit_test(each_address_has_its_port),
-        cmocka_unit_test(fields_become_an_object),
+        cmocka_unit_test(replies_keep_their_types),
         cmocka_unit_test(options_and_arguments_can_be_mixed),
         cmocka_unit_test(posixly_correct_has_no_effect),
         cmocka_unit_test(invalid_options_are_rejected),

@@ -93,9 +93,10 @@ static void silences_are_listed(void **state)
     expect("SILENCE Db-* 2h \"a move\"\n", "+OK\r\n");
     expect("SILENCE web 30\n", "+OK\r\n");
     f.time.wall_us += 9000000;
-    expect("SILENCE\n", "*2\r\n%3\r\n" FIELD("$7\r\nservice", "$4\r\ndb-*") FIELD("$9\r\nremaining", ":7191")
-                            FIELD("$4\r\nnote", "$6\r\na move") "%3\r\n" FIELD("$7\r\nservice", "$3\r\nweb")
-                                FIELD("$9\r\nremaining", ":21") FIELD("$4\r\nnote", "$0\r\n"));
+    expect("SILENCE\n",
+           "*2\r\n%4\r\n$7\r\nservice\r\n$4\r\ndb-*\r\n$8\r\nuntil_us\r\n:1700007200000000\r\n$12\r\n"
+           "remaining_ms\r\n:7191000\r\n$4\r\nnote\r\n$6\r\na move\r\n%4\r\n$7\r\nservice\r\n$3\r\nweb\r\n$8\r\n"
+           "until_us\r\n:1700000030000000\r\n$12\r\nremaining_ms\r\n:21000\r\n$4\r\nnote\r\n$0\r\n\r\n");
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG missing duration; example:");
@@ -117,18 +118,19 @@ static void register_accepts_every_option(void **state)
                  "k2 \"v 2\" "
                  "PORT http 80 PORT stats 9/udp CHECK \"ttl 15s\"\n",
                  "*3\r\n$1\r\na\r\n:300\r\n");
-    expect(
-        "LIST web\n",
-        "*1\r\n*34\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n:8080\r\n"
-        "$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$15\r\nstate_remaining\r\n:0\r\n$6\r\nweight\r\n:3\r\n$"
-        "8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n$2\r\nv1\r\n$4\r\nblue\r\n"
-        "$4\r\nmeta\r\n*4\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nk2\r\n$3\r\nv 2\r\n"
-        "$5\r\nports\r\n*2\r\n*3\r\n$4\r\nhttp\r\n:80\r\n$3\r\ntcp\r\n*3\r\n$5\r\nstats\r\n:9\r\n$3\r\nudp\r\n"
-        "$5\r\nlease\r\n:300\r\n$8\r\nlease_ms\r\n:300000\r\n$9\r\nremaining\r\n:300\r\n$10\r\nregistered\r\n:0\r\n"
-        "$8\r\nrevision\r\n:1001\r\n"
-        "$6\r\nchecks\r\n*1\r\n*10\r\n$5\r\ncheck\r\n$7\r\nttl "
-        "15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\nnone\r\n$5\r\nsince\r\n:0\r\n"
-        "$6\r\noutput\r\n$-1\r\n");
+    expect("LIST web\n",
+           "*1\r\n*54\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n"
+           ":8080\r\n$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$8\r\ndraining\r\n:0\r\n$18\r\n"
+           "state_remaining_ms\r\n:0\r\n$8\r\nlease_ms\r\n:300000\r\n$5\r\nowner\r\n$-1\r\n$12\r\n"
+           "remaining_ms\r\n:300000\r\n$13\r\nregistered_ms\r\n:0\r\n$8\r\nrevision\r\n:1001\r\n$4\r\nfile\r\n"
+           "$-1\r\n$9\r\nin_region\r\n$-1\r\n$6\r\nweight\r\n:3\r\n$8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n"
+           "$2\r\nv1\r\n$4\r\nblue\r\n$4\r\nmeta\r\n*4\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nk2\r\n$3\r\nv 2\r\n$5\r\n"
+           "ports\r\n*2\r\n*6\r\n$4\r\nname\r\n$4\r\nhttp\r\n$6\r\nnumber\r\n:80\r\n$8\r\nprotocol\r\n$3\r\n"
+           "tcp\r\n*6\r\n$4\r\nname\r\n$5\r\nstats\r\n$6\r\nnumber\r\n:9\r\n$8\r\nprotocol\r\n$3\r\nudp\r\n"
+           "$6\r\nauthor\r\n$-1\r\n$6\r\nregion\r\n$-1\r\n$16\r\nregion_addresses\r\n*0\r\n$4\r\nnode\r\n$-1\r\n"
+           "$5\r\nbound\r\n:0\r\n$6\r\nclient\r\n$-1\r\n$13\r\nrenew_timeout\r\n$-1\r\n$6\r\nchecks\r\n*1\r\n"
+           "*10\r\n$5\r\ncheck\r\n$7\r\nttl 15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\n"
+           "none\r\n$8\r\nsince_ms\r\n:0\r\n$6\r\noutput\r\n$0\r\n\r\n");
     expect("REPORT web a PASSING \"all is well\"\n", "+OK\r\n");
     expect_has("LIST web\n", "$5\r\nstate\r\n$7\r\npassing\r\n");
     expect_has("LIST web\n", "$11\r\nall is well\r\n");
@@ -139,10 +141,10 @@ static void regions_are_validated_and_listed(void **state)
     expect_start(
         "REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n",
         "*3\r\n");
-    expect_has("LIST web\n", "*1\r\n*38\r\n");
+    expect_has("LIST web\n", "*1\r\n*54\r\n");
     expect_has("LIST web\n", "$6\r\nregion\r\n$10\r\neu-west-1a\r\n"
                              "$16\r\nregion_addresses\r\n*4\r\n$6\r\noffice\r\n$11\r\n203.0.113.7\r\n"
-                             "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$5\r\nlease\r\n");
+                             "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$4\r\nnode\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a REGION a/b\n", "-BADARG invalid region \"a/b\": expected 1 to 63 ");
     expect_start("REGISTER web 10.0.0.5 80 ID a ADDR office\n",
                  "-BADARG argument 6: ADDR requires a value: ADDR region address");
@@ -153,14 +155,14 @@ static void lease_is_reported_in_whole_seconds(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 1500ms\n", "*3\r\n$1\r\na\r\n:2\r\n:1001\r\n");
     protocol_advance(&f, 1000);
-    expect_has("LIST web\n", "$9\r\nremaining\r\n:1\r\n");
+    expect_has("LIST web\n", "$12\r\nremaining_ms\r\n:500\r\n");
     expect("RENEW web a\n", ":2\r\n");
 }
 
 static void permanent_instances_have_no_expiry(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 0\n", "*3\r\n$1\r\na\r\n:0\r\n:1001\r\n");
-    expect_has("LIST web\n", "$5\r\nlease\r\n:0\r\n$8\r\nlease_ms\r\n:0\r\n$9\r\nremaining\r\n$-1\r\n");
+    expect_has("LIST web\n", "$8\r\nlease_ms\r\n:0\r\n$5\r\nowner\r\n$-1\r\n$12\r\nremaining_ms\r\n$-1\r\n");
     f.options.allow_permanent = false;
     expect_start("REGISTER web 10.0.0.6 80 TTL 0\n", "-BADARG TTL 0 (permanent) needs allow_permanent");
 }
@@ -171,14 +173,12 @@ static void services_are_listed_with_their_states(void **state)
     expect_start("REGISTER User_Service 10.0.0.5 80 ID a\nREGISTER user-service 10.0.0.6 80 CHECK \"ttl 5s\"\n",
                  "*3\r\n");
     expect("LIST\n",
-           "*1\r\n*26\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
-           "$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$7\r\nwarning\r\n:0\r\n$8\r\ncritical\r\n:0\r\n$"
-           "8\r\ndraining\r\n:0\r\n"
-           "$11\r\nmaintenance\r\n:0\r\n$4\r\nheld\r\n:0\r\n$4\r\nlost\r\n:0\r\n$8\r\nrevision\r\n:1002\r\n$"
-           "10\r\nprotection\r\n:0\r\n");
+           "*1\r\n*14\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
+           "$6\r\nstates\r\n*4\r\n$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$8\r\nrevision\r\n:1002\r\n"
+           "$13\r\nprotection_ms\r\n:0\r\n$9\r\nspillover\r\n*0\r\n");
     expect("LIST nobody\n", "*0\r\n");
     expect_start("LIST user_service CONSISTENT\n", "*2\r\n");
-    expect_start("LIST CONSISTENT\n", "*1\r\n*26\r\n");
+    expect_start("LIST CONSISTENT\n", "*1\r\n*14\r\n");
 }
 
 static void drain_and_report_change_state(void **state)
@@ -187,7 +187,7 @@ static void drain_and_report_change_state(void **state)
     expect("REPORT web a warning\n", "+OK\r\n");
     expect_has("LIST web\n", "$7\r\nwarning\r\n");
     expect("DRAIN web a\n", ":7\r\n");
-    expect_has("LIST web\n", "$8\r\ndraining\r\n");
+    expect_has("LIST web\n", "$5\r\nstate\r\n$8\r\ndraining\r\n");
     expect_start("DRAIN web a OFF\n", ":");
     expect_has("LIST web\n", "$7\r\nwarning\r\n");
     expect_start("DRAIN web b\n", "-NOLEASE ");
@@ -313,14 +313,16 @@ static void redis_client_commands_are_supported(void **state)
 
 static void hello_chooses_the_protocol(void **state)
 {
-    expect("HELLO\n", "*14\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:2\r\n$"
+    expect("HELLO\n", "*16\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:2\r\n$"
                       "2\r\nid\r\n:1\r\n"
-                      "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n");
-    expect_start("HELLO 3 SETNAME me\n", "%7\r\n$6\r\nserver\r\n");
+                      "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
+                      "$17\r\nrollcall_protocol\r\n:1\r\n");
+    expect_start("HELLO 3 SETNAME me\n", "%8\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");
-    expect_start("LIST web\n", "*1\r\n%17\r\n$2\r\nid\r\n");
+    expect_start("LIST web\n", "*1\r\n%27\r\n$2\r\nid\r\n");
     expect_has("LIST web\n", "$4\r\nmeta\r\n%1\r\n");
+    expect_has("LIST web\n", "$6\r\nserved\r\n#t\r\n$8\r\ndraining\r\n#f\r\n");
     expect("RESET\nCLIENT GETNAME\n", "+RESET\r\n$-1\r\n");
 }
 
@@ -339,7 +341,7 @@ static void password_is_required(void **state)
     expect_start("RESET\nPING\n", "+RESET\r\n-NOAUTH ");
     expect("AUTH sesame\nPING\n", "+OK\r\n+PONG\r\n");
     protocol_reconnect(&f);
-    expect_start("HELLO 3 AUTH default sesame SETNAME x\n", "%7\r\n");
+    expect_start("HELLO 3 AUTH default sesame SETNAME x\n", "%8\r\n");
     expect("PING\n", "+PONG\r\n");
 }
 

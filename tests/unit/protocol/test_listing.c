@@ -56,14 +56,16 @@ static void run_numbered(const char *line, unsigned i)
 
 static void start_listing(const char *service)
 {
-    assert_int_equal(listing_new(&f.server, &f.client.access, service, &list), 0);
+    const struct render_context context = command_render_context(&f.server, &f.client.access);
+    list = service != NULL ? listing_of_instances(&context, service) : listing_of_services(&context);
+    assert_non_null(list);
 }
 
 /* Writes one chunk of at least one item. Returns true when the list is complete. */
 static bool write_chunk(size_t budget)
 {
     struct resp_writer out = {.out = &text};
-    return listing_pump(list, &f.server, &out, budget);
+    return listing_pump(list, &out, budget);
 }
 
 static void write_chunks(unsigned n)
@@ -88,12 +90,23 @@ static unsigned occurrences(const char *field, unsigned i)
     return count(item);
 }
 
+/* Counts the nulls at the end of the list. No item ends with a null field. */
+static unsigned count_padding(void)
+{
+    static const char null[] = "$-1\r\n";
+    const size_t len = strlen(null);
+    unsigned n = 0;
+    for (size_t end = text.len; end >= len && memcmp(text.data + end - len, null, len) == 0; end -= len)
+        n++;
+    return n;
+}
+
 static void finish(const char *header, const char *field, unsigned n_null)
 {
     while (!write_chunk(1))
         ;
     assert_memory_equal(text.data, header, strlen(header));
-    assert_int_equal(count("$-1\r\n"), n_null);
+    assert_int_equal(count_padding(), n_null);
     assert_int_equal(count(field) + n_null, N);
 }
 
@@ -220,7 +233,6 @@ static void lease_ms_is_not_rounded(void **state)
 {
     run_command("REGISTER web 10.0.0.1 80 ID a TTL 1500ms\n");
     const char *reply = protocol_exchange(&f, "LIST web\n");
-    assert_non_null(strstr(reply, "$5\r\nlease\r\n:2\r\n"));
     assert_non_null(strstr(reply, "$8\r\nlease_ms\r\n:1500\r\n"));
 }
 

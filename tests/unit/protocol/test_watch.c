@@ -27,62 +27,64 @@ static int teardown(void **state)
 
 #define expect(text, reply) assert_string_equal(protocol_exchange(&f, text), reply)
 
-#define FRAME(type, revision, kind, service, id, old, new)                                                             \
-    "*10\r\n" type revision kind service id old new "$8\r\n10.0.0.5\r\n:80\r\n:1700000000000000\r\n"
-#define SNAPSHOT            "$8\r\nsnapshot\r\n"
-#define CHANGE              "$6\r\nchange\r\n"
-#define PRESENT             "$7\r\npresent\r\n"
-#define REGISTERED          "$10\r\nregistered\r\n"
-#define DEREGISTERED        "$12\r\nderegistered\r\n"
-#define NONE                "$4\r\nnone\r\n"
-#define PASSING             "$7\r\npassing\r\n"
-#define REPLY(id, revision) "*3\r\n$1\r\n" id "\r\n:30\r\n:" revision "\r\n"
+#define CHANGE_FIELDS(revision, kind, service, id, old, new)                                                           \
+    "$8\r\nrevision\r\n:" revision "\r\n$4\r\nkind\r\n" kind "$7\r\nservice\r\n" service "$2\r\nid\r\n$1\r\n" id       \
+    "\r\n"                                                                                                             \
+    "$3\r\nold\r\n" old "$3\r\nnew\r\n" new "$7\r\naddress\r\n$8\r\n10.0.0.5\r\n$4\r\nport\r\n:80\r\n"                 \
+                                            "$7\r\ntime_us\r\n:1700000000000000\r\n"
+#define SNAPSHOT(revision, service, id)                                                                                \
+    "*3\r\n$8\r\nsnapshot\r\n:" revision "\r\n*18\r\n" CHANGE_FIELDS(revision, PRESENT, service, id, NONE, PASSING)
+#define CHANGE(revision, kind, service, id, old, new)                                                                  \
+    "*3\r\n$6\r\nchange\r\n:" revision "\r\n*24\r\n" CHANGE_FIELDS(revision, kind, service, id, old, new)
+#define COUNTS(n)                     "$10\r\nregistered\r\n:" n "\r\n$6\r\nserved\r\n:" n "\r\n$6\r\nstates\r\n*2\r\n" PASSING ":" n "\r\n"
+#define NO_COUNTS                     "$10\r\nregistered\r\n:0\r\n$6\r\nserved\r\n:0\r\n$6\r\nstates\r\n*0\r\n"
+#define ADDED_TO_WEB(revision, id, n) CHANGE(revision, REGISTERED, WEB, id, NONE, PASSING) COUNTS(n)
+#define LIVE(revision)                "*2\r\n$4\r\nlive\r\n:" revision "\r\n"
+#define WEB                           "$3\r\nweb\r\n"
+#define PRESENT                       "$7\r\npresent\r\n"
+#define REGISTERED                    "$10\r\nregistered\r\n"
+#define DEREGISTERED                  "$12\r\nderegistered\r\n"
+#define NONE                          "$4\r\nnone\r\n"
+#define PASSING                       "$7\r\npassing\r\n"
+#define REPLY(id, revision)           "*3\r\n$1\r\n" id "\r\n:30\r\n:" revision "\r\n"
 
 static void watch_begins_with_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
-    expect("WATCH\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
-                          FRAME(SNAPSHOT, ":1002\r\n", PRESENT, "$2\r\ndb\r\n", "$1\r\nb\r\n", NONE,
-                                PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
-    expect("REGISTER web 10.0.0.5 80 ID c\n",
-           REPLY("c", "1003") FRAME(CHANGE, ":1003\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nc\r\n", NONE, PASSING));
+    expect("WATCH\n", "+OK\r\n" SNAPSHOT("1001", WEB, "a") SNAPSHOT("1002", "$2\r\ndb\r\n", "b") LIVE("1002"));
+    expect("REGISTER web 10.0.0.5 80 ID c\n", REPLY("c", "1003") ADDED_TO_WEB("1003", "c", "2"));
     expect("RENEW web c\n", ":30\r\n");
-    expect("DEREGISTER web c\n",
-           ":1\r\n" FRAME(CHANGE, ":1004\r\n", DEREGISTERED, "$3\r\nweb\r\n", "$1\r\nc\r\n", PASSING, NONE));
+    expect("DEREGISTER web c\n", ":1\r\n" CHANGE("1004", DEREGISTERED, WEB, "c", PASSING, NONE) COUNTS("1"));
 }
 
 static void watch_filters_by_service(void **state)
 {
     expect("REGISTER my_web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
-    expect("WATCH MY-WEB\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$6\r\nmy_web\r\n", "$1\r\na\r\n", NONE,
-                                             PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
+    expect("WATCH MY-WEB\n", "+OK\r\n" SNAPSHOT("1001", "$6\r\nmy_web\r\n", "a") LIVE("1002"));
     expect("DEREGISTER db b\n", ":1\r\n");
     expect("DEREGISTER my-web a\n",
-           ":1\r\n" FRAME(CHANGE, ":1004\r\n", DEREGISTERED, "$6\r\nmy_web\r\n", "$1\r\na\r\n", PASSING, NONE));
-    expect("WATCH nobody\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1004\r\n");
+           ":1\r\n" CHANGE("1004", DEREGISTERED, "$6\r\nmy_web\r\n", "a", PASSING, NONE) NO_COUNTS);
+    expect("WATCH nobody\n", "+OK\r\n" LIVE("1004"));
 }
 
+/* The counts in a change describe the service at the time the frame is written. */
 static void watch_resumes_from_revision(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER web 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
-    expect("WATCH FROM 1001\n", "+OK\r\n" FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE,
-                                                PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
-    expect("WATCH web FROM 1002\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1002\r\n");
+    expect("WATCH FROM 1001\n", "+OK\r\n" ADDED_TO_WEB("1002", "b", "2") LIVE("1002"));
+    expect("WATCH web FROM 1002\n", "+OK\r\n" LIVE("1002"));
     expect("WATCH web FROM 1000\n",
-           "+OK\r\n" FRAME(CHANGE, ":1001\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
-               FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE,
-                     PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
+           "+OK\r\n" ADDED_TO_WEB("1001", "a", "2") ADDED_TO_WEB("1002", "b", "2") LIVE("1002"));
 }
 
 /* A watch cannot resume from a revision that predates the change log or belongs to another run of the server. */
 static void unknown_revision_gets_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\n", REPLY("a", "1001"));
-    const char *snapshot = "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE,
-                                           PASSING) "*2\r\n$4\r\nlive\r\n:1001\r\n";
+    const char *snapshot = "+OK\r\n" SNAPSHOT("1001", WEB, "a") LIVE("1001");
     expect("WATCH FROM 999\n", snapshot);
     expect("WATCH FROM 1002\n", snapshot);
-    expect("WATCH FROM 1001\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1001\r\n");
+    expect("WATCH FROM 1001\n", "+OK\r\n" LIVE("1001"));
 }
 
 /* Streams the alert events that EVENTS lists, optionally resuming after an event number. */
@@ -116,7 +118,8 @@ static void resp3_uses_push_frames(void **state)
 #define JSON_A                                                                                                         \
     "{\"revision\":1001,\"kind\":\"registered\",\"service\":\"web\",\"id\":\"a\",\"old\":\"none\",\"new\":"            \
     "\"passing\","                                                                                                     \
-    "\"address\":\"10.0.0.5\",\"port\":80,\"time_us\":1700000000000000}"
+    "\"address\":\"10.0.0.5\",\"port\":80,\"time_us\":1700000000000000,\"registered\":1,\"served\":1,\"states\":{"     \
+    "\"passing\":1}}"
 
 static void pubsub_messages_match_redis(void **state)
 {
@@ -125,9 +128,9 @@ static void pubsub_messages_match_redis(void **state)
     expect("PSUBSCRIBE w*\n", "*3\r\n$10\r\npsubscribe\r\n$2\r\nw*\r\n:3\r\n");
     expect("SUBSCRIBE web\n", "*3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:3\r\n");
     expect("REGISTER web 10.0.0.5 80 ID a\n",
-           REPLY("a", "1001") "*3\r\n$7\r\nmessage\r\n$3\r\nweb\r\n$149\r\n" JSON_A
-                              "\r\n*3\r\n$7\r\nmessage\r\n$1\r\n*\r\n$149\r\n" JSON_A
-                              "\r\n*4\r\n$8\r\npmessage\r\n$2\r\nw*\r\n$3\r\nweb\r\n$149\r\n" JSON_A "\r\n");
+           REPLY("a", "1001") "*3\r\n$7\r\nmessage\r\n$3\r\nweb\r\n$198\r\n" JSON_A
+                              "\r\n*3\r\n$7\r\nmessage\r\n$1\r\n*\r\n$198\r\n" JSON_A
+                              "\r\n*4\r\n$8\r\npmessage\r\n$2\r\nw*\r\n$3\r\nweb\r\n$198\r\n" JSON_A "\r\n");
     expect("PING\nPING x\n", "*2\r\n$4\r\npong\r\n$0\r\n\r\n*2\r\n$4\r\npong\r\n$1\r\nx\r\n");
     expect("WATCH\n",
            "-BADARG cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first\r\n");
@@ -206,7 +209,7 @@ static void snapshot_survives_removal_at_cursor(void **state)
     populate(9);
     assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), 0);
     buf_reset(&f.out);
-    assert_int_equal(pump(watch, 500), WATCH_MORE); /* Writes service s0 and part of s1. */
+    assert_int_equal(pump(watch, 900), WATCH_MORE); /* Writes service s0 and part of s1. */
     buf_init(&seen, 0);
     buf_append(&seen, f.out.data, f.out.len);
     /* Remove the instance at the snapshot's cursor, and with it the whole service. */

@@ -51,9 +51,10 @@ static void minimal_instance_is_parsed(void **state)
 static void all_attributes_are_parsed(void **state)
 {
     struct catalog_instance i;
-    assert_int_equal(parse("*26\r\n" HEAD "+weight\r\n:7\r\n+priority\r\n:3\r\n+lease\r\n:2\r\n+lease_ms\r\n:1500\r\n"
+    assert_int_equal(parse("*26\r\n" HEAD "+weight\r\n:7\r\n+priority\r\n:3\r\n+bound\r\n#t\r\n+lease_ms\r\n:1500\r\n"
                            "+tags\r\n*2\r\n+x\r\n+y\r\n+meta\r\n*2\r\n+k\r\n+v\r\n"
-                           "+ports\r\n*2\r\n*3\r\n+m\r\n:9\r\n+udp\r\n*3\r\n+n\r\n:10\r\n+tcp\r\n"
+                           "+ports\r\n*2\r\n%3\r\n+name\r\n+m\r\n+number\r\n:9\r\n+protocol\r\n+udp\r\n"
+                           "%3\r\n+name\r\n+n\r\n+number\r\n:10\r\n+protocol\r\n+tcp\r\n"
                            "+region\r\n+eu\r\n+region_addresses\r\n*2\r\n+office\r\n+203.0.113.7\r\n",
                            &i, NULL),
                      0);
@@ -61,6 +62,7 @@ static void all_attributes_are_parsed(void **state)
     assert_true(d->weight == 7 && d->priority == 3 && d->lease_ms == 1500 && d->n_tags == 2 && d->n_meta == 1);
     assert_string_equal(d->more->tags[1], "y");
     assert_string_equal(d->more->meta[0].value, "v");
+    assert_int_equal(attribute_number(d, ATTRIBUTE_BOUND), 1);
     assert_int_equal(d->n_ports, 2);
     assert_string_equal(attribute_text(d, ATTRIBUTE_REGION), "eu");
     assert_int_equal(spec_extra(d)->n_addresses, 1);
@@ -84,14 +86,6 @@ static void service_level_check_is_omitted(void **state)
     spec_unref(i.spec);
 }
 
-static void lease_in_seconds_is_accepted(void **state)
-{
-    struct catalog_instance i;
-    assert_int_equal(parse("*10\r\n" HEAD "+lease\r\n:2\r\n", &i, NULL), 0);
-    assert_int_equal(i.spec->lease_ms, 2000);
-    spec_unref(i.spec);
-}
-
 static void assert_rejected(const char *resp, const char *reason)
 {
     struct catalog_instance i;
@@ -112,8 +106,9 @@ static void injection_attempts_are_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(minimal_instance_is_parsed),      cmocka_unit_test(all_attributes_are_parsed),
-        cmocka_unit_test(service_level_check_is_omitted),  cmocka_unit_test(lease_in_seconds_is_accepted),
+        cmocka_unit_test(minimal_instance_is_parsed),
+        cmocka_unit_test(all_attributes_are_parsed),
+        cmocka_unit_test(service_level_check_is_omitted),
         cmocka_unit_test(injection_attempts_are_rejected),
     };
     return cmocka_run_group_tests_name("cli catalog", tests, NULL, NULL);

@@ -1,0 +1,111 @@
+/* A slice is limited in bytes and in steps, because most instances and changes may belong to other services and
+ * produce no output. */
+#include "render/change_cursor.h"
+
+#include <string.h>
+
+#define STEPS_MAX 4096 /* services, instances, changes and filters examined per slice */
+
+/* What is left of the current slice. */
+struct slice_budget {
+    const struct buf *out;
+    size_t end_len;
+    size_t n_steps;
+};
+
+static bool is_exhausted(const struct slice_budget *budget)
+{
+    return budget->out->failed || budget->out->len >= budget->end_len || budget->n_steps >= STEPS_MAX;
+}
+
+void change_cursor_init(struct change_cursor *c, const char *service, uint64_t revision)
+{
+    *c = (struct change_cursor){.phase = CHANGE_PHASE_CATCHING_UP, .revision = revision};
+    if (service != NULL)
+        (void)label_fold(service, c->service);
+}
+
+static void end_snapshot(struct change_cursor *c)
+{
+    if (c->phase != CHANGE_PHASE_SNAPSHOT)
+        return;
+    registry_walk_end(&c->walk);
+    c->phase = CHANGE_PHASE_CATCHING_UP;
+}
+
+void change_cursor_fini(struct change_cursor *c)
+{
+    end_snapshot(c);
+}
+
+static bool selects_all(const struct change_cursor *c)
+{
+    return c->service[0] == '\0';
+}
+
+void change_cursor_snapshot(struct change_cursor *c, struct registry *r)
+{
+    struct service *selected = selects_all(c) ? NULL : registry_service(r, c->service);
+
+    end_snapshot(c);
+    c->phase = CHANGE_PHASE_SNAPSHOT;
+    c->revision = registry_revision(r);
+    registry_walk(r, selected, &c->walk);
+}
+
+bool change_cursor_is_lost(const struct change_cursor *c, const struct changelog *changelog)
+{
+    return !changelog_covers(changelog, c->revision);
+}
+
+bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    bool is_selected = selects_all(c) || strcmp(label_fold(service, folded), c->service) == 0;
+
+    return is_selected && access_allows(client, RIGHT_READ, service);
+}
+
+/* Sends the next instance of the snapshot, or moves to the next service, or ends the snapshot. */
+static void step_snapshot(struct change_cursor *c, const struct render_context *context, const struct change_sink *sink)
+{
+    const struct instance *i = registry_walk_instance(&c->walk);
+
+    if (i != NULL) {
+        if (access_allows(context->client, RIGHT_READ, i->service->name))
+            sink->present(sink->arg, i);
+        else
+            registry_walk_skip(&c->walk);
+        return;
+    }
+    const struct service *next = selects_all(c) ? registry_walk_service(&c->walk) : NULL;
+    if (next == NULL)
+        end_snapshot(c);
+}
+
+bool change_cursor_pump(struct change_cursor *c, const struct render_context *context, const struct change_sink *sink)
+{
+    struct slice_budget budget = {.out = sink->out, .end_len = sink->out->len + sink->budget};
+    const struct change *change;
+
+    while (c->phase == CHANGE_PHASE_SNAPSHOT) {
+        if (is_exhausted(&budget))
+            return false;
+        step_snapshot(c, context, sink);
+        budget.n_steps++;
+    }
+    while ((change = changelog_after(context->changelog, c->revision)) != NULL) {
+        if (is_exhausted(&budget))
+            return false;
+        if (change_cursor_shows(c, context->client, change->service) && !service_name_is_internal(change->service))
+            sink->change(sink->arg, change);
+        c->revision = change->revision;
+        budget.n_steps += 1 + sink->n_filters;
+    }
+    if (registry_revision(context->registry) > c->revision)
+        c->revision = registry_revision(context->registry); /* The last revisions changed no instance. */
+    if (c->phase == CHANGE_PHASE_CATCHING_UP)
+        sink->live(sink->arg, c->revision);
+    c->phase = CHANGE_PHASE_LIVE;
+    return true;
+}

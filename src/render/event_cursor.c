@@ -1,0 +1,102 @@
+/* Merges two histories. An alert event has a number of about twice the revision that caused it, so one number gives a
+ * position in both. */
+#include "render/event_cursor.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "notify/alert_json.h"
+
+#define AUDIT_CHANGES_MAX    10000 /* bounds the time of one request if [registry] history is large */
+#define NUMBERS_PER_REVISION 2
+
+void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit)
+{
+    *c = (struct event_cursor){.is_audit = is_audit};
+    if (service != NULL)
+        (void)label_fold(service, c->service);
+}
+
+uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_context *context, uint64_t count)
+{
+    uint64_t n = 0;
+
+    if (c->is_audit)
+        c->revision = changelog_before(context->changelog, AUDIT_CHANGES_MAX);
+    struct event_cursor counter = *c;
+    while (event_cursor_next(&counter, context))
+        n++;
+    for (; n > count; n--)
+        (void)event_cursor_next(c, context);
+    return n;
+}
+
+void event_cursor_resume(struct event_cursor *c, const struct render_context *context, uint64_t number)
+{
+    c->number = number;
+    if (!c->is_audit)
+        return;
+    /* The number stands for two positions, so it can be ahead of either history. */
+    uint64_t newest_alert = alert_history_tail(context->alerts, 0);
+    uint64_t newest_change = registry_revision(context->registry);
+    c->number = MIN(number, newest_alert);
+    c->revision = MIN(number / NUMBERS_PER_REVISION, newest_change);
+}
+
+static bool shows_change(const struct event_cursor *c, const struct render_context *context)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    bool is_by_client = c->change->actor != NULL;
+
+    if (!is_by_client || !access_allows(context->client, RIGHT_READ, c->change->service))
+        return false;
+    return c->service[0] == '\0' || strcmp(label_fold(c->change->service, folded), c->service) == 0;
+}
+
+static bool shows_alert(const struct event_cursor *c, const struct render_context *context)
+{
+    return alert_event_matches(c->alert, c->service) && access_allows(context->client, RIGHT_READ, c->alert->service);
+}
+
+/* Advances to the earlier of the next alert event and the next change. Returns false if there is neither. */
+static bool advance(struct event_cursor *c, const struct render_context *context)
+{
+    c->alert = alert_history_next(context->alerts, c->number);
+    c->change = c->is_audit ? changelog_after(context->changelog, c->revision) : NULL;
+    if (c->alert != NULL && c->change != NULL && c->change->wall_us <= c->alert->wall_us)
+        c->alert = NULL;
+    if (c->alert != NULL)
+        c->number = c->alert->number;
+    else if (c->change != NULL)
+        c->revision = c->change->revision;
+    return c->alert != NULL || c->change != NULL;
+}
+
+bool event_cursor_next(struct event_cursor *c, const struct render_context *context)
+{
+    while (advance(c, context)) {
+        if (c->alert != NULL && shows_alert(c, context))
+            return true;
+        if (c->alert == NULL && shows_change(c, context))
+            return true;
+    }
+    return false;
+}
+
+uint64_t event_cursor_number(const struct event_cursor *c)
+{
+    if (!c->is_audit)
+        return c->number;
+    return MAX(c->number, NUMBERS_PER_REVISION * c->revision);
+}
+
+void event_cursor_write(const struct event_cursor *c, struct writer *w)
+{
+    if (c->alert == NULL) {
+        render_audit(w, c->change, event_cursor_number(c));
+        return;
+    }
+    writer_open_map(w, NULL);
+    alert_event_write(w, c->alert);
+    writer_close_map(w);
+}

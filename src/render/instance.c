@@ -1,0 +1,195 @@
+/* Describes instances with their health checks, and overrides. */
+#include "base/minmax.h"
+#include "publish/publish.h"
+#include "registry/override/override.h"
+#include "render/render.h"
+#include "resolver/instances.h"
+#include "spec/spec_text.h"
+
+static uint64_t elapsed_ms(const struct render_context *context, uint64_t since_ms)
+{
+    uint64_t now_ms = context->time->now_ms;
+
+    return now_ms > since_ms ? now_ms - since_ms : 0;
+}
+
+/* Returns a check's definition, in which only an admin who asked for them sees the secrets. */
+static const char *check_definition(const struct render_context *context, const struct check_spec *check,
+                                    char buffer[CHECK_SPEC_TEXT_MAX])
+{
+    if (context->wants_secrets && access_allows(context->client, RIGHT_ADMIN, NULL))
+        return check->text;
+    return check_redact(check, buffer);
+}
+
+/* Returns a check's output, in which only a client that may write the service sees the response body. */
+static const char *check_output(const struct render_context *context, const struct instance *i, const char *output,
+                                char buffer[CHECK_SPEC_TEXT_MAX])
+{
+    if (output == NULL)
+        return "";
+    if (access_allows(context->client, RIGHT_WRITE, i->service->name))
+        return output;
+    return check_output_public(output, buffer);
+}
+
+static void write_check(struct writer *w, const struct render_context *context, const struct instance *i,
+                        const struct check_spec *check, const struct check_state *state)
+{
+    char buffer[CHECK_SPEC_TEXT_MAX];
+
+    writer_open_map(w, NULL);
+    writer_text(w, "check", check_definition(context, check, buffer));
+    if (check->has_tag)
+        writer_text(w, "tag", check_tag(check, buffer));
+    writer_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
+    writer_text(w, "status", check_status_name(state->status));
+    writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
+    writer_text(w, "output", check_output(context, i, state->output, buffer));
+    writer_close_map(w);
+}
+
+/* The checks that another node runs are listed too, without results, because backups are built from this list. */
+static void write_checks(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    const struct check_state unknown = {.since_ms = context->time->now_ms};
+    size_t n_running_here = instance_n_checks(i);
+
+    writer_open_array(w, "checks");
+    if (n_running_here > 0)
+        for (size_t k = 0; k < n_running_here; k++)
+            write_check(w, context, i, &i->checks->specs[k], &i->checks->states[k]);
+    else
+        for (size_t k = 0; k < i->spec->n_checks; k++)
+            write_check(w, context, i, &i->spec->more->checks[k], &unknown);
+    writer_close_array(w);
+}
+
+static void write_ports(struct writer *w, const struct instance_spec *spec)
+{
+    writer_open_array(w, "ports");
+    for (size_t k = 0; k < spec->n_ports; k++) {
+        const struct named_port *port = &spec->more->ports[k];
+        writer_open_map(w, NULL);
+        writer_text(w, "name", port->name);
+        writer_number(w, "number", port->number);
+        writer_text(w, "protocol", port->is_udp ? "udp" : "tcp");
+        writer_close_map(w);
+    }
+    writer_close_array(w);
+}
+
+void render_check_tags(struct writer *w, const struct instance_spec *spec)
+{
+    writer_open_array(w, "check_tags");
+    for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
+        writer_text(w, NULL, spec->more->tags[k]);
+    writer_close_array(w);
+}
+
+/* Writes the attributes except the checks, which are listed with their state. */
+static void write_attributes(struct writer *w, const struct instance_spec *spec)
+{
+    ATTRIBUTE_FOREACH (id)
+        if (id == ATTRIBUTE_PORT)
+            write_ports(w, spec);
+        else if (id != ATTRIBUTE_CHECK)
+            attribute_write(w, spec, id);
+    if (spec->n_check_tags > 0)
+        render_check_tags(w, spec);
+}
+
+/* Only the node that owns a lease knows its remaining time. The time is capped at the lease duration, because a
+ * cluster node expires a lease slightly later than it granted. */
+static void write_lease(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    bool is_owned_elsewhere = i->owner != NULL;
+    uint64_t remaining_ms = render_remaining_ms(context, i->deadline_ms);
+
+    writer_number(w, "lease_ms", i->spec->lease_ms);
+    writer_text(w, "owner", is_owned_elsewhere ? i->owner->name : NULL);
+    if (is_owned_elsewhere || i->deadline_ms == UINT64_MAX)
+        writer_null(w, "remaining_ms");
+    else
+        writer_number(w, "remaining_ms", MIN(remaining_ms, i->spec->lease_ms));
+}
+
+/* Writes the addresses of the instance's host name, and the error of the latest lookup. */
+static void write_resolution(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    const struct host_addresses *addresses = registry_addresses(context->registry, i);
+    char text[IP_ADDRESS_TEXT_MAX];
+
+    writer_open_array(w, "resolved");
+    for (unsigned k = 0; addresses != NULL && host_addresses_text(addresses, k, text) != NULL; k++)
+        writer_text(w, NULL, text);
+    writer_close_array(w);
+    writer_text(w, "unresolved", host_instances_error(context->host_instances, i));
+}
+
+/* Writes the fields that most instances lack. */
+static void write_exceptions(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    char reason[CHECKS_REASON_MAX];
+
+    if (i->has_override) {
+        writer_number(w, "override_weight", instance_weight(i));
+        writer_number(w, "override_priority", instance_priority(i));
+    }
+    if (i->is_host_drained)
+        writer_text(w, "host_drain", instance_drain_reason(i));
+    if (instance_is_overdue(i))
+        writer_text(w, "overdue", checks_reason(i->checks, reason));
+    if (i->spec->has_host)
+        write_resolution(w, context, i);
+}
+
+static void write_instance_fields(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX];
+
+    writer_text(w, "id", i->spec->id);
+    writer_text(w, "address", spec_address(i->spec, address));
+    writer_number(w, "port", i->spec->port);
+    writer_text(w, "state", instance_state_name(i->state));
+    writer_bool(w, "served", instance_is_served(i));
+    writer_bool(w, "draining", i->is_draining);
+    writer_number(w, "state_remaining_ms", render_remaining_ms(context, instance_state_end_ms(i)));
+    write_lease(w, context, i);
+    writer_number(w, "registered_ms", elapsed_ms(context, i->registered_ms));
+    writer_number(w, "revision", i->revision);
+    writer_text(w, "file", registry_file(context->registry, i));
+    writer_text(w, "in_region", publish_region_of(context->publisher, i));
+    write_exceptions(w, context, i);
+    write_attributes(w, i->spec);
+    write_checks(w, context, i);
+}
+
+void render_instance(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    writer_open_map(w, NULL);
+    write_instance_fields(w, context, i);
+    writer_close_map(w);
+}
+
+void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    writer_open_map(w, NULL);
+    writer_text(w, "service", i->service->name);
+    write_instance_fields(w, context, i);
+    writer_close_map(w);
+}
+
+void render_override(struct writer *w, const struct instance_spec *override)
+{
+    writer_open_map(w, NULL);
+    for (size_t k = 0; k < override->n_meta; k++) {
+        const struct meta *field = &override->more->meta[k];
+        writer_key(w, field->key);
+        if (override_number(field) >= 0)
+            writer_number(w, NULL, (uint64_t)override_number(field));
+        else
+            writer_text(w, NULL, field->value);
+    }
+    writer_close_map(w);
+}
