@@ -10,6 +10,7 @@
 
 #define LABEL_MAX 63
 
+/* These characters are allowed in a label, but not at its ends. */
 static bool is_inner(char c)
 {
     return c == '-' || c == '_';
@@ -21,16 +22,25 @@ static size_t label_len(const char *at)
     size_t len = 0;
     while (ascii_is_letter(at[len]) || ascii_is_digit(at[len]) || is_inner(at[len]))
         len++;
-    return len > LABEL_MAX || (len > 0 && (is_inner(at[0]) || is_inner(at[len - 1]))) ? 0 : len;
+    if (len == 0 || len > LABEL_MAX)
+        return 0;
+    if (is_inner(at[0]) || is_inner(at[len - 1]))
+        return 0;
+    return len;
 }
 
 bool host_name_is_valid(const char *name)
 {
-    const char *at = name;
-    size_t len = label_len(at);
-    for (; len > 0 && at[len] == '.'; len = label_len(at))
-        at += len + 1;
-    return len > 0 && at[len] == '\0' && strlen(name) <= HOST_NAME_LEN_MAX && strspn(at, "0123456789") < len;
+    const char *label = name;
+    size_t len = label_len(label);
+    while (len > 0 && label[len] == '.') {
+        label += len + 1;
+        len = label_len(label);
+    }
+    if (len == 0 || label[len] != '\0')
+        return false;
+    bool is_last_label_numeric = strspn(label, "0123456789") == len;
+    return !is_last_label_numeric && strlen(name) <= HOST_NAME_LEN_MAX;
 }
 
 /* ── instance addresses ── */
@@ -53,9 +63,11 @@ static bool is_mapped(const uint8_t *v6)
     return memcmp(v6, mapped, sizeof(mapped)) == 0;
 }
 
-static int check(const struct address *a, const char *text, struct err *e)
+static int check_unicast(const struct address *a, const char *text, struct err *e)
 {
-    if ((a->has_v4 && !is_unicast_v4(a->v4)) || (a->has_v6 && !is_unicast_v6(a->v6)))
+    bool has_bad_v4 = a->has_v4 && !is_unicast_v4(a->v4);
+    bool has_bad_v6 = a->has_v6 && !is_unicast_v6(a->v6);
+    if (has_bad_v4 || has_bad_v6)
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected the unicast address of a host", text);
     if (a->has_v6 && is_mapped(a->v6))
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": use plain IPv4 instead of an IPv4-mapped address",
@@ -71,11 +83,15 @@ static bool parse_one(const char *text, size_t len, struct address *out)
         return false;
     memcpy(one, text, len);
     one[len] = '\0';
-    if (!out->has_v4 && inet_pton(AF_INET, one, out->v4) == 1)
-        return out->has_v4 = true;
-    if (!out->has_v6 && inet_pton(AF_INET6, one, out->v6) == 1)
-        return out->has_v6 = true;
-    return false;
+    if (!out->has_v4) {
+        out->has_v4 = inet_pton(AF_INET, one, out->v4) == 1;
+        if (out->has_v4)
+            return true;
+    }
+    if (out->has_v6)
+        return false;
+    out->has_v6 = inet_pton(AF_INET6, one, out->v6) == 1;
+    return out->has_v6;
 }
 
 int address_parse(const char *text, struct address *out, struct err *e)
@@ -94,32 +110,46 @@ int address_parse(const char *text, struct address *out, struct err *e)
             e, ERR_BADARG,
             "invalid address \"%.64s\": expected an IPv4 address, an IPv6 address, both as v4,v6, or a host name",
             text);
-    return check(out, text, e);
+    return check_unicast(out, text, e);
 }
 
 /* ── resolved addresses of a host name ── */
 
+/* Inserts an address of `size` bytes into the sorted array `all` of *n, unless it is there already. A full array drops
+ * its highest address. */
 static void insert(uint8_t *all, uint8_t *n, size_t size, const uint8_t *address)
 {
     size_t at = 0;
-    int order = 1;
-    while (at < *n && (order = memcmp(address, all + at * size, size)) > 0)
-        at++;
-    if (at == HOST_ADDRESSES_MAX || (at < *n && order == 0))
+    for (; at < *n; at++) {
+        int order = memcmp(address, all + at * size, size);
+        if (order == 0)
+            return;
+        if (order < 0)
+            break;
+    }
+    if (at == HOST_ADDRESSES_MAX)
         return;
-    *n += *n < HOST_ADDRESSES_MAX;
+    if (*n < HOST_ADDRESSES_MAX)
+        (*n)++;
     memmove(all + (at + 1) * size, all + at * size, (*n - at - 1) * size);
     memcpy(all + at * size, address, size);
 }
 
 void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *address)
 {
-    if (!(is_v6 ? is_unicast_v6(address) && !is_mapped(address) : is_unicast_v4(address)))
-        return;
-    if (is_v6)
-        insert(a->v6[0], &a->n_v6, sizeof(a->v6[0]), address);
-    else
+    if (is_v6) {
+        if (is_unicast_v6(address) && !is_mapped(address))
+            insert(a->v6[0], &a->n_v6, sizeof(a->v6[0]), address);
+    } else if (is_unicast_v4(address)) {
         insert(a->v4[0], &a->n_v4, sizeof(a->v4[0]), address);
+    }
+}
+
+/* Linux treats a connection to 0.0.0.0 as one to the loopback interface. */
+static bool is_loopback_v4(const uint8_t v4[4])
+{
+    static const uint8_t any[4];
+    return v4[0] == IN_LOOPBACKNET || memcmp(v4, any, sizeof(any)) == 0;
 }
 
 char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX])
@@ -139,12 +169,15 @@ bool host_is_loopback(const char *host)
     static const char *const names[] = {
         "localhost",     "localhost.",    "*.localhost", "*.localhost.", "localhost.localdomain",
         "localhost[46]", "ip6-localhost", "ip6-loopback"};
-    struct in6_addr a;
-    bool is_v6 = inet_pton(AF_INET6, host, &a) == 1;
-    if (is_v6 && !IN6_IS_ADDR_V4MAPPED(&a))
-        return IN6_IS_ADDR_LOOPBACK(&a) || IN6_IS_ADDR_UNSPECIFIED(&a);
-    if (is_v6 || inet_aton(host, (struct in_addr *)&a.s6_addr32[3]) != 0)
-        return a.s6_addr[12] == 127 || a.s6_addr32[3] == 0;
+    struct in6_addr v6;
+    struct in_addr v4;
+    if (inet_pton(AF_INET6, host, &v6) == 1) {
+        if (IN6_IS_ADDR_V4MAPPED(&v6))
+            return is_loopback_v4(&v6.s6_addr[12]);
+        return IN6_IS_ADDR_LOOPBACK(&v6) || IN6_IS_ADDR_UNSPECIFIED(&v6);
+    }
+    if (inet_aton(host, &v4) != 0) /* Unlike inet_pton, it accepts forms such as 127.1, as resolvers do. */
+        return is_loopback_v4((const uint8_t *)&v4);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (fnmatch(names[i], host, FNM_CASEFOLD) == 0)
             return true;

@@ -23,7 +23,9 @@ const struct attribute attribute_table[N_REGISTER_OPTIONS] = {REGISTER_OPTIONS(O
 const struct spec_extra *spec_extra(const struct instance_spec *d)
 {
     static const struct spec_extra none;
-    return d->has_extra ? (const struct spec_extra *)(const void *)(d->more + 1) : &none;
+    if (!d->has_extra)
+        return &none;
+    return (const struct spec_extra *)(const void *)(d->more + 1);
 }
 
 const char *attribute_text(const struct instance_spec *d, enum attribute_id id)
@@ -32,6 +34,7 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id)
     const char *text = extra->values;
     if ((extra->present & 1U << id) == 0)
         return NULL;
+    /* Skip one string for each attribute that is set and precedes this one. */
     for (uint32_t earlier = extra->present & ((1U << id) - 1); earlier != 0; earlier &= earlier - 1)
         text += strlen(text) + 1;
     return text;
@@ -43,7 +46,11 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
     if (a->member != 0)
         return *(const uint16_t *)(const void *)((const char *)d + a->member);
     const char *text = attribute_text(d, id);
-    return text == NULL ? a->fallback : a->type == ATTR_FLAG ? 1 : (uint32_t)strtoul(text, NULL, 10);
+    if (text == NULL)
+        return a->fallback;
+    if (a->type == ATTR_FLAG)
+        return 1;
+    return (uint32_t)strtoul(text, NULL, 10);
 }
 
 size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
@@ -131,7 +138,9 @@ const struct named_port *spec_port(const struct instance_spec *d, const char *fo
 const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded)
 {
     const struct named_port *tcp = spec_port(d, folded, false);
-    return tcp != NULL ? tcp : spec_port(d, folded, true);
+    if (tcp != NULL)
+        return tcp;
+    return spec_port(d, folded, true);
 }
 
 const char *spec_meta(const struct instance_spec *d, const char *key)
@@ -153,8 +162,10 @@ const char *spec_local_node(const struct instance_spec *d)
 {
     if (!d->has_extra || spec_meta(d, META_NODE) != NULL)
         return NULL;
-    bool is_local_client = spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0;
-    return is_local_client || spec_is_bound(d) ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
+    bool is_from_local_consul_client = spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0;
+    if (!is_from_local_consul_client && !spec_is_bound(d))
+        return NULL;
+    return attribute_text(d, ATTRIBUTE_NODE);
 }
 
 bool spec_is_bound(const struct instance_spec *d)
@@ -162,14 +173,23 @@ bool spec_is_bound(const struct instance_spec *d)
     return attribute_count(d, ATTRIBUTE_BOUND) > 0 && attribute_count(d, ATTRIBUTE_NODE) > 0;
 }
 
-bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local)
+static bool check_probes_loopback(const struct instance_spec *d, const struct check_spec *c, bool is_local)
 {
     char address[ADDRESS_TEXT_MAX];
-    const struct check_spec *c = d->n_checks > 0 ? d->more->checks : fallback;
-    for (size_t n = d->n_checks > 0 ? d->n_checks : c != NULL; n > 0; n--, c++)
-        if (c->type != CHECK_TTL &&
-            host_is_loopback(c->host[0] != '\0' && (is_local || !c->is_consul) ? c->host
-                                                                               : spec_target(d, NULL, address)))
+    if (c->type == CHECK_TTL)
+        return false;
+    bool has_own_host = c->host[0] != '\0' && (is_local || !c->is_consul);
+    if (has_own_host)
+        return host_is_loopback(c->host);
+    return host_is_loopback(spec_target(d, NULL, address));
+}
+
+bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local)
+{
+    if (d->n_checks == 0)
+        return fallback != NULL && check_probes_loopback(d, fallback, is_local);
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (check_probes_loopback(d, &d->more->checks[k], is_local))
             return true;
     return false;
 }
@@ -187,16 +207,23 @@ const char *spec_check_meta(const struct instance_spec *d, const char *prefix, s
 
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE])
 {
-    int len = snprintf(out, CHECK_ID_SIZE, "service:%.*s%s", CONSUL_ID_MAX, service_id, n > 1 ? ":" : "");
-    if (n > 1)
-        *decimal_put(out + len, (uint16_t)(k + 1)) = '\0';
+    int len = snprintf(out, CHECK_ID_SIZE, "service:%.*s", CONSUL_ID_MAX, service_id);
+    if (n > 1) {
+        out[len] = ':';
+        *decimal_put(out + len + 1, (uint16_t)(k + 1)) = '\0';
+    }
     return out;
 }
 
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE])
 {
-    const char *id = spec_check_meta(d, META_CHECK, k), *service_id = spec_meta(d, META_ID);
-    return id != NULL || service_id == NULL ? id : check_default_id(service_id, k, d->n_checks, buffer);
+    const char *id = spec_check_meta(d, META_CHECK, k);
+    if (id != NULL)
+        return id;
+    const char *service_id = spec_meta(d, META_ID);
+    if (service_id == NULL)
+        return NULL;
+    return check_default_id(service_id, k, d->n_checks, buffer);
 }
 
 /* ── authors ── */
@@ -230,14 +257,18 @@ static bool is_same_attribute(const struct instance_spec *a, const struct instan
     if (a->more == NULL && b->more == NULL)
         return true;
     size_t n = attribute_count(a, id);
-    bool is_same = n == attribute_count(b, id);
-    for (size_t i = 0; is_same && i < n; i++) {
+    if (n != attribute_count(b, id))
+        return false;
+    for (size_t i = 0; i < n; i++) {
         struct attribute_item x, y;
         attribute_get(a, id, i, &x);
         attribute_get(b, id, i, &y);
-        is_same = strcmp(x.value, y.value) == 0 && (x.key == NULL || strcmp(x.key, y.key) == 0);
+        if (strcmp(x.value, y.value) != 0)
+            return false;
+        if (x.key != NULL && strcmp(x.key, y.key) != 0)
+            return false;
     }
-    return is_same;
+    return true;
 }
 
 bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b)
@@ -250,24 +281,34 @@ bool spec_same_checks(const struct instance_spec *a, const struct instance_spec 
 
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return (!a->has_extra && !b->has_extra) || is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
+    if (!a->has_extra && !b->has_extra)
+        return true;
+    return is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
 }
 
-/* These describe the client and how it renews, so spec_equal_except_lease ignores them. */
-#define IS_ABOUT_CLIENT(id)    ((id) == ATTRIBUTE_AUTHOR || (id) == ATTRIBUTE_RENEW_TIMEOUT)
-#define AND_SAME(keyword, ...) &&(IS_ABOUT_CLIENT(ATTRIBUTE_##keyword) || is_same_attribute(a, b, ATTRIBUTE_##keyword))
-
-/* Every repeated REGISTER runs this. Expanding the table and inlining resolves each row at compile time. */
+/* Every repeated REGISTER runs this. Unrolling the loop and inlining resolves each row of the table at compile time. */
 __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a == b || (strcmp(a->id, b->id) == 0 && spec_same_endpoint(a, b) ATTRIBUTE_TABLE(AND_SAME, AND_SAME));
+    if (a == b)
+        return true;
+    if (strcmp(a->id, b->id) != 0 || !spec_same_endpoint(a, b))
+        return false;
+#pragma GCC unroll 32
+    ATTRIBUTE_FOREACH (id) {
+        bool describes_client = id == ATTRIBUTE_AUTHOR || id == ATTRIBUTE_RENEW_TIMEOUT;
+        if (!describes_client && !is_same_attribute(a, b, id))
+            return false;
+    }
+    return true;
 }
 
 static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
     if (a->lease_ms != b->lease_ms)
         return false;
-    return (!a->has_extra && !b->has_extra) || is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT);
+    if (!a->has_extra && !b->has_extra)
+        return true;
+    return is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT);
 }
 
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
@@ -277,7 +318,12 @@ bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a->port == b->port && a->has_v4 == b->has_v4 && a->has_v6 == b->has_v6 && memcmp(a->v4, b->v4, 4) == 0 &&
-           (!a->has_v6 || memcmp(a->more->v6, b->more->v6, 16) == 0) && a->has_host == b->has_host &&
-           (!a->has_host || strcmp(a->more->host, b->more->host) == 0);
+    bool has_same_kinds = a->has_v4 == b->has_v4 && a->has_v6 == b->has_v6 && a->has_host == b->has_host;
+    if (!has_same_kinds || a->port != b->port)
+        return false;
+    if (a->has_host)
+        return strcmp(a->more->host, b->more->host) == 0;
+    if (a->has_v6 && memcmp(a->more->v6, b->more->v6, sizeof(a->more->v6)) != 0)
+        return false;
+    return memcmp(a->v4, b->v4, sizeof(a->v4)) == 0; /* It is all zero without has_v4. */
 }

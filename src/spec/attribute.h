@@ -123,7 +123,9 @@ void attribute_add(struct spec_input *in, const struct attribute_lists *lists, e
 static inline const char *attribute_input(const struct spec_input *in, enum attribute_id id)
 {
     const void *value = (const char *)in + attribute_table[id].input;
-    return attribute_table[id].is_repeatable ? NULL : *(const char *const *)value;
+    if (attribute_table[id].is_repeatable)
+        return NULL;
+    return *(const char *const *)value;
 }
 
 #endif

@@ -9,12 +9,14 @@
 #include <strings.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/quote.h"
 #include "spec/address.h"
 #include "spec/spec.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
+#define STATUS_LEN         3 /* characters of an HTTP status */
 #define DIGITS             "0123456789"
 #define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
 #define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
@@ -48,40 +50,77 @@ static bool is_method(const char *text)
     return text[strspn(text, TOKEN_CHARS)] == '\0';
 }
 
-/* A line break would inject a header, and a wrong body length a second request. */
+static bool is_control_in_header(char c)
+{
+    if (c == '\t')
+        return false;
+    return (unsigned char)c < ' ' || c == 0x7f;
+}
+
+/* Accepts "Name: value". A line break would inject a header, and a wrong body length a second request. */
 static bool is_header(const char *text)
 {
-    size_t len = strspn(text, TOKEN_CHARS);
     for (const char *at = text; *at != '\0'; at++)
-        if (((unsigned char)*at < ' ' && *at != '\t') || *at == 0x7f)
+        if (is_control_in_header(*at))
             return false;
-    return len > 0 && text[len] == ':' && strncasecmp(text, "Content-Length:", len + 1) != 0 &&
-           strncasecmp(text, "Transfer-Encoding:", len + 1) != 0;
+    size_t name_len = strspn(text, TOKEN_CHARS);
+    if (name_len == 0 || text[name_len] != ':')
+        return false;
+    return strncasecmp(text, "Content-Length:", name_len + 1) != 0 &&
+           strncasecmp(text, "Transfer-Encoding:", name_len + 1) != 0;
 }
 
 /* Accepts an IPv4 address or a host name. Unlike an instance's, the name may be absolute or look like "_gateway". */
 static bool is_server_name(const char *text)
 {
-    char name[CHECK_HOST_MAX] = "";
+    char name[CHECK_HOST_MAX];
+    struct in_addr v4;
+    if (inet_pton(AF_INET, text, &v4) == 1)
+        return true;
     size_t len = strlen(text);
-    for (size_t i = 0; i < len && len < sizeof(name) && strcmp(text + i, ".") != 0; i++)
-        name[i] = text[i] == '_' ? 'x' : text[i];
-    return host_name_is_valid(name) || inet_pton(AF_INET, text, &(struct in_addr){0}) == 1;
+    if (len >= sizeof(name))
+        return false;
+    /* Apply the stricter rules to a copy without the final dot, and with a letter for each underscore. */
+    memcpy(name, text, len + 1);
+    if (len > 0 && name[len - 1] == '.')
+        name[len - 1] = '\0';
+    for (char *at = name; *at != '\0'; at++)
+        if (*at == '_')
+            *at = 'x';
+    return host_name_is_valid(name);
 }
 
-static bool is_statuses(const char *at)
+/* Returns whether `at` starts with an HTTP status such as "204", or a class such as "2xx". */
+static bool starts_with_status(const char *at)
 {
-    for (; *at >= '1' && *at <= '5' && (strspn(at, DIGITS) == 3 || strncmp(at + 1, "xx", 2) == 0); at += 4)
-        if (at[3] != ',')
-            return at[3] == '\0';
+    if (*at < '1' || *at > '5')
+        return false;
+    return strspn(at, DIGITS) == STATUS_LEN || strncmp(at + 1, "xx", 2) == 0;
+}
+
+/* Accepts a list of statuses and classes, separated by commas. */
+static bool is_statuses(const char *text)
+{
+    for (const char *at = text; starts_with_status(at); at += STATUS_LEN + 1)
+        if (at[STATUS_LEN] != ',')
+            return at[STATUS_LEN] == '\0';
     return false;
 }
 
 bool check_statuses_contain(const char *set, unsigned status)
 {
-    for (; *set != '\0'; set += set[3] == ',' ? 4 : 3)
-        if (strtoul(set, NULL, 10) == (set[1] == 'x' ? status / 100 : status))
+    const char *at = set;
+    while (*at != '\0') {
+        bool is_class = at[1] == 'x';
+        unsigned long number = strtoul(at, NULL, 10);
+        if (is_class && number == status / 100)
             return true;
+        if (!is_class && number == status)
+            return true;
+        at += STATUS_LEN;
+        if (*at == ',')
+            at++;
+    }
     return false;
 }
 
@@ -147,7 +186,9 @@ static const char *copy_string(char **storage, const char *from, size_t len)
 static size_t word_len(const char *at)
 {
     size_t len = strcspn(at, "=: \t"); /* The colon excludes URLs, where quotes are literal. */
-    return at[len] == '=' ? len + 1 + quote_span(at + len + 1) : strcspn(at, " \t");
+    if (at[len] != '=')
+        return strcspn(at, " \t");
+    return len + 1 + quote_span(at + len + 1);
 }
 
 static const char *next_word(const char *at)
@@ -176,11 +217,14 @@ bool check_type_has_option(enum check_type type, const char *key)
 size_t check_option_next(const char **cursor, const char *key, char out[CHECK_SPEC_TEXT_MAX])
 {
     size_t key_len = strlen(key);
-    int len;
-    while (*(*cursor = next_word(*cursor)) != '\0')
-        if (strncmp(*cursor, key, key_len) == 0 && (*cursor)[key_len] == '=' &&
-            (len = quote_read(*cursor + key_len + 1, out)) > 0)
+    for (*cursor = next_word(*cursor); **cursor != '\0'; *cursor = next_word(*cursor)) {
+        const char *word = *cursor;
+        if (strncmp(word, key, key_len) != 0 || word[key_len] != '=')
+            continue;
+        int len = quote_read(word + key_len + 1, out);
+        if (len > 0)
             return (size_t)len;
+    }
     out[0] = '\0';
     return 0;
 }
@@ -204,24 +248,41 @@ static bool parse_decimal(const char *text, uint64_t *out)
     return len > 0 && len <= 9 && text[len] == '\0';
 }
 
+/* Sets *out to the position of `text` among the row's words, counted from 1. Returns false if it is none of them. */
+static bool parse_word(const struct option_row *row, const char *text, uint64_t *out)
+{
+    for (size_t i = 0; i < sizeof(row->words) / sizeof(row->words[0]); i++) {
+        if (row->words[i] != NULL && strcmp(text, row->words[i]) == 0) {
+            *out = i + 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether the `len` bytes of `text` are valid for the option. Sets *out unless the option is a string. */
 static bool parse_value(const struct option_row *row, const char *text, size_t len, uint64_t *out)
 {
+    if (len == 0)
+        return false;
     if (row->kind == VALUE_STRING && row->is_valid == NULL)
-        return len > 0;
-    if (len == 0 || len != strlen(text))
+        return true;
+    bool has_nul = len != strlen(text);
+    if (has_nul)
         return false;
     if (row->kind == VALUE_STRING)
         return row->is_valid(text);
-    if (row->kind == VALUE_WORD) {
-        for (*out = 1; *out <= sizeof(row->words) / sizeof(row->words[0]); ++*out)
-            if (row->words[*out - 1] != NULL && strcmp(text, row->words[*out - 1]) == 0)
-                return true;
-        return false;
-    }
-    bool is_valid = row->kind == VALUE_NUMBER ? parse_decimal(text, out) : duration_parse(text, out) == 0;
+    if (row->kind == VALUE_WORD)
+        return parse_word(row, text, out);
+    bool is_valid;
+    if (row->kind == VALUE_NUMBER)
+        is_valid = parse_decimal(text, out);
+    else
+        is_valid = duration_parse(text, out) == 0;
     return is_valid && *out >= row->min && *out <= row->max;
 }
 
+/* Stores a number in the option's member of `s`. A string has no member, and stays in the spec's text. */
 static void set_option(struct check_spec *s, const struct option_row *row, uint32_t n)
 {
     void *member = (char *)s + row->offset;
@@ -243,24 +304,31 @@ static int reject_option(enum check_type type, const char *word, const struct op
             len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s", len == 0 ? "" : ", ", option_rows[i].key);
     return err_set(e, ERR_BADARG,
                    "check: unknown option \"%.*s\" for %s checks; valid options are %s, each as key=value",
-                   key_len < 32 ? key_len : 32, word, check_type_name(type), known);
+                   MIN(key_len, 32), word, check_type_name(type), known);
 }
 
+/* Parses one word of the form key=value, whose key selected `row`. An error never shows the value of a secret. */
 static int parse_option(const struct option_row *row, const char *word, struct check_spec *s, struct err *e)
 {
     char value[CHECK_SPEC_TEXT_MAX];
-    uint64_t n = 0;
-    int len = quote_read(word + strlen(row->key) + 1, value);
-    int shown = (int)(row->is_secret ? strlen(row->key) : word_len(word));
+    const char *quoted = word + strlen(row->key) + 1;
+    int len = quote_read(quoted, value);
     if (len < 0)
         return err_set(
             e, ERR_BADARG,
             "check: invalid %s: expected a closing quote at the end, and only the escapes \\\" \\\\ \\n \\r \\t \\xHH",
             row->key);
-    if (row->is_secret && len == 1 && word[strlen(row->key) + 1] == '*')
+    if (row->is_secret && len == 1 && quoted[0] == '*') {
         s->is_redacted = true;
-    else if (!parse_value(row, value, (size_t)len, &n))
-        return err_set(e, ERR_BADARG, "check: invalid %.*s: expected %s", shown < 48 ? shown : 48, word, row->expected);
+        return 0;
+    }
+    uint64_t n = 0;
+    if (!parse_value(row, value, (size_t)len, &n)) {
+        size_t shown_len = word_len(word);
+        if (row->is_secret)
+            shown_len = strlen(row->key);
+        return err_set(e, ERR_BADARG, "check: invalid %.*s: expected %s", (int)MIN(shown_len, 48), word, row->expected);
+    }
     set_option(s, row, (uint32_t)n);
     return 0;
 }
@@ -270,6 +338,7 @@ static bool has_option(const bool seen[N_OPTIONS], const char *key)
     return seen[find_option(key) - option_rows];
 }
 
+/* Makes a check over TCP adaptive, unless it sets any of its timing or is in Consul's mode. */
 static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
 {
     s->has_interval = has_option(seen, "interval");
@@ -287,8 +356,9 @@ static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
 static int parse_options(const char *word, struct check_spec *s, struct err *e)
 {
     bool seen[N_OPTIONS] = {false};
-    for (const struct option_row *row, *previous = NULL; *word != '\0'; word = next_word(word), previous = row) {
-        row = find_option(word);
+    const struct option_row *previous = NULL;
+    for (; *word != '\0'; word = next_word(word)) {
+        const struct option_row *row = find_option(word);
         if (row == NULL || word[strlen(row->key)] != '=' || !has_traits(s->type, row->traits))
             return reject_option(s->type, word, previous, e);
         if (seen[row - option_rows] && !row->is_repeatable)
@@ -296,6 +366,7 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
         seen[row - option_rows] = true;
         if (parse_option(row, word, s, e) != 0)
             return ERR_BADARG;
+        previous = row;
     }
     for (size_t i = 0; i < N_OPTIONS; i++)
         if (!seen[i])
@@ -330,33 +401,57 @@ static int verify_options(const struct check_spec *s, struct err *e)
             e, ERR_BADARG,
             "check: warn_after=%u (failures before warning) must not exceed fall=%u (failures before critical)",
             s->warn_after, s->fall);
-    if (s->type == CHECK_HTTP && !s->is_consul && s->redirects == 0 &&
-        (s->is_insecure || check_option(s, "sni", value) > 0))
+    bool never_uses_tls = s->type == CHECK_HTTP && !s->is_consul && s->redirects == 0;
+    if (never_uses_tls && (s->is_insecure || check_option(s, "sni", value) > 0))
         return err_set(e, ERR_BADARG, "check: insecure and sni need https:// or redirects");
-    if (check_option(s, "method", value) > 0 && strcmp(value, "HEAD") == 0 &&
-        (check_option(s, "body", value) > 0 || check_option(s, "match", value) > 0))
+    (void)check_option(s, "method", value);
+    if (strcmp(value, "HEAD") != 0)
+        return 0;
+    if (check_option(s, "body", value) > 0 || check_option(s, "match", value) > 0)
         return err_set(e, ERR_BADARG, "check: method HEAD has no body to send or match; use GET or POST");
     return 0;
 }
 
 /* ── check type and target ── */
 
+/* Parses an IPv6 address that starts after its '['. Returns the text after the ']', or NULL if it is malformed. */
+static const char *parse_bracketed_host(const char *at, char **storage, struct check_spec *s)
+{
+    size_t len = strspn(at, DIGITS "abcdefABCDEF:.");
+    if (len < strlen("::") || len >= CHECK_HOST_MAX)
+        return NULL;
+    if (at[len] != ']' || memchr(at, ':', len) == NULL)
+        return NULL;
+    s->host = copy_string(storage, at, len);
+    return at + len + 1;
+}
+
 /* Parses the host that follows "scheme://". Returns the rest of the URL, or NULL if the host is invalid. */
 static const char *parse_host(const char *at, char **storage, struct check_spec *s)
 {
-    if (*at == '[') {
-        size_t len = strspn(++at, DIGITS "abcdefABCDEF:.");
-        if (len < 2 || len >= CHECK_HOST_MAX || at[len] != ']' || memchr(at, ':', len) == NULL)
-            return NULL;
-        s->host = copy_string(storage, at, len);
-        return at + len + 1;
-    }
+    if (*at == '[')
+        return parse_bracketed_host(at + 1, storage, s);
     size_t len = strspn(at, HOST_CHARS);
-    if (len >= CHECK_HOST_MAX || (len > 0 && (at[0] == '.' || at[0] == '-')))
+    if (len == 0) /* The check uses the instance's address. */
+        return at;
+    if (len >= CHECK_HOST_MAX || at[0] == '.' || at[0] == '-')
         return NULL;
-    if (len > 0)
-        s->host = copy_string(storage, at, len);
+    s->host = copy_string(storage, at, len);
     return at + len;
+}
+
+/* Parses the `len` characters of a port. Returns false unless they are a number from 1 to 65535. */
+static bool parse_port(const char *at, size_t len, uint16_t *out)
+{
+    char digits[8] = "";
+    uint64_t port;
+    if (len >= sizeof(digits))
+        return false;
+    memcpy(digits, at, len);
+    if (!parse_decimal(digits, &port))
+        return false;
+    *out = (uint16_t)port;
+    return port >= 1 && port <= UINT16_MAX;
 }
 
 size_t check_userinfo_len(const char *authority)
@@ -369,45 +464,61 @@ size_t check_userinfo_len(const char *authority)
 
 char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX])
 {
-    const char *start = strchr(url, '@') != NULL ? strrchr(url, '@') : url, *end = url + strcspn(url, "?=");
-    snprintf(out, CHECK_LABEL_MAX, "%.*s%s", end > start ? (int)(end - start) : 0, start, *end != '\0' ? "..." : "");
+    const char *start = strrchr(url, '@');
+    if (start == NULL)
+        start = url;
+    const char *end = url + strcspn(url, "?=");
+    int len = 0;
+    if (end > start)
+        len = (int)(end - start);
+    const char *ellipsis = *end != '\0' ? "..." : "";
+    snprintf(out, CHECK_LABEL_MAX, "%.*s%s", len, start, ellipsis);
     return out;
 }
 
-static int parse_url(const char *word, const char *rest, char **storage, struct check_spec *s, struct err *e)
+/* Parses what follows the host and the port. `printable` is the URL for error messages. */
+static int parse_path(const char *printable, const char *path, char **storage, struct check_spec *s, struct err *e)
 {
-    const char *at = parse_host(rest + (has_traits(s->type, HTTP) ? check_userinfo_len(rest) : 0), storage, s);
-    char printable[CHECK_LABEL_MAX];
-    s->is_redacted = strncmp(rest, "*@", 2) == 0 || strcmp(rest + strcspn(rest, "?"), "?*") == 0;
-    word = check_printable_url(word, printable);
-    if (at == NULL)
-        return err_set(e, ERR_BADARG, INVALID_HOST, word);
-    if (*at == ':') {
-        char digits[8] = "";
-        size_t len = strcspn(++at, "/?#");
-        uint64_t port = 0;
-        if (len < sizeof(digits))
-            memcpy(digits, at, len);
-        if (!parse_decimal(digits, &port) || port == 0 || port > UINT16_MAX)
-            return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected a port from 1 to 65535 after the colon",
-                           word);
-        s->port = (uint16_t)port;
-        at += len;
-    }
     const struct check_type_row *type = &type_rows[s->type];
-    if (*at != '\0' && (*at != '/' || type->path_usage[0] == '\0'))
-        return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected %s://[host][:port]%s", word, type->name,
+    bool takes_path = type->path_usage[0] != '\0';
+    bool is_valid = *path == '\0' || (*path == '/' && takes_path);
+    if (!is_valid)
+        return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected %s://[host][:port]%s", printable, type->name,
                        type->path_usage);
-    if (strlen(at) >= CHECK_PATH_MAX)
-        return err_set(e, ERR_LIMIT, "invalid check \"%.64s...\": the path has more than %d bytes", word,
+    if (strlen(path) >= CHECK_PATH_MAX)
+        return err_set(e, ERR_LIMIT, "invalid check \"%.64s...\": the path has more than %d bytes", printable,
                        CHECK_PATH_MAX - 1);
-    if (has_traits(s->type, GRPC) && *at != '\0')
-        at++; /* The slash is not part of the gRPC service name. */
-    if (*at != '\0')
-        s->path = copy_string(storage, at, strlen(at));
+    if (has_traits(s->type, GRPC) && *path != '\0')
+        path++; /* The slash is not part of the gRPC service name. */
+    if (*path != '\0')
+        s->path = copy_string(storage, path, strlen(path));
     else if (has_traits(s->type, HTTP))
         s->path = "/";
     return 0;
+}
+
+/* Parses the host, port and path of `url`. `authority` points into it, behind "scheme://". */
+static int parse_url(const char *url, const char *authority, char **storage, struct check_spec *s, struct err *e)
+{
+    char printable[CHECK_LABEL_MAX];
+    check_printable_url(url, printable);
+    const char *query = authority + strcspn(authority, "?");
+    s->is_redacted = strncmp(authority, "*@", 2) == 0 || strcmp(query, "?*") == 0;
+    const char *at = authority;
+    if (has_traits(s->type, HTTP))
+        at += check_userinfo_len(authority);
+    at = parse_host(at, storage, s);
+    if (at == NULL)
+        return err_set(e, ERR_BADARG, INVALID_HOST, printable);
+    if (*at == ':') {
+        at++;
+        size_t len = strcspn(at, "/?#");
+        if (!parse_port(at, len, &s->port))
+            return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected a port from 1 to 65535 after the colon",
+                           printable);
+        at += len;
+    }
+    return parse_path(printable, at, storage, s, e);
 }
 
 static int parse_script(const char *word, const char *name, char **storage, struct check_spec *s, struct err *e)
@@ -422,6 +533,7 @@ static int parse_script(const char *word, const char *name, char **storage, stru
     return 0;
 }
 
+/* Parses the first word of a spec: the type, and the target if the type has one. */
 static int parse_type(const char *word, char **storage, struct check_spec *s, struct err *e)
 {
     char printable[CHECK_LABEL_MAX];
@@ -433,8 +545,12 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
         size_t skip = strlen(row->delimiter);
         if (skip == 0 && word[len] == '\0')
             return 0;
-        if (skip > 0 && strncmp(word + len, row->delimiter, skip) == 0)
-            return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, storage, s, e);
+        if (skip == 0 || strncmp(word + len, row->delimiter, skip) != 0)
+            continue;
+        const char *target = word + len + skip;
+        if (s->type == CHECK_SCRIPT)
+            return parse_script(word, target, storage, s, e);
+        return parse_url(word, target, storage, s, e);
     }
     return err_set(e, ERR_BADARG, "invalid check \"%.64s\": expected " TYPE_USAGE,
                    check_printable_url(word, printable));
@@ -470,9 +586,12 @@ static int normalize_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struc
 static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
 {
     uint64_t ms;
-    if (word == NULL || duration_parse(word, &ms) != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_INTERVAL_MAX_MS)
+    if (word == NULL)
+        word = "";
+    int rc = duration_parse(word, &ms);
+    if (rc != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_INTERVAL_MAX_MS)
         return err_set(e, ERR_BADARG, "invalid check \"ttl %.32s\": expected a duration from 100ms to 24h after ttl",
-                       word != NULL ? word : "");
+                       word);
     s->interval_ms = (uint32_t)ms;
     return 0;
 }
@@ -482,51 +601,88 @@ size_t check_strings_size(const char *text)
 {
     const char *target = text + strspn(text, " \t");
     target += strcspn(target, ": \t");
-    target += strncmp(target, "://", 3) == 0 ? 3 : 0;
+    if (strncmp(target, "://", strlen("://")) == 0)
+        target += strlen("://");
     const char *port = target + strspn(target, HOST_CHARS);
-    size_t port_len = *port == ':' && port > target ? 1 + strspn(port + 1, DIGITS) : 0;
-    size_t size = strnlen(text, CHECK_SPEC_TEXT_MAX - 1) + 1 + strcspn(target, " \t") - port_len + 2;
-    return size < CHECK_STRINGS_MAX ? size : CHECK_STRINGS_MAX;
+    size_t port_len = 0;
+    if (*port == ':' && port > target)
+        port_len = 1 + strspn(port + 1, DIGITS);
+    size_t text_size = strnlen(text, CHECK_SPEC_TEXT_MAX - 1) + 1;
+    size_t host_and_path_size = strcspn(target, " \t") - port_len + 2;
+    return MIN(text_size + host_and_path_size, CHECK_STRINGS_MAX);
+}
+
+/* Sets the defaults that depend on the type or on other options. */
+static void set_derived_defaults(struct check_spec *s)
+{
+    if (s->timeout_ms == 0 && s->type != CHECK_SCRIPT)
+        s->timeout_ms = MIN(s->interval_ms, DEFAULT_TIMEOUT_MS);
+    /* In Consul, a URL with a host but no port has the scheme's port, and not the instance's. */
+    bool has_host_without_port = s->host[0] != '\0' && s->port == 0;
+    if (!s->is_consul || !has_host_without_port)
+        return;
+    if (s->type == CHECK_HTTP)
+        s->port = 80;
+    if (s->type == CHECK_HTTPS)
+        s->port = 443;
 }
 
 int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e)
 {
-    char folded[CHECK_SPEC_TEXT_MAX], *next = NULL;
+    char words[CHECK_SPEC_TEXT_MAX];
     *out = (struct check_spec){.text = storage, .host = "", .path = ""};
-    int rc = normalize_text(text, folded, e);
+    int rc = normalize_text(text, words, e);
     if (rc != 0)
         return rc;
-    out->text = copy_string(&storage, folded, strlen(folded));
-    const char *first = strtok_r(folded, " ", &next), *second = next_word(out->text);
+    out->text = copy_string(&storage, words, strlen(words));
+    char *rest = NULL;
+    const char *first = strtok_r(words, " ", &rest);
     must(first != NULL);
     rc = parse_type(first, &storage, out, e);
-    if (rc == 0)
-        rc = parse_options(out->type == CHECK_TTL ? next_word(second) : second, out, e);
-    if (rc == 0 && out->type == CHECK_TTL)
-        rc = parse_ttl(strtok_r(NULL, " ", &next), out, e);
     if (rc != 0)
         return rc;
-    if (out->timeout_ms == 0 && out->type != CHECK_SCRIPT)
-        out->timeout_ms = out->interval_ms < DEFAULT_TIMEOUT_MS ? out->interval_ms : DEFAULT_TIMEOUT_MS;
-    if (out->is_consul && has_traits(out->type, HTTP) && out->host[0] != '\0' && out->port == 0)
-        out->port = out->type == CHECK_HTTPS ? 443 : 80;
+    const char *options = next_word(out->text);
+    if (out->type == CHECK_TTL) /* Its second word is the duration. */
+        options = next_word(options);
+    rc = parse_options(options, out, e);
+    if (rc == 0 && out->type == CHECK_TTL)
+        rc = parse_ttl(strtok_r(NULL, " ", &rest), out, e);
+    if (rc != 0)
+        return rc;
+    set_derived_defaults(out);
     return verify_options(out, e);
+}
+
+/* Writes the first word of a spec with "*" for its credentials and its query. Returns the end of the output. */
+static char *redact_target(const struct check_spec *s, char *out)
+{
+    const struct check_type_row *type = &type_rows[s->type];
+    const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
+    out += sprintf(out, "%s%s", type->name, type->delimiter);
+    size_t userinfo_len = check_userinfo_len(at);
+    if (userinfo_len > strlen("@")) {
+        out = stpcpy(out, "*@");
+        at += userinfo_len;
+    }
+    size_t len = strcspn(at, "? ");
+    if (at[len] == '?')
+        len++;
+    out += sprintf(out, "%.*s", (int)len, at);
+    bool has_query = at[len] != '\0' && at[len] != ' ';
+    if (has_query)
+        out = stpcpy(out, "*");
+    return out;
 }
 
 char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
 {
-    const struct check_type_row *type = &type_rows[s->type];
-    const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
-    bool has_userinfo = check_userinfo_len(at) > 1;
-    at += has_userinfo ? check_userinfo_len(at) : 0;
-    size_t len = strcspn(at, "? ");
-    len += at[len] == '?';
-    char *end = out + sprintf(out, "%s%s%s%.*s%s", type->name, type->delimiter, has_userinfo ? "*@" : "", (int)len, at,
-                              at[len] > ' ' ? "*" : "");
-    for (at = next_word(s->text); *at != '\0'; at = next_word(at)) {
-        const struct option_row *row = find_option(at);
-        end += row != NULL && row->is_secret ? sprintf(end, " %s=*", row->key)
-                                             : sprintf(end, " %.*s", (int)word_len(at), at);
+    char *end = redact_target(s, out);
+    for (const char *word = next_word(s->text); *word != '\0'; word = next_word(word)) {
+        const struct option_row *row = find_option(word);
+        if (row != NULL && row->is_secret)
+            end += sprintf(end, " %s=*", row->key);
+        else
+            end += sprintf(end, " %.*s", (int)word_len(word), word);
     }
     return out;
 }
@@ -548,7 +704,8 @@ int check_verify_target(const struct check_spec *s, bool has_instance_port, stru
                        check_label(s, label));
     if (s->host[0] != '\0' && !is_server_name(s->host) && inet_pton(AF_INET6, s->host, &v6) != 1)
         return err_set(e, ERR_BADARG, INVALID_HOST, check_label(s, label));
-    if (s->port == 0 && !has_instance_port && s->type != CHECK_TTL && s->type != CHECK_SCRIPT)
+    bool needs_port = s->type != CHECK_TTL && s->type != CHECK_SCRIPT;
+    if (needs_port && s->port == 0 && !has_instance_port)
         return err_set(e, ERR_BADARG, "invalid check \"%s\": expected a port, because the instance has none",
                        check_label(s, label));
     return 0;
@@ -560,7 +717,9 @@ int check_spec_new(const char *text, struct check_spec **out, struct err *e)
     if (spec == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     int rc = check_spec_parse(text, (char *)(spec + 1), spec, e);
-    if (rc != 0 || (rc = check_verify_target(spec, true, e)) != 0) {
+    if (rc == 0)
+        rc = check_verify_target(spec, true, e);
+    if (rc != 0) {
         free(spec);
         return rc;
     }

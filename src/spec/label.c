@@ -16,7 +16,9 @@ static inline char fold_char(char c)
 {
     if (c >= 'A' && c <= 'Z')
         return (char)(c - 'A' + 'a');
-    return c == '_' ? '-' : c;
+    if (c == '_')
+        return '-';
+    return c;
 }
 
 char *label_fold(const char *in, char *out)
@@ -41,7 +43,9 @@ bool label_equal(const char *a, const char *b)
 static bool is_name(const char *s, size_t max, const char *inner)
 {
     size_t len = strnlen(s, max + 1);
-    if (len == 0 || len > max || !ascii_is_alnum(s[0]) || !ascii_is_alnum(s[len - 1]))
+    if (len == 0 || len > max)
+        return false;
+    if (!ascii_is_alnum(s[0]) || !ascii_is_alnum(s[len - 1]))
         return false;
     for (size_t i = 1; i + 1 < len; i++)
         if (!ascii_is_alnum(s[i]) && strchr(inner, s[i]) == NULL)
@@ -98,7 +102,10 @@ char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1])
             out[len++] = '-';
     while (len > 0 && out[len - 1] == '-')
         len--;
-    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%s%012" PRIx64, len > 0 ? "-" : "", stable_hash(text) >> 16);
+    if (len > 0)
+        out[len++] = '-';
+    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%0*" PRIx64, ID_HASH_LEN,
+             stable_hash(text) >> (64 - 4 * ID_HASH_LEN));
     return out;
 }
 
@@ -118,7 +125,9 @@ bool tag_is_name(const char *tag)
     unsigned n_labels = 0;
     for (const char *at = tag;; at++) {
         size_t len = strcspn(at, ".");
-        if (len > LABEL_MAX || (size_t)(at - tag) + len > TAG_NAME_MAX || ++n_labels > TAG_LABELS_MAX)
+        size_t total_len = (size_t)(at - tag) + len;
+        n_labels++;
+        if (len > LABEL_MAX || total_len > TAG_NAME_MAX || n_labels > TAG_LABELS_MAX)
             return false;
         memcpy(label, at, len);
         label[len] = '\0';

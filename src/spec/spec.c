@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "base/must.h"
 
 /* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
@@ -36,16 +37,15 @@ struct spec_builder {
 
 /* ── small parsers ── */
 
-/* Accepts only decimal digits: at most five for a 16-bit range, otherwise ten. */
+/* Accepts only decimal digits: at most five for a 16-bit range, otherwise ten. `what` names the value in the error. */
 static int parse_number(const char *text, const char *what, uint32_t min, uint32_t max, uint32_t *out, struct err *e)
 {
+    size_t max_digits = max > UINT16_MAX ? 10 : 5;
     uint64_t n = 0;
-    size_t len = strnlen(text, 11);
-    bool is_number = len > 0 && len <= (max > UINT16_MAX ? 10U : 5U);
-    for (size_t i = 0; i < len && is_number; i++) {
-        is_number = text[i] >= '0' && text[i] <= '9';
-        n = n * 10 + (unsigned)(text[i] - '0');
-    }
+    size_t len = 0;
+    for (; len < max_digits && text[len] >= '0' && text[len] <= '9'; len++)
+        n = n * 10 + (unsigned)(text[len] - '0');
+    bool is_number = len > 0 && text[len] == '\0';
     if (!is_number || n < min || n > max)
         return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number from %u to %u", what, text, min, max);
     *out = (uint32_t)n;
@@ -56,14 +56,16 @@ char *decimal_put(char *out, uint16_t n)
 {
     char digits[5];
     size_t len = 0;
-    do
+    do {
         digits[len++] = (char)('0' + n % 10);
-    while ((n /= 10) > 0);
+        n /= 10;
+    } while (n > 0);
     while (len > 0)
         *out++ = digits[--len];
     return out;
 }
 
+/* Writes the four numbers of an IPv4 address without a NUL, and returns the end. */
 static char *put_v4(char *out, const uint8_t v4[4], char separator)
 {
     for (int i = 0; i < 4; i++) {
@@ -111,6 +113,7 @@ static void default_id(struct spec_head *h)
     must(n > 0 && n <= INSTANCE_ID_MAX);
 }
 
+/* Validates the ID and stores it with '-' for '_'. If `id` is NULL, it generates one. */
 static int parse_id(struct spec_head *h, const char *id, struct err *e)
 {
     if (id == NULL) {
@@ -162,7 +165,9 @@ static int parse_head(struct spec_head *h, const struct spec_input *in, struct e
     d->has_host = h->address.host != NULL;
     memcpy(d->v4, h->address.v4, sizeof(d->v4));
     rc = parse_values(h, in, e);
-    return rc == 0 ? parse_id(h, in->id, e) : rc;
+    if (rc != 0)
+        return rc;
+    return parse_id(h, in->id, e);
 }
 
 /* ── optional attributes ── */
@@ -252,9 +257,13 @@ static int fill_meta(struct spec_builder *f, struct err *e)
 static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
 {
     size_t len = strnlen(in, PORT_NAME_MAX + 1);
-    if (len > PORT_NAME_MAX || !tag_is_label(in) || strchr(in, '_') != NULL || strstr(in, "--") != NULL)
+    if (len > PORT_NAME_MAX || !tag_is_label(in))
         return false;
-    return strspn(label_fold(in, out), "0123456789-") < len;
+    if (strchr(in, '_') != NULL || strstr(in, "--") != NULL)
+        return false;
+    label_fold(in, out);
+    bool has_letter = strspn(out, "0123456789-") < len;
+    return has_letter;
 }
 
 static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1], struct named_port *out, struct err *e)
@@ -268,7 +277,8 @@ static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1],
     size_t len = strcspn(in->number, "/");
     const char *protocol = in->number + len;
     out->is_udp = strcmp(protocol, "/udp") == 0;
-    if (len >= sizeof(number) || (*protocol != '\0' && !out->is_udp && strcmp(protocol, "/tcp") != 0))
+    bool is_tcp = *protocol == '\0' || strcmp(protocol, "/tcp") == 0;
+    if (len >= sizeof(number) || !(is_tcp || out->is_udp))
         return err_set(e, ERR_BADARG, "invalid port \"%.32s\" of \"%s\": expected a number, number/tcp or number/udp",
                        in->number, name);
     memcpy(number, in->number, len);
@@ -297,22 +307,35 @@ static int fill_ports(struct spec_builder *f, struct err *e)
     return 0;
 }
 
+/* Returns whether check `i` has the text of an earlier one, and no CheckID that distinguishes them. Redacted checks may
+ * have differed in their secrets. */
+static bool is_duplicate_check(const struct spec_builder *f, size_t i)
+{
+    char id[CHECK_ID_SIZE];
+    if (f->checks[i].is_redacted)
+        return false;
+    for (size_t j = 0; j < i; j++)
+        if (strcmp(f->checks[j].text, f->checks[i].text) == 0)
+            return spec_check_id(f->d, i, id) == NULL;
+    return false;
+}
+
 static int fill_checks(struct spec_builder *f, struct err *e)
 {
     char label[CHECK_LABEL_MAX];
-    for (size_t i = 0, total = 0; i < f->in->n_checks; i++) {
+    size_t total_len = 0;
+    for (size_t i = 0; i < f->in->n_checks; i++) {
         size_t size = check_strings_size(f->in->checks[i]);
         must((size_t)(f->end - f->at) >= size);
         int rc = check_spec_parse(f->in->checks[i], f->at, &f->checks[i], e);
         if (rc != 0)
             return rc;
-        if ((total += strlen(f->checks[i].text)) > CHECKS_TEXT_MAX)
+        total_len += strlen(f->checks[i].text);
+        if (total_len > CHECKS_TEXT_MAX)
             return err_set(e, ERR_LIMIT, "the checks have more than %d bytes in total", CHECKS_TEXT_MAX);
         f->at += size;
-        char id[CHECK_ID_SIZE];
-        for (size_t j = 0; j < i && !f->checks[i].is_redacted; j++)
-            if (strcmp(f->checks[j].text, f->checks[i].text) == 0 && spec_check_id(f->d, i, id) == NULL)
-                return err_set(e, ERR_BADARG, "check \"%.128s\" is given twice", check_label(&f->checks[i], label));
+        if (is_duplicate_check(f, i))
+            return err_set(e, ERR_BADARG, "check \"%.128s\" is given twice", check_label(&f->checks[i], label));
         f->d->n_checks++;
     }
     return 0;
@@ -320,7 +343,8 @@ static int fill_checks(struct spec_builder *f, struct err *e)
 
 static int fill_region_address(struct spec_builder *f, const struct region_input *in, struct err *e)
 {
-    struct region_address *all = f->region_addresses, *out = &all[f->extra->n_addresses];
+    struct region_address *all = f->region_addresses;
+    struct region_address *out = &all[f->extra->n_addresses];
     struct address address;
     struct err reason;
     if (region_name_check(in->region, e) != 0)
@@ -353,13 +377,15 @@ static int check_value(const struct attribute *a, const char *text, struct err *
         return parse_number(text, a->keyword, a->min, a->max, &n, e);
     if (a->type == ATTR_FLAG && strcmp(text, ATTRIBUTE_FLAG_SET) != 0)
         return err_set(e, ERR_BADARG, "%s \"%.32s\": " ATTRIBUTE_FLAG_SET " is the only valid value", a->keyword, text);
-    if (a->type == ATTR_STRING && (text[0] == '\0' || strlen(text) > a->max || !is_printable(text)))
+    if (a->type != ATTR_STRING)
+        return 0;
+    if (text[0] == '\0' || strlen(text) > a->max || !is_printable(text))
         return err_set(e, ERR_BADARG, "invalid %s \"%.64s\": expected 1 to %u printable bytes", a->keyword, text,
                        a->max);
     return 0;
 }
 
-/* Values are normalized, because they are compared as text. */
+/* Validates and appends a single value. It loses leading zeros or is folded, because values are compared as text. */
 static int fill_value(struct spec_builder *f, const struct attribute *a, const char *text, struct err *e)
 {
     int rc = check_value(a, text, e);
@@ -429,7 +455,9 @@ static size_t count_check_tags(const struct spec_input *in)
 /* Returns an upper bound for the size of the spec's strings. */
 static size_t string_bytes(const struct spec_input *in, const char *host)
 {
-    size_t n = in->n_ports * (PORT_NAME_MAX + 1) + (host != NULL ? strlen(host) + 1 : 0);
+    size_t n = in->n_ports * (PORT_NAME_MAX + 1);
+    if (host != NULL)
+        n += strlen(host) + 1;
     for (size_t i = 0; i < in->n_region_addresses; i++)
         n += strlen(in->region_addresses[i].region) + 1;
     for (size_t i = 0; i < in->n_tags; i++)
@@ -458,7 +486,9 @@ static int fill_begin(struct spec_builder *f, const struct spec_head *h, const s
     size_t fixed_size = offsetof(struct instance_spec, id) + strlen(h->fixed.d.id) + 1;
     bool has_extra = h->present != 0 || in->n_region_addresses > 0;
     size_t extra = aligned(fixed_size) + sizeof(struct spec_more);
-    size_t checks = extra + (has_extra ? sizeof(struct spec_extra) : 0);
+    size_t checks = extra;
+    if (has_extra)
+        checks += sizeof(struct spec_extra);
     size_t meta = checks + in->n_checks * sizeof(struct check_spec);
     size_t addresses = meta + in->n_meta * sizeof(struct meta);
     size_t tags = addresses + in->n_region_addresses * sizeof(struct region_address);
@@ -467,7 +497,10 @@ static int fill_begin(struct spec_builder *f, const struct spec_head *h, const s
     size_t size = strings + h->value_bytes + string_bytes(in, h->address.host);
     _Static_assert(sizeof(struct check_spec) % 8 == 0, "arrays must stay aligned");
     bool has_more = h->fixed.d.has_v6 || size > extra;
-    char *block = calloc(1, has_more ? size : fixed_size > sizeof(*f->d) ? fixed_size : sizeof(*f->d));
+    size_t block_size = size;
+    if (!has_more)
+        block_size = MAX(fixed_size, sizeof(*f->d));
+    char *block = calloc(1, block_size);
     if (block == NULL)
         return ERR_NOMEM;
     *f = (struct spec_builder){.in = in,
@@ -553,7 +586,9 @@ void spec_unref(struct instance_spec *d)
 /* Formats the addresses as "v4,v6". Either may be NULL and is then omitted. */
 static char *address_text(const uint8_t *v4, const uint8_t *v6, char out[ADDRESS_TEXT_MAX])
 {
-    char *end = v4 != NULL ? put_v4(out, v4, '.') : out;
+    char *end = out;
+    if (v4 != NULL)
+        end = put_v4(out, v4, '.');
     if (v4 != NULL && v6 != NULL)
         *end++ = ',';
     *end = '\0';
@@ -566,12 +601,16 @@ char *spec_address(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX])
 {
     if (d->has_host)
         return strcpy(out, d->more->host);
-    return address_text(d->has_v4 ? d->v4 : NULL, d->has_v6 ? d->more->v6 : NULL, out);
+    const uint8_t *v4 = d->has_v4 ? d->v4 : NULL;
+    const uint8_t *v6 = d->has_v6 ? d->more->v6 : NULL;
+    return address_text(v4, v6, out);
 }
 
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX])
 {
-    return address_text(a->has_v4 ? a->v4 : NULL, a->has_v6 ? a->v6 : NULL, out);
+    const uint8_t *v4 = a->has_v4 ? a->v4 : NULL;
+    const uint8_t *v6 = a->has_v6 ? a->v6 : NULL;
+    return address_text(v4, v6, out);
 }
 
 char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX])

@@ -24,7 +24,10 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
         return;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
-        for (size_t i = 0, n = a->member == 0 ? attribute_count(d, id) : 0; i < n; i++) {
+        if (a->member != 0)
+            continue;
+        size_t n = attribute_count(d, id);
+        for (size_t i = 0; i < n; i++) {
             struct attribute_item item;
             attribute_get(d, id, i, &item);
             if (out->len > start)
@@ -42,10 +45,11 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
 
 /* ── parsing ── */
 
+/* Makes each list large enough for one item from every line of `text`. Returns 0 or ERR_NOMEM. */
 static int reserve(struct spec_text *t, const char *text)
 {
     size_t n = 1;
-    for (const char *at = text; (at = strchr(at, '\n')) != NULL; at++)
+    for (const char *at = strchr(text, '\n'); at != NULL; at = strchr(at + 1, '\n'))
         n++;
     if (n <= t->cap)
         return 0;
@@ -76,28 +80,39 @@ void spec_text_fini(struct spec_text *t)
 static bool unescape(char *s)
 {
     char *to = s;
-    for (; *s != '\0'; s++)
-        if (*s != '\\')
+    for (; *s != '\0'; s++) {
+        if (*s != '\\') {
             *to++ = *s;
-        else if (s[1] == 'n' || s[1] == '\\')
-            *to++ = *++s == 'n' ? '\n' : '\\';
+            continue;
+        }
+        s++;
+        if (*s == 'n')
+            *to++ = '\n';
+        else if (*s == '\\')
+            *to++ = '\\';
         else
             return false;
+    }
     *to = '\0';
     return true;
 }
 
+/* Adds the attribute on one line to `in`, modifying the line. Returns false if the line is malformed. */
 static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
 {
     char *value = line;
     const char *word = strsep(&value, " ");
-    if (value == NULL || !unescape(value))
+    if (value == NULL)
+        return false;
+    if (!unescape(value))
         return false;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
         if (a->member != 0 || strcmp(word, a->stored_as) != 0)
             continue;
-        const char *key = a->type == ATTR_MAP ? strsep(&value, a->separator) : NULL;
+        const char *key = NULL;
+        if (a->type == ATTR_MAP)
+            key = strsep(&value, a->separator);
         if (value == NULL)
             return false;
         attribute_add(in, &t->lists, id, key, value);
@@ -111,7 +126,11 @@ static int reject_line(const char *line, struct err *e)
     char names[ERR_TEXT_MAX] = "";
     size_t len = 0;
     ATTRIBUTE_FOREACH (id) {
-        const char *between = len == 0 ? "" : id + 1 < ATTRIBUTE_SESSION ? ", " : " or ";
+        const char *between = ", ";
+        if (len == 0)
+            between = "";
+        else if (id + 1 == ATTRIBUTE_SESSION) /* the last attribute */
+            between = " or ";
         if (attribute_table[id].member == 0 && len < sizeof(names))
             len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[id].stored_as);
     }
