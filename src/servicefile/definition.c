@@ -14,7 +14,10 @@ int definition_add(struct decoder *d, struct definition *def, enum attribute_id 
     if (item == NULL)
         return decoder_nomem(d);
     *item = (struct definition_item){.key = key, .value = value};
-    *(def->first[id] == NULL ? &def->first[id] : &def->last[id]->next) = item;
+    if (def->first[id] == NULL)
+        def->first[id] = item;
+    else
+        def->last[id]->next = item;
     def->last[id] = item;
     def->n_items++;
     return 0;
@@ -26,18 +29,24 @@ int definition_add_meta(struct decoder *d, struct definition *def, const char *p
     if (value == NULL)
         return 0;
     char *key = arena_alloc(&d->arena, strlen(prefix) + strlen(suffix) + 1);
-    return key != NULL ? definition_add(d, def, ATTRIBUTE_META, strcat(strcpy(key, prefix), suffix), value)
-                       : decoder_nomem(d);
+    if (key == NULL)
+        return decoder_nomem(d);
+    strcpy(key, prefix);
+    strcat(key, suffix);
+    return definition_add(d, def, ATTRIBUTE_META, key, value);
 }
 
 int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out)
 {
-    bool has_all = (out->tags = arena_alloc(&d->arena, def->n_items * sizeof(*out->tags))) != NULL &&
-                   (out->checks = arena_alloc(&d->arena, def->n_items * sizeof(*out->checks))) != NULL &&
-                   (out->meta = arena_alloc(&d->arena, def->n_items * sizeof(*out->meta))) != NULL &&
-                   (out->ports = arena_alloc(&d->arena, def->n_items * sizeof(*out->ports))) != NULL &&
-                   (out->region_addresses = arena_alloc(&d->arena, def->n_items * sizeof(struct region_input))) != NULL;
-    return has_all ? 0 : decoder_nomem(d);
+    out->tags = arena_alloc(&d->arena, def->n_items * sizeof(*out->tags));
+    out->checks = arena_alloc(&d->arena, def->n_items * sizeof(*out->checks));
+    out->meta = arena_alloc(&d->arena, def->n_items * sizeof(*out->meta));
+    out->ports = arena_alloc(&d->arena, def->n_items * sizeof(*out->ports));
+    out->region_addresses = arena_alloc(&d->arena, def->n_items * sizeof(*out->region_addresses));
+    if (out->tags == NULL || out->checks == NULL || out->meta == NULL || out->ports == NULL ||
+        out->region_addresses == NULL)
+        return decoder_nomem(d);
+    return 0;
 }
 
 int definition_input(struct decoder *d, const struct definition *def, struct spec_input *out)
@@ -74,54 +83,86 @@ static size_t count_checks(const struct definition *def)
     return n;
 }
 
+/* Returns the check with this CheckID, or NULL. */
+static struct definition_item *find_check(const struct definition *def, const char *id)
+{
+    for (struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+        if (item->check.id != NULL && strcmp(item->check.id, id) == 0)
+            return item;
+    return NULL;
+}
+
 int definition_put_check(struct decoder *d, struct definition *def, const struct definition_check *c)
 {
-    struct definition_item *i = def->first[ATTRIBUTE_CHECK];
-    while (i != NULL && (i->check.id == NULL || strcmp(i->check.id, c->id) != 0))
-        i = i->next;
-    if (i == NULL && count_checks(def) >= DEFINITION_CHECKS_MAX)
-        return err_set(d->text.err, ERR_LIMIT, "%s: more than %d checks", d->text.label, DEFINITION_CHECKS_MAX);
-    if (i == NULL && definition_add(d, def, ATTRIBUTE_CHECK, NULL, NULL) != 0)
-        return ERR_NOMEM;
-    i = i != NULL ? i : def->last[ATTRIBUTE_CHECK];
-    i->value = c->spec;
-    i->check = *c;
+    struct definition_item *item = find_check(def, c->id);
+    if (item == NULL) {
+        if (count_checks(def) >= DEFINITION_CHECKS_MAX)
+            return err_set(d->text.err, ERR_LIMIT, "%s: more than %d checks", d->text.label, DEFINITION_CHECKS_MAX);
+        int rc = definition_add(d, def, ATTRIBUTE_CHECK, NULL, NULL);
+        if (rc != 0)
+            return rc;
+        item = def->last[ATTRIBUTE_CHECK];
+    }
+    item->value = c->spec;
+    item->check = *c;
     return 0;
 }
 
 int definition_name_checks(struct decoder *d, struct definition *def, const char *service_id)
 {
     char id[CHECK_ID_SIZE];
-    size_t k = 0, n = count_checks(def);
     if (strlen(service_id) > CONSUL_ID_MAX)
         return err_set(d->text.err, ERR_LIMIT, "%s: ID \"%.32s...\" has more than %d bytes", d->text.label, service_id,
                        CONSUL_ID_MAX);
-    for (struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next, k++)
-        if (i->check.id == NULL && decoder_copy(d, check_default_id(service_id, k, n, id), &i->check.id) != 0)
-            return ERR_NOMEM;
+    size_t n = count_checks(def);
+    size_t k = 0;
+    for (struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next, k++) {
+        if (item->check.id != NULL)
+            continue;
+        int rc = decoder_copy(d, check_default_id(service_id, k, n, id), &item->check.id);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Appends the metadata of the check at index `k`. Its CheckID is omitted if it equals `default_id`, which may be NULL. */
+static int describe_check(struct decoder *d, struct definition *def, const struct definition_check *c, size_t k,
+                          const char *default_id)
+{
+    const char *id = c->id;
+    if (id != NULL && strlen(id) >= CHECK_ID_SIZE)
+        return err_set(d->text.err, ERR_LIMIT, "%s: CheckID \"%.32s...\" has more than %d bytes", d->text.label, id,
+                       CHECK_ID_SIZE - 1);
+    if (id != NULL && default_id != NULL && strcmp(id, default_id) == 0)
+        id = NULL;
+    const struct meta rows[] = {{META_CHECK, id},
+                                {META_CHECKNAME, c->name},
+                                {META_NOTES, c->notes},
+                                {META_RESULT, c->result},
+                                {META_OUTPUT, c->output}};
+    char number[sizeof("65535")];
+    *decimal_put(number, (uint16_t)(k + 1)) = '\0';
+    for (size_t i = 0; i < FIELD_COUNT(rows); i++) {
+        int rc = definition_add_meta(d, def, rows[i].key, number, rows[i].value);
+        if (rc != 0)
+            return rc;
+    }
     return 0;
 }
 
 int definition_describe_checks(struct decoder *d, struct definition *def, const char *service_id)
 {
-    char id[CHECK_ID_SIZE], number[sizeof("65535")];
-    size_t k = 0, n = count_checks(def);
-    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next, k++) {
-        const struct definition_check *c = &i->check;
-        if (c->id != NULL && strlen(c->id) >= sizeof(id))
-            return err_set(d->text.err, ERR_LIMIT, "%s: CheckID \"%.32s...\" has more than %zu bytes", d->text.label,
-                           c->id, sizeof(id) - 1);
-        bool is_default =
-            c->id != NULL && service_id != NULL && strcmp(c->id, check_default_id(service_id, k, n, id)) == 0;
-        const struct meta rows[] = {{META_CHECK, is_default ? NULL : c->id},
-                                    {META_CHECKNAME, c->name},
-                                    {META_NOTES, c->notes},
-                                    {META_RESULT, c->result},
-                                    {META_OUTPUT, c->output}};
-        *decimal_put(number, (uint16_t)(k + 1)) = '\0';
-        for (size_t r = 0; r < FIELD_COUNT(rows); r++)
-            if (definition_add_meta(d, def, rows[r].key, number, rows[r].value) != 0)
-                return ERR_NOMEM;
+    char buffer[CHECK_ID_SIZE];
+    size_t n = count_checks(def);
+    size_t k = 0;
+    for (const struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next, k++) {
+        const char *default_id = NULL;
+        if (service_id != NULL)
+            default_id = check_default_id(service_id, k, n, buffer);
+        int rc = describe_check(d, def, &item->check, k, default_id);
+        if (rc != 0)
+            return rc;
     }
     return 0;
 }
@@ -135,9 +176,13 @@ static int store_address(struct decoder *d, const struct field_value *v, void *t
     size_t len = strlen(v->text);
     bool has_brackets = v->text[0] == '[' && v->text[len - 1] == ']' && strchr(v->text, ':') != NULL;
     def->address = *v;
-    if (has_brackets || (len > 1 && v->text[len - 1] == '.'))
-        def->address.text = arena_copy(&d->arena, v->text + has_brackets, len - 1 - has_brackets);
-    return def->address.text != NULL ? 0 : decoder_nomem(d);
+    if (has_brackets)
+        def->address.text = arena_copy(&d->arena, v->text + 1, len - 2);
+    else if (len > 1 && v->text[len - 1] == '.')
+        def->address.text = arena_copy(&d->arena, v->text, len - 1);
+    if (def->address.text == NULL)
+        return decoder_nomem(d);
+    return 0;
 }
 
 static int store_single(struct decoder *d, const struct field_value *v, void *target)
@@ -174,9 +219,11 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
 static int store_first_check(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
-    struct definition_item *first = def->first[ATTRIBUTE_CHECK], *last = def->last[ATTRIBUTE_CHECK];
     if (json_is_object(v->pos.value) && field_is_blank(&v->pos))
         return 0;
+    /* Start a new list with this check, and then append the earlier list to it. */
+    struct definition_item *first = def->first[ATTRIBUTE_CHECK];
+    struct definition_item *last = def->last[ATTRIBUTE_CHECK];
     def->first[ATTRIBUTE_CHECK] = NULL;
     int rc = store_check(d, v, def);
     if (rc == 0 && first != NULL) {
@@ -198,13 +245,18 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
         {"default", .type = FIELD_IGNORED},
     };
     static const struct field_table table = {"a port", rows, FIELD_COUNT(rows)};
-    int rc = json_is_object(v->pos.value) ? fields_decode(d, &v->pos, &table, &port) : 0;
-    if (rc == 0 && (port.name.text == NULL || port.number.text == NULL))
+    if (json_is_object(v->pos.value)) {
+        int rc = fields_decode(d, &v->pos, &table, &port);
+        if (rc != 0)
+            return rc;
+    }
+    if (port.name.text == NULL || port.number.text == NULL)
         return decoder_error(d, &v->pos, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
     v->text = port.number.text;
-    return rc == 0 ? add_item(d, def, port.name.text, v) : rc;
+    return add_item(d, def, port.name.text, v);
 }
 
+/* Stores one element of the list or the map of a repeatable attribute. */
 static int store_element(struct decoder *d, struct field_value *v, struct definition *def)
 {
     bool is_port = v->field->arg == ATTRIBUTE_PORT;
@@ -212,15 +264,23 @@ static int store_element(struct decoder *d, struct field_value *v, struct defini
         return store_check(d, v, def);
     if (is_port && v->pos.key == NULL)
         return store_listed_port(d, v, def);
-    v->text = ""; /* Consul reads a null tag or metadata value as "" */
-    int rc = d->is_lenient && json_is_null(v->pos.value) ? 0 : field_parse(d, is_port ? FIELD_NUMBER : FIELD_STRING, v);
-    return rc == 0 ? add_item(d, def, v->pos.key, v) : rc;
+    int rc = 0;
+    if (d->is_lenient && json_is_null(v->pos.value))
+        v->text = ""; /* Consul reads a null tag or metadata value as "". */
+    else if (is_port)
+        rc = field_parse(d, FIELD_NUMBER, v);
+    else
+        rc = field_parse(d, FIELD_STRING, v);
+    if (rc != 0)
+        return rc;
+    return add_item(d, def, v->pos.key, v);
 }
 
 /* Reports that a list or map was expected. For a map, the example comes from the field's KEY=VALUE hint. */
 static int container_error(struct decoder *d, const struct field_value *v)
 {
-    const char *hint = v->field->hint, *equals = strchr(hint, '=');
+    const char *hint = v->field->hint;
+    const char *equals = strchr(hint, '=');
     if (v->field->arg == ATTRIBUTE_CHECK)
         return decoder_error(d, &v->pos, "expected a list of checks; use \"check\" for a single one");
     if (equals == NULL)
@@ -228,25 +288,46 @@ static int container_error(struct decoder *d, const struct field_value *v)
     return decoder_error(d, &v->pos, "expected {\"%.*s\": \"%s\"}", (int)(equals - hint), hint, equals + 1);
 }
 
-static int store_many(struct decoder *d, const struct field_value *v, void *target)
+/* A map is written as an object, and a list as an array. Named ports may be either. */
+static bool is_container_for(enum attribute_id id, const json_t *value)
 {
-    bool takes_object = attribute_table[v->field->arg].type == ATTR_MAP;
-    bool takes_array = !takes_object || v->field->arg == ATTRIBUTE_PORT;
-    if (!(takes_object && json_is_object(v->pos.value)) && !(takes_array && json_is_array(v->pos.value)))
-        return container_error(d, v);
-    int rc = 0;
-    struct json_pos_iter w = json_pos_iter(&v->pos);
-    for (struct field_value element = {.field = v->field}; rc == 0 && json_pos_next(&w, &element.pos);)
-        rc = store_element(d, &element, target);
-    return rc;
+    bool is_map = attribute_table[id].type == ATTR_MAP;
+    if (json_is_object(value))
+        return is_map;
+    return json_is_array(value) && (!is_map || id == ATTRIBUTE_PORT);
 }
 
+/* Stores a repeatable attribute of ATTRIBUTE_TABLE. */
+static int store_many(struct decoder *d, const struct field_value *v, void *target)
+{
+    if (!is_container_for((enum attribute_id)v->field->arg, v->pos.value))
+        return container_error(d, v);
+    struct json_pos_iter elements = json_pos_iter(&v->pos);
+    for (struct field_value element = {.field = v->field}; json_pos_next(&elements, &element.pos);) {
+        int rc = store_element(d, &element, target);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+static enum field_type field_type_of(enum attribute_type type)
+{
+    if (type == ATTR_NUMBER)
+        return FIELD_NUMBER;
+    if (type == ATTR_FLAG)
+        return FIELD_FLAG;
+    return FIELD_STRING;
+}
+
+/* Stores a single-valued attribute of ATTRIBUTE_TABLE. A flag that is false stores nothing. */
 static int store_one(struct decoder *d, const struct field_value *v, void *target)
 {
-    enum attribute_type type = attribute_table[v->field->arg].type;
     struct field_value value = *v;
-    int rc = field_parse(d, type == ATTR_NUMBER ? FIELD_NUMBER : type == ATTR_FLAG ? FIELD_FLAG : FIELD_STRING, &value);
-    return rc == 0 && value.text != NULL ? store_single(d, &value, target) : rc;
+    int rc = field_parse(d, field_type_of(attribute_table[v->field->arg].type), &value);
+    if (rc != 0 || value.text == NULL)
+        return rc;
+    return store_single(d, &value, target);
 }
 
 /* ── Consul's fields that have no attribute ── */
@@ -279,31 +360,39 @@ static int store_tagged_address(struct decoder *d, const struct json_pos *p, str
     if (p->key == NULL || !json_is_object(p->value))
         return decoder_error(d, p, "expected \"NAME\": {\"address\": ADDRESS, \"port\": NUMBER}");
     int rc = fields_decode(d, p, &table, &a);
+    if (rc != 0)
+        return rc;
     snprintf(text, sizeof(text), "%s %s", a.port.text, a.address.text);
-    rc = rc == 0 ? decoder_copy(d, text, &value) : rc;
-    return rc == 0 ? definition_add_meta(d, def, META_TAGGED, p->key, value) : rc;
+    rc = decoder_copy(d, text, &value);
+    if (rc != 0)
+        return rc;
+    return definition_add_meta(d, def, META_TAGGED, p->key, value);
 }
 
 static int store_tagged_addresses(struct decoder *d, const struct field_value *v, void *def)
 {
     if (!json_is_object(v->pos.value))
         return decoder_error(d, &v->pos, "expected an object");
-    int rc = 0;
-    struct json_pos_iter w = json_pos_iter(&v->pos);
-    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);)
-        rc = store_tagged_address(d, &p, def);
-    return rc;
+    struct json_pos_iter addresses = json_pos_iter(&v->pos);
+    for (struct json_pos p; json_pos_next(&addresses, &p);) {
+        int rc = store_tagged_address(d, &p, def);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 #define NO_MESH "Connect (the service mesh) is not supported; remove this key"
 
-/* Unlike other empty objects, "sidecar_service": {} requests something. */
+/* Accepts only a blank "connect" without nested objects, because even "sidecar_service": {} requests a proxy. */
 static int reject_connect(struct decoder *d, const struct field_value *v, void *def)
 {
-    bool is_set = !field_is_blank(&v->pos);
+    if (!field_is_blank(&v->pos))
+        return decoder_error(d, &v->pos, NO_MESH);
     for (void *at = json_object_iter(v->pos.value); at != NULL; at = json_object_iter_next(v->pos.value, at))
-        is_set |= json_is_object(json_object_iter_value(at));
-    return is_set ? decoder_error(d, &v->pos, NO_MESH) : 0;
+        if (json_is_object(json_object_iter_value(at)))
+            return decoder_error(d, &v->pos, NO_MESH);
+    return 0;
 }
 
 /* ── field tables ── */

@@ -29,6 +29,7 @@ static bool is_zero_duration(const struct field_value *v)
     return v->field->type == FIELD_DURATION && v->ms == 0;
 }
 
+/* Stores the field that sets the type and the target of the check. */
 static int store_target(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
@@ -53,11 +54,14 @@ static int store_url(struct decoder *d, const struct field_value *v, void *targe
         return decoder_error(d, &v->pos, "invalid URL \"%.64s\": expected http://... or https://...",
                              check_printable_url(v->text, url));
     int rc = store_target(d, v, c);
+    if (rc != 0)
+        return rc;
     c->type = is_https ? CHECK_HTTPS : CHECK_HTTP;
-    c->target = v->text + strlen(is_https ? "https://" : "http://");
-    return rc;
+    c->target = strstr(v->text, "://") + strlen("://");
+    return 0;
 }
 
+/* Inserts an option into c->options at the position of its row. A duration of 0 selects the default. */
 static int store_option(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
@@ -75,13 +79,17 @@ static int store_count(struct decoder *d, const struct field_value *v, void *tar
 {
     if (v->text[strspn(v->text, "0123456789")] != '\0')
         return decoder_error(d, &v->pos, "invalid value %.32s: expected a number of 0 or more", v->text);
-    return strcmp(v->text, "0") == 0 ? 0 : store_option(d, v, target);
+    if (strcmp(v->text, "0") == 0)
+        return 0;
+    return store_option(d, v, target);
 }
 
 /* Like Consul, lets a check lower the server's limit but not raise it. */
 static int store_output_size(struct decoder *d, const struct field_value *v, void *target)
 {
-    return strtoll(v->text, NULL, 10) >= CHECK_EXCERPT_MAX ? 0 : store_count(d, v, target);
+    if (strtoll(v->text, NULL, 10) >= CHECK_EXCERPT_MAX)
+        return 0;
+    return store_count(d, v, target);
 }
 
 static int store_no_redirects(struct decoder *d, const struct field_value *v, void *target)
@@ -95,8 +103,11 @@ static int store_remove(struct decoder *d, const struct field_value *v, void *ta
     struct check_fields *c = target;
     struct field_value after = *v;
     c->has_remove = v->ms > 0 && v->ms <= CHECK_REMOVE_MAX_MS;
-    after.text = v->ms < REMOVE_MIN_MS ? "1m" : v->text;
-    return c->has_remove ? store_option(d, &after, c) : 0;
+    if (!c->has_remove)
+        return 0;
+    if (v->ms < REMOVE_MIN_MS) /* Consul has the same minimum. */
+        after.text = "1m";
+    return store_option(d, &after, c);
 }
 
 #define NO_COMMAND                                                                                                     \
@@ -160,21 +171,35 @@ static const struct field check_rows[] = {
 
 static bool applies_to(const struct field *f, enum check_type type)
 {
-    return (f->check_types & 1U << type) != 0 || (f->option != NULL && check_type_has_option(type, f->option));
+    if ((f->check_types & 1U << type) != 0)
+        return true;
+    return f->option != NULL && check_type_has_option(type, f->option);
 }
 
-/* Accepts what Go's URL parser does: a query without a path, and unescaped spaces and UTF-8. */
+/* Writes a URL after its scheme. Accepts what Go's URL parser does: a query without a path, and unescaped spaces and
+ * UTF-8. */
+static void write_url(struct buf *out, const char *url)
+{
+    const char *path = url + strcspn(url, "/?#");
+    for (const char *at = url; *at != '\0'; at++) {
+        unsigned char byte = (unsigned char)*at;
+        if (at == path && byte != '/')
+            buf_putc(out, '/');
+        if (byte == ' ' || byte == '\t' || byte > '~')
+            buf_printf(out, "%%%02X", byte);
+        else
+            buf_putc(out, *at);
+    }
+}
+
 static void write_target(struct buf *out, const struct check_fields *c)
 {
-    bool is_url = c->type == CHECK_HTTP || c->type == CHECK_HTTPS;
-    const char *path = c->target + strcspn(c->target, "/?#");
-    buf_printf(out, "%s%s", check_type_name(c->type), c->type == CHECK_TTL ? " " : "://");
-    for (const char *at = c->target; *at != '\0'; at++) {
-        unsigned char byte = (unsigned char)*at;
-        if (is_url && at == path && byte != '/')
-            buf_putc(out, '/');
-        buf_printf(out, is_url && (byte == ' ' || byte == '\t' || byte > '~') ? "%%%02X" : "%c", byte);
-    }
+    buf_puts(out, check_type_name(c->type));
+    buf_puts(out, c->type == CHECK_TTL ? " " : "://");
+    if (c->type == CHECK_HTTP || c->type == CHECK_HTTPS)
+        write_url(out, c->target);
+    else
+        buf_puts(out, c->target);
 }
 
 static void write_option(struct buf *out, const char *key, const char *value)
@@ -188,59 +213,97 @@ static int compare_names(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+/* Writes one option for each value of a header. Returns false unless `values` is null or a list of strings. */
+static bool write_header(struct buf *out, const char *name, const json_t *values)
+{
+    if (strchr(name, ':') != NULL)
+        return false;
+    if (!json_is_array(values))
+        return json_is_null(values);
+    for (size_t k = 0; k < json_array_size(values) && out->len < CHECK_SPEC_TEXT_MAX; k++) {
+        char line[CHECK_SPEC_TEXT_MAX]; /* A truncated line makes the spec too long. */
+        const char *value = json_string_value(json_array_get(values, k));
+        if (value == NULL)
+            return false;
+        snprintf(line, sizeof(line), "%s: %s", name, value);
+        write_option(out, "header", line);
+    }
+    return true;
+}
+
 /* Sorts the headers by name, because a client's map may change its order between registrations. */
 static int write_headers(struct decoder *d, const struct json_pos *p, struct buf *out)
 {
-    const char *name, **names = arena_alloc(&d->arena, json_object_size(p->value) * sizeof(*names));
-    bool is_valid = json_is_object(p->value);
-    json_t *values;
-    size_t n = 0;
+    const char **names = arena_alloc(&d->arena, json_object_size(p->value) * sizeof(*names));
     if (names == NULL)
         return decoder_nomem(d);
+    const char *name;
+    json_t *values;
+    size_t n = 0;
     json_object_foreach (p->value, name, values)
         names[n++] = name;
     qsort(names, n, sizeof(*names), compare_names);
-    for (size_t i = 0; is_valid && i < n; i++) {
-        values = json_object_get(p->value, names[i]);
-        is_valid = (json_is_array(values) || json_is_null(values)) && strchr(names[i], ':') == NULL;
-        for (size_t k = 0; is_valid && out->len < CHECK_SPEC_TEXT_MAX && k < json_array_size(values); k++) {
-            char line[CHECK_SPEC_TEXT_MAX]; /* A truncated line makes the spec too long. */
-            const char *value = json_string_value(json_array_get(values, k));
-            is_valid = value != NULL;
-            snprintf(line, sizeof(line), "%s: %s", names[i], is_valid ? value : "");
-            write_option(out, "header", line);
-        }
-    }
-    return is_valid ? 0 : decoder_error(d, p, "expected {\"NAME\": [\"VALUE\"]}");
+    bool is_valid = json_is_object(p->value);
+    for (size_t i = 0; is_valid && i < n; i++)
+        is_valid = write_header(out, names[i], json_object_get(p->value, names[i]));
+    if (!is_valid)
+        return decoder_error(d, p, "expected {\"NAME\": [\"VALUE\"]}");
+    return 0;
 }
 
-/* Builds the check spec string. Like Consul, ignores the options that do not apply to the check type. */
-static int write_spec(struct decoder *d, const struct json_pos *p, struct check_fields *c, const char **out)
+/* Applies the leading fields that change the type of the check, such as grpc_use_tls. Returns their number. */
+static size_t apply_type_fields(struct decoder *d, struct check_fields *c)
 {
-    const struct field_value *v = c->options, *end = v + c->n_options;
-    struct buf spec;
-    int rc = 0;
-    for (; v < end && v->field->option == NULL; v++)
+    size_t n = 0;
+    for (; n < c->n_options && c->options[n].field->option == NULL; n++) {
+        const struct field_value *v = &c->options[n];
         if (applies_to(v->field, c->type))
             c->type = (enum check_type)v->field->arg;
         else
             field_warn_ignored(d, v);
-    buf_init(&spec, 0);
-    write_target(&spec, c);
-    for (; rc == 0 && v < end; v++)
+    }
+    return n;
+}
+
+/* Writes the options from index `first` on. Like Consul, ignores those that do not apply to the check type. */
+static int write_options(struct decoder *d, const struct check_fields *c, size_t first, struct buf *out)
+{
+    int rc = 0;
+    for (size_t i = first; rc == 0 && i < c->n_options; i++) {
+        const struct field_value *v = &c->options[i];
         if (!applies_to(v->field, c->type))
             field_warn_ignored(d, v);
         else if (v->field->type == FIELD_ANY)
-            rc = write_headers(d, &v->pos, &spec);
+            rc = write_headers(d, &v->pos, out);
         else
-            write_option(&spec, v->field->option, v->text);
-    if (c->type != CHECK_TTL || c->has_remove)
-        write_option(&spec, "mode", "consul");
-    const char *text = buf_cstr(&spec);
-    if (rc == 0 && spec.len >= CHECK_SPEC_TEXT_MAX)
-        rc = json_pos_error(&d->text, p, ERR_LIMIT, "more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
+            write_option(out, v->field->option, v->text);
+    }
+    if (c->type != CHECK_TTL || c->has_remove) /* For a TTL check, the mode affects only the removal. */
+        write_option(out, "mode", "consul");
+    return rc;
+}
+
+/* Copies a complete spec to the arena, unless it is too long. */
+static int copy_spec(struct decoder *d, const struct json_pos *p, struct buf *spec, const char **out)
+{
+    const char *text = buf_cstr(spec);
+    if (spec->len >= CHECK_SPEC_TEXT_MAX)
+        return json_pos_error(&d->text, p, ERR_LIMIT, "more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
+    if (spec->failed)
+        return decoder_nomem(d);
+    return decoder_copy(d, text, out);
+}
+
+/* Builds the check spec string in the arena. */
+static int write_spec(struct decoder *d, const struct json_pos *p, struct check_fields *c, const char **out)
+{
+    size_t first_option = apply_type_fields(d, c);
+    struct buf spec;
+    buf_init(&spec, 0);
+    write_target(&spec, c);
+    int rc = write_options(d, c, first_option, &spec);
     if (rc == 0)
-        rc = spec.failed ? decoder_nomem(d) : decoder_copy(d, text, out);
+        rc = copy_spec(d, p, &spec, out);
     buf_fini(&spec);
     return rc;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/nearest.h"
 #include "spec/attribute.h"
@@ -20,7 +21,9 @@ int decoder_nomem(struct decoder *d)
 int decoder_copy(struct decoder *d, const char *text, const char **out)
 {
     *out = arena_copy(&d->arena, text, strlen(text));
-    return *out != NULL ? 0 : decoder_nomem(d);
+    if (*out == NULL)
+        return decoder_nomem(d);
+    return 0;
 }
 
 /* ── scalars ── */
@@ -28,7 +31,9 @@ int decoder_copy(struct decoder *d, const char *text, const char **out)
 static int parse_string(struct decoder *d, struct field_value *v)
 {
     v->text = json_string_value(v->pos.value);
-    return v->text != NULL ? 0 : decoder_error(d, &v->pos, "expected a string");
+    if (v->text == NULL)
+        return decoder_error(d, &v->pos, "expected a string");
+    return 0;
 }
 
 static int parse_number(struct decoder *d, struct field_value *v)
@@ -42,17 +47,31 @@ static int parse_number(struct decoder *d, struct field_value *v)
     return decoder_copy(d, text, &v->text);
 }
 
+/* Accepts a string such as "1m30s", or in lenient mode a number of nanoseconds. Sets v->text to the canonical form. */
 static int parse_duration(struct decoder *d, struct field_value *v)
 {
     char text[DURATION_TEXT_MAX];
-    json_int_t ns = json_integer_value(v->pos.value);
-    if (d->is_lenient && json_is_integer(v->pos.value))
-        v->ms = ns > 0 ? (uint64_t)ns / NS_PER_MS : 0;
-    else if (parse_string(d, v) != 0)
-        return ERR_BADARG;
-    else if (duration_parse_compound(v->text, &v->ms) != 0)
-        return decoder_error(d, &v->pos, "invalid duration \"%.32s\" (examples: 500ms, 10s, 1m30s)", v->text);
+    if (d->is_lenient && json_is_integer(v->pos.value)) {
+        json_int_t ns = json_integer_value(v->pos.value);
+        v->ms = (uint64_t)MAX(ns, 0) / NS_PER_MS;
+    } else {
+        int rc = parse_string(d, v);
+        if (rc != 0)
+            return rc;
+        if (duration_parse_compound(v->text, &v->ms) != 0)
+            return decoder_error(d, &v->pos, "invalid duration \"%.32s\" (examples: 500ms, 10s, 1m30s)", v->text);
+    }
     return decoder_copy(d, duration_format(v->ms, text), &v->text);
+}
+
+static int parse_flag(struct decoder *d, struct field_value *v)
+{
+    v->text = NULL;
+    if (!json_is_boolean(v->pos.value))
+        return decoder_error(d, &v->pos, "expected true or false");
+    if (json_is_true(v->pos.value))
+        v->text = ATTRIBUTE_FLAG_SET;
+    return 0;
 }
 
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v)
@@ -63,8 +82,7 @@ int field_parse(struct decoder *d, enum field_type type, struct field_value *v)
     case FIELD_DURATION:
         return parse_duration(d, v);
     case FIELD_FLAG:
-        v->text = json_is_true(v->pos.value) ? ATTRIBUTE_FLAG_SET : NULL;
-        return json_is_boolean(v->pos.value) ? 0 : decoder_error(d, &v->pos, "expected true or false");
+        return parse_flag(d, v);
     default:
         return parse_string(d, v);
     }
@@ -127,19 +145,33 @@ bool field_is_blank(const struct json_pos *p)
     return json_is_object(p->value) || json_pos_is_empty(p);
 }
 
-static bool is_set(const struct decoder *d, const struct field *f, const struct json_pos *p)
+/* Returns whether an empty value of a supported field, such as 0, "" or [], is a value and does not mean "not set". */
+static bool takes_empty_value(const struct decoder *d, const struct field *f, const json_t *value)
 {
-    const char *text = json_string_value(p->value);
-    if (json_is_null(p->value) || (text != NULL && f->fallback != NULL && strcmp(text, f->fallback) == 0))
-        return false;
-    /* In a file, "services": "" must be an error, or a broken template would remove all instances. */
-    bool is_string = text != NULL && (f->type == FIELD_STRING || f->type == FIELD_DURATION);
-    bool is_number = json_is_number(p->value) && (f->type == FIELD_NUMBER || f->type == FIELD_ANY);
-    if (is_supported(f) && (d->is_lenient ? is_number : !is_string))
-        return true;
-    return f->type == FIELD_REJECTED ? !field_is_blank(p) : !json_pos_is_empty(p);
+    if (d->is_lenient) /* Only the number 0 does. */
+        return json_is_number(value) && (f->type == FIELD_NUMBER || f->type == FIELD_ANY);
+    /* All do except "" for a text field. "services": "" must be an error, or a broken template would remove all
+     * instances. */
+    bool is_text_field = f->type == FIELD_STRING || f->type == FIELD_DURATION;
+    return !is_text_field || !json_is_string(value);
 }
 
+/* Returns false for a value that is equivalent to omitting the field. */
+static bool is_set(const struct decoder *d, const struct field *f, const struct json_pos *p)
+{
+    if (json_is_null(p->value))
+        return false;
+    const char *text = json_string_value(p->value);
+    if (text != NULL && f->fallback != NULL && strcmp(text, f->fallback) == 0)
+        return false;
+    if (f->type == FIELD_REJECTED)
+        return !field_is_blank(p);
+    if (is_supported(f) && takes_empty_value(d, f, p->value))
+        return true;
+    return !json_pos_is_empty(p);
+}
+
+/* Converts the value of a field that is set, and stores it in `target`. */
 static int decode_field(struct decoder *d, const struct field *f, const struct json_pos *p, void *target)
 {
     struct field_value v = {.field = f, .pos = *p};
@@ -149,9 +181,11 @@ static int decode_field(struct decoder *d, const struct field *f, const struct j
         field_warn_ignored(d, &v);
         return 0;
     }
-    if (f->type == FIELD_OBJECT)
-        return json_is_object(p->value) ? fields_decode(d, p, f->members, target)
-                                        : decoder_error(d, p, "expected %s", f->hint);
+    if (f->type == FIELD_OBJECT) {
+        if (!json_is_object(p->value))
+            return decoder_error(d, p, "expected %s", f->hint);
+        return fields_decode(d, p, f->members, target);
+    }
     if (f->type == FIELD_ANY)
         return f->store(d, &v, target);
     int rc = field_parse(d, f->type, &v);
@@ -163,24 +197,47 @@ static int decode_field(struct decoder *d, const struct field *f, const struct j
     return 0;
 }
 
+/* Returns 0 if the decoder tolerates a key that is not in the table, and otherwise an error. */
+static int check_unknown_key(struct decoder *d, const struct json_pos *p, const struct field_table *table)
+{
+    if (d->skips_unknown != NULL) {
+        bool is_skipped = d->skips_unknown(d, p);
+        if (is_skipped)
+            return 0;
+    }
+    if (d->is_lenient && field_is_blank(p))
+        return 0;
+    return unknown_key_error(d, p, table);
+}
+
+/* Decodes one member of an object. `seen` marks the rows of the table that earlier members have used. */
+static int decode_member(struct decoder *d, const struct json_pos *p, const struct field_table *table,
+                         bool seen[FIELDS_MAX], void *target)
+{
+    const struct field *f = find_field(table, p->key);
+    if (f == NULL)
+        return check_unknown_key(d, p, table);
+    bool is_duplicate = seen[f - table->rows];
+    bool has_value = is_set(d, f, p);
+    if (d->is_lenient && (is_duplicate || !has_value))
+        return 0;
+    if (is_duplicate)
+        return decoder_error(d, p, "duplicate key: equivalent to \"%s\"", f->key);
+    seen[f - table->rows] = true;
+    if (!has_value)
+        return 0;
+    return decode_field(d, f, p, target);
+}
+
 int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table, void *target)
 {
     bool seen[FIELDS_MAX] = {false};
-    int rc = 0;
     must(table->n_rows <= FIELDS_MAX);
-    struct json_pos_iter w = json_pos_iter(object);
-    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);) {
-        const struct field *f = find_field(table, p.key);
-        if (f == NULL && d->skips_unknown != NULL && d->skips_unknown(d, &p))
-            continue;
-        if (d->is_lenient && (f == NULL ? field_is_blank(&p) : seen[f - table->rows] || !is_set(d, f, &p)))
-            continue;
-        if (f == NULL)
-            return unknown_key_error(d, &p, table);
-        if (seen[f - table->rows])
-            return decoder_error(d, &p, "duplicate key: equivalent to \"%s\"", f->key);
-        seen[f - table->rows] = true;
-        rc = is_set(d, f, &p) ? decode_field(d, f, &p, target) : 0;
+    struct json_pos_iter members = json_pos_iter(object);
+    for (struct json_pos p; json_pos_next(&members, &p);) {
+        int rc = decode_member(d, &p, table, seen, target);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }

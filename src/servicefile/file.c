@@ -10,6 +10,8 @@
 #include "base/must.h"
 #include "servicefile/definition.h"
 
+#define ENDPOINT_ADDRESS_MIN 3 /* characters before the colon of "ADDRESS:PORT" */
+
 struct service_reader {
     struct decoder decoder;
     const struct service_file_options *options;
@@ -29,10 +31,20 @@ static int validate_at(struct service_reader *r, const struct spec_input *in, co
     struct instance_spec *spec;
     struct err cause;
     int rc = spec_new(in, r->options->limits, &spec, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(&r->decoder);
     if (rc != 0)
-        return rc == ERR_NOMEM ? decoder_nomem(&r->decoder) : json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
+        return json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
     spec_unref(spec);
     return 0;
+}
+
+/* Returns the position for a message about an item. An item that the decoder added has none, and uses the port's. */
+static const struct json_pos *position_of(const struct definition *def, const struct definition_item *item)
+{
+    if (item->pos.value == NULL)
+        return &def->port.pos;
+    return &item->pos;
 }
 
 /* spec_new does not say which value is invalid, so this adds one value at a time until validation fails. */
@@ -41,18 +53,23 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
     struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
     struct attribute_lists lists;
     int rc = definition_lists(&r->decoder, def, &lists);
-    rc = rc == 0 ? validate_at(r, &in, &def->address.pos) : rc;
+    if (rc != 0)
+        return rc;
+    rc = validate_at(r, &in, &def->address.pos);
+    if (rc != 0)
+        return rc;
     in.port = def->port.text;
-    rc = rc == 0 ? validate_at(r, &in, &def->port.pos) : rc;
+    rc = validate_at(r, &in, &def->port.pos);
     for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
         for (const struct definition_item *item = def->first[id]; rc == 0 && item != NULL; item = item->next) {
             attribute_add(&in, &lists, id, item->key, item->value);
-            rc = validate_at(r, &in, item->pos.value != NULL ? &item->pos : &def->port.pos);
+            rc = validate_at(r, &in, position_of(def, item));
         }
     must(rc != 0);
     return rc;
 }
 
+/* Applies the defaults of the file's options to the definition at `p`, and builds its spec. */
 static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
                       struct instance_spec **out)
 {
@@ -69,10 +86,18 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
     int rc = definition_input(d, def, &in);
-    if (r->options->allows_leases)
-        in.lease_ms = def->lease.text != NULL ? (uint32_t)def->lease.ms : r->options->lease_default_ms;
-    rc = rc == 0 ? spec_new(&in, r->options->limits, out, &cause) : rc;
-    return rc == 0 ? 0 : rc == ERR_NOMEM ? decoder_nomem(d) : locate_error(r, def, in.lease_ms);
+    if (rc != 0)
+        return rc;
+    if (r->options->allows_leases && def->lease.text != NULL)
+        in.lease_ms = (uint32_t)def->lease.ms;
+    else if (r->options->allows_leases)
+        in.lease_ms = r->options->lease_default_ms;
+    rc = spec_new(&in, r->options->limits, out, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc != 0)
+        return locate_error(r, def, in.lease_ms);
+    return 0;
 }
 
 /* Warns about the fields that have no effect in the services directory. */
@@ -87,7 +112,7 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
     for (size_t i = 0; !r->has_warned_remove && i < spec->n_checks; i++, check = check->next) {
         r->has_warned_remove = spec->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
-            json_pos_warn(text, check->pos.value != NULL ? &check->pos : &def->port.pos,
+            json_pos_warn(text, position_of(def, check),
                           "automatic removal (deregister_critical_service_after) is ignored: "
                           "instances in service files are permanent");
     }
@@ -116,67 +141,100 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
 
 /* ── Consul's IDs and top-level checks ── */
 
+/* Decodes a top-level check into r->top, where it waits for its service. */
 static int read_top_check(struct service_reader *r, const struct json_pos *p)
 {
     struct decoder *d = &r->check_decoder;
     struct definition_check c = {.spec = NULL};
     int rc = definition_decode_check(d, p, &c);
-    if (rc == 0 && c.service_id == NULL)
+    if (rc != 0)
+        return rc;
+    if (c.service_id == NULL)
         return decoder_error(d, p,
                              "node checks are not supported; add \"service_id\", or move the check into a service");
-    c.id = c.id != NULL ? c.id : c.name;
-    if (rc == 0 && c.id == NULL)
+    if (c.id == NULL)
+        c.id = c.name;
+    if (c.id == NULL)
         return decoder_error(d, p, "\"id\" or \"name\" is missing");
-    rc = rc == 0 ? definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec) : rc;
-    if (rc == 0)
-        r->top.last[ATTRIBUTE_CHECK]->check = c;
-    return rc;
+    rc = definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
+    if (rc != 0)
+        return rc;
+    r->top.last[ATTRIBUTE_CHECK]->check = c;
+    return 0;
 }
 
+/* Reads the top-level key "check" or "checks". Either may hold one check or a list. */
 static int read_top_checks(struct decoder *d, const struct field_value *v, void *reader)
 {
+    if (json_pos_is_empty(&v->pos))
+        return 0;
     if (!json_is_array(v->pos.value))
-        return json_pos_is_empty(&v->pos) ? 0 : read_top_check(reader, &v->pos);
-    int rc = 0;
-    struct json_pos_iter w = json_pos_iter(&v->pos);
-    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);)
-        rc = read_top_check(reader, &p);
-    return rc;
+        return read_top_check(reader, &v->pos);
+    struct json_pos_iter checks = json_pos_iter(&v->pos);
+    for (struct json_pos p; json_pos_next(&checks, &p);) {
+        int rc = read_top_check(reader, &p);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 /* Moves the top-level checks of a service into its definition. */
 static int take_top_checks(struct service_reader *r, struct definition *def, const char *service_id)
 {
-    int rc = 0;
-    for (struct definition_item **at = &r->top.first[ATTRIBUTE_CHECK]; rc == 0 && *at != NULL;) {
-        if (strcmp((*at)->check.service_id, service_id) != 0) {
-            at = &(*at)->next;
+    struct definition_item **link = &r->top.first[ATTRIBUTE_CHECK];
+    while (*link != NULL) {
+        struct definition_item *item = *link;
+        if (strcmp(item->check.service_id, service_id) != 0) {
+            link = &item->next;
             continue;
         }
-        rc = definition_name_checks(&r->decoder, def, service_id);
-        rc = rc == 0 ? definition_put_check(&r->decoder, def, &(*at)->check) : rc;
-        *at = (*at)->next;
+        *link = item->next;
+        int rc = definition_name_checks(&r->decoder, def, service_id); /* The new check may replace one by its ID. */
+        if (rc != 0)
+            return rc;
+        rc = definition_put_check(&r->decoder, def, &item->check);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
-/* To save memory, the ServiceID is stored only if it is not a valid instance ID, or if heartbeats refer to it. */
+/* Returns whether a TTL check is written in Consul's form, so that its heartbeats will refer to it by its CheckID. */
+static bool has_consul_ttl_check(const struct definition *def)
+{
+    for (const struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+        if (!json_is_string(item->pos.value) && strncmp(item->value, "ttl ", strlen("ttl ")) == 0)
+            return true;
+    return false;
+}
+
+/* Adds the top-level checks of the service, and the metadata for its ServiceID and CheckIDs. To save memory, the
+ * ServiceID is stored only if it is not a valid instance ID, or if heartbeats refer to it. */
 static int add_consul_ids(struct service_reader *r, struct definition *def)
 {
     struct decoder *d = &r->decoder;
     struct definition_item *id = def->first[ATTRIBUTE_ID];
     const char *service_id = id != NULL ? id->value : def->name.text;
-    char label[INSTANCE_ID_MAX + 1];
-    bool is_stored = id != NULL && instance_id_check(service_id, NULL) != 0;
-    int rc = is_stored ? decoder_copy(d, instance_id_derive(service_id, label), &id->value) : 0;
-    rc = rc == 0 ? take_top_checks(r, def, service_id) : rc;
-    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next)
-        is_stored |= !json_is_string(i->pos.value) && strncmp(i->value, "ttl ", strlen("ttl ")) == 0;
-    if (rc == 0 && is_stored)
-        rc = definition_name_checks(d, def, service_id);
-    service_id = is_stored ? service_id : NULL;
-    rc = rc == 0 ? definition_add_meta(d, def, META_ID, "", service_id) : rc;
-    return rc == 0 ? definition_describe_checks(d, def, service_id) : rc;
+    bool needs_derived_id = id != NULL && instance_id_check(service_id, NULL) != 0;
+    if (needs_derived_id) {
+        char label[INSTANCE_ID_MAX + 1];
+        int rc = decoder_copy(d, instance_id_derive(service_id, label), &id->value);
+        if (rc != 0)
+            return rc;
+    }
+    int rc = take_top_checks(r, def, service_id);
+    if (rc != 0)
+        return rc;
+    if (!needs_derived_id && !has_consul_ttl_check(def))
+        return definition_describe_checks(d, def, NULL);
+    rc = definition_name_checks(d, def, service_id);
+    if (rc != 0)
+        return rc;
+    rc = definition_add_meta(d, def, META_ID, "", service_id);
+    if (rc != 0)
+        return rc;
+    return definition_describe_checks(d, def, service_id);
 }
 
 /* ── top-level forms ── */
@@ -184,71 +242,134 @@ static int add_consul_ids(struct service_reader *r, struct definition *def)
 static int validate_name(struct decoder *d, const struct json_pos *p, const char *name)
 {
     struct err cause;
-    return service_name_check(name, &cause) == 0 ? 0 : json_pos_error(&d->text, p, cause.code, "%s", cause.text);
+    int rc = service_name_check(name, &cause);
+    if (rc != 0)
+        return json_pos_error(&d->text, p, rc, "%s", cause.text);
+    return 0;
 }
 
+/* Reads one of Consul's service definitions. */
 static int read_service(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct definition def = {.n_items = 0};
     if (!json_is_object(v->pos.value))
         return decoder_error(d, &v->pos, "expected an object; use \"services\" for a list");
     int rc = definition_decode(d, &v->pos, &def);
-    if (rc == 0 && def.name.text == NULL)
+    if (rc != 0)
+        return rc;
+    if (def.name.text == NULL)
         return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
-    rc = rc == 0 ? validate_name(d, &def.name.pos, def.name.text) : rc;
+    rc = validate_name(d, &def.name.pos, def.name.text);
+    if (rc != 0)
+        return rc;
     if (def.port.text == NULL)
         def.port = (struct field_value){.pos = v->pos, .text = "0"};
-    rc = rc == 0 ? add_consul_ids(reader, &def) : rc;
-    return rc == 0 ? add_instance(reader, &v->pos, def.name.text, &def) : rc;
+    rc = add_consul_ids(reader, &def);
+    if (rc != 0)
+        return rc;
+    return add_instance(reader, &v->pos, def.name.text, &def);
 }
 
+/* Finds the address in "ADDRESS:PORT" or "[IPv6]:PORT", given its last colon. Returns false if it is neither. */
+static bool find_address(const char *text, const char *colon, const char **address, size_t *address_len)
+{
+    size_t len = (size_t)(colon - text);
+    if (len < ENDPOINT_ADDRESS_MIN)
+        return false;
+    bool has_closing_bracket = text[len - 1] == ']';
+    if (text[0] == '[') {
+        *address = text + 1;
+        *address_len = len - 2;
+        return has_closing_bracket;
+    }
+    *address = text;
+    *address_len = len;
+    return !has_closing_bracket && memchr(text, ':', len) == NULL;
+}
+
+/* Decodes an instance that is written as "ADDRESS:PORT". */
 static int decode_endpoint(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     if (!json_is_string(p->value))
         return decoder_error(d, p, "expected \"ADDRESS:PORT\" or an object");
-    const char *text = json_string_value(p->value), *colon = strrchr(text, ':');
-    bool is_v6 = text[0] == '[';
-    size_t len = colon != NULL ? (size_t)(colon - text) : 0;
-    if (len < 3 || is_v6 != (text[len - 1] == ']') || (!is_v6 && memchr(text, ':', len) != NULL))
+    const char *text = json_string_value(p->value);
+    const char *colon = strrchr(text, ':');
+    const char *address = NULL;
+    size_t address_len = 0;
+    bool is_valid = false;
+    if (colon != NULL)
+        is_valid = find_address(text, colon, &address, &address_len);
+    if (!is_valid)
         return decoder_error(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
-    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, text + is_v6, len - 2 * is_v6)};
+    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, address, address_len)};
+    if (def->address.text == NULL)
+        return decoder_nomem(d);
     def->port = (struct field_value){.pos = *p, .text = colon + 1};
-    return def->address.text != NULL ? 0 : decoder_nomem(d);
+    return 0;
+}
+
+/* Reads one element of a service's list of instances: an object or an endpoint. */
+static int read_listed_instance(struct service_reader *r, const struct json_pos *p, const char *service)
+{
+    struct decoder *d = &r->decoder;
+    struct definition def = {.n_items = 0};
+    int rc;
+    if (json_is_object(p->value))
+        rc = definition_decode(d, p, &def);
+    else
+        rc = decode_endpoint(d, p, &def);
+    if (rc != 0)
+        return rc;
+    if (def.name.text != NULL)
+        return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
+    rc = definition_describe_checks(d, &def, NULL);
+    if (rc != 0)
+        return rc;
+    return add_instance(r, p, service, &def);
 }
 
 /* Reads "NAME": [INSTANCE, ...]. */
 static int read_named(struct decoder *d, const struct json_pos *p, struct service_reader *r)
 {
     int rc = validate_name(d, p, p->key);
-    if (rc == 0 && !json_is_array(p->value))
+    if (rc != 0)
+        return rc;
+    if (!json_is_array(p->value))
         return decoder_error(d, p, "expected a list of instances, such as [\"10.0.0.5:8080\"]");
-    struct json_pos_iter w = json_pos_iter(p);
-    for (struct json_pos one; rc == 0 && json_pos_next(&w, &one);) {
-        struct definition def = {.n_items = 0};
-        rc = json_is_object(one.value) ? definition_decode(d, &one, &def) : decode_endpoint(d, &one, &def);
-        if (rc == 0 && def.name.text != NULL)
-            return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
-        rc = rc == 0 ? definition_describe_checks(d, &def, NULL) : rc;
-        rc = rc == 0 ? add_instance(r, &one, p->key, &def) : rc;
+    struct json_pos_iter instances = json_pos_iter(p);
+    for (struct json_pos one; json_pos_next(&instances, &one);) {
+        rc = read_listed_instance(r, &one, p->key);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
+/* Reads "services", which is a list of Consul's definitions or maps service names to instances. */
 static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
-    if (!json_is_array(v->pos.value) && !json_is_object(v->pos.value))
+    bool is_map = json_is_object(v->pos.value);
+    if (!is_map && !json_is_array(v->pos.value))
         return decoder_error(d, &v->pos, "expected a list of services, or {\"NAME\": [instances]}");
-    int rc = 0;
-    struct json_pos_iter w = json_pos_iter(&v->pos);
-    for (struct field_value one = *v; rc == 0 && json_pos_next(&w, &one.pos);)
-        rc = one.pos.key != NULL ? read_named(d, &one.pos, reader) : read_service(d, &one, reader);
-    return rc;
+    struct json_pos_iter services = json_pos_iter(&v->pos);
+    for (struct field_value one = *v; json_pos_next(&services, &one.pos);) {
+        int rc;
+        if (is_map)
+            rc = read_named(d, &one.pos, reader);
+        else
+            rc = read_service(d, &one, reader);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
-/* Converters from HCL write a block as a list, which Consul accepts. */
+/* Reads "service". Converters from HCL write that block as a list of one, which Consul accepts. */
 static int read_service_block(struct decoder *d, const struct field_value *v, void *reader)
 {
-    return json_array_size(v->pos.value) == 1 ? read_services(d, v, reader) : read_service(d, v, reader);
+    if (json_array_size(v->pos.value) == 1)
+        return read_services(d, v, reader);
+    return read_service(d, v, reader);
 }
 
 static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
@@ -311,7 +432,8 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
     r->decoder.skips_unknown = skips_agent_setting;
     int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
-    rc = rc == 0 ? fields_decode(&r->decoder, root, &file_table, r) : rc;
+    if (rc == 0)
+        rc = fields_decode(&r->decoder, root, &file_table, r);
     const struct definition_item *left = r->top.first[ATTRIBUTE_CHECK];
     if (rc == 0 && left != NULL)
         rc = decoder_error(&r->decoder, root,
@@ -328,15 +450,20 @@ int service_file_compare(const struct service_file_item *a, const struct service
 {
     char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
     int rc = strcmp(label_fold(a->service, x), label_fold(b->service, y));
-    return rc != 0 ? rc : strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
+    if (rc != 0)
+        return rc;
+    return strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
 }
 
+/* Orders pointers to items like service_file_compare, and equal instances by their position in the file. */
 static int compare_pointers(const void *a, const void *b)
 {
     const struct service_file_item *x = *(const struct service_file_item *const *)a;
     const struct service_file_item *y = *(const struct service_file_item *const *)b;
     int rc = service_file_compare(x, y);
-    return rc != 0 ? rc : (x > y) - (x < y);
+    if (rc != 0)
+        return rc;
+    return (x > y) - (x < y);
 }
 
 static int reject_duplicates(struct service_reader *r)

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 
 #define DEPTH_MAX      6 /* maximum path depth shown; services[0].checks[1].interval needs 5 */
@@ -25,13 +26,16 @@ static const char *skip_space(const char *at)
     return at;
 }
 
+/* Returns the position after the string whose opening quote is at `at`. */
 static const char *skip_string(const char *at)
 {
     for (at++; *at != '"'; at++)
-        at += *at == '\\';
+        if (*at == '\\')
+            at++;
     return at + 1;
 }
 
+/* Returns the position after the value that starts at `at`, including everything nested in it. */
 static const char *skip_value(const char *at)
 {
     size_t depth = 0;
@@ -40,8 +44,10 @@ static const char *skip_value(const char *at)
             at = skip_string(at);
             continue;
         }
-        depth += *at == '[' || *at == '{';
-        depth -= *at == ']' || *at == '}';
+        if (*at == '[' || *at == '{')
+            depth++;
+        if (*at == ']' || *at == '}')
+            depth--;
         at++;
     } while (depth > 0 || strchr(",]} \t\r\n", *at) == NULL);
     return at;
@@ -53,16 +59,23 @@ static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set(t->err, ERR_NOMEM, "out of memory");
-    const char *prefix = json_error_code(j) == json_error_duplicate_key ? "" : "invalid JSON: ";
-    const char *string = prefix[0] != '\0' ? strstr(j->text, " near '\"") : NULL; /* It may be a check's secret. */
-    return err_set(t->err, ERR_BADARG, "%s:%d: %s%.*s", t->label, j->line < 1 ? 1 : j->line, prefix,
-                   string != NULL ? (int)(string - j->text) : JSON_ERROR_TEXT_LENGTH, j->text);
+    int line = MAX(j->line, 1);
+    if (json_error_code(j) == json_error_duplicate_key)
+        return err_set(t->err, ERR_BADARG, "%s:%d: %s", t->label, line, j->text);
+    /* Omit a string that jansson quotes, because it may be a check's secret. */
+    int len = JSON_ERROR_TEXT_LENGTH;
+    const char *quotation = strstr(j->text, " near '\"");
+    if (quotation != NULL)
+        len = (int)(quotation - j->text);
+    return err_set(t->err, ERR_BADARG, "%s:%d: invalid JSON: %.*s", t->label, line, len, j->text);
 }
 
 int json_source_parse(struct json_source *t, size_t len, struct json_pos *out)
 {
     json_error_t j = {.text = ""};
-    const char *zero = len > 0 ? memchr(t->text, '\0', len) : NULL;
+    const char *zero = NULL;
+    if (len > 0)
+        zero = memchr(t->text, '\0', len);
     if (zero != NULL) /* jansson would silently skip a NUL that follows an unquoted token */
         return json_pos_error(t, &(struct json_pos){.at = zero}, ERR_BADARG, "invalid JSON: unexpected NUL byte");
     t->root = json_loadb(t->text, len, JSON_REJECT_DUPLICATES, &j);
@@ -86,8 +99,10 @@ void json_source_fini(struct json_source *t)
 
 struct json_pos_iter json_pos_iter(const struct json_pos *in)
 {
-    return (struct json_pos_iter){
-        .in = in, .at = in->at != NULL ? in->at + 1 : NULL, .member = json_object_iter(in->value)};
+    struct json_pos_iter iter = {.in = in, .member = json_object_iter(in->value)};
+    if (in->at != NULL)
+        iter.at = in->at + 1; /* after the opening bracket */
+    return iter;
 }
 
 /* Returns the start of the next value in the text, and moves past it. */
@@ -109,16 +124,19 @@ bool json_pos_next(struct json_pos_iter *w, struct json_pos *out)
 {
     json_t *in = w->in->value;
     *out = (struct json_pos){.up = w->in, .index = w->index};
-    if (json_is_object(in) ? w->member == NULL : w->index >= json_array_size(in))
-        return false;
     if (json_is_object(in)) {
+        if (w->member == NULL)
+            return false;
         out->key = json_object_iter_key(w->member);
         out->value = json_object_iter_value(w->member);
         w->member = json_object_iter_next(in, w->member);
     } else {
+        if (w->index >= json_array_size(in))
+            return false;
         out->value = json_array_get(in, w->index);
     }
-    out->at = w->at != NULL ? advance_text(w) : NULL;
+    if (w->at != NULL)
+        out->at = advance_text(w);
     w->index++;
     return true;
 }
@@ -131,8 +149,11 @@ unsigned json_pos_line(struct json_source *t, const struct json_pos *p)
         t->counted = t->text;
         t->line = 1;
     }
-    while ((t->counted = memchr(t->counted, '\n', (size_t)(p->at - t->counted))) != NULL) {
-        t->counted++;
+    for (;;) {
+        const char *newline = memchr(t->counted, '\n', (size_t)(p->at - t->counted));
+        if (newline == NULL)
+            break;
+        t->counted = newline + 1;
         t->line++;
     }
     t->counted = p->at;
@@ -142,9 +163,15 @@ unsigned json_pos_line(struct json_source *t, const struct json_pos *p)
 bool json_pos_is_empty(const struct json_pos *p)
 {
     const json_t *v = p->value;
-    return json_is_null(v) || json_is_false(v) || (json_is_string(v) && json_string_length(v) == 0) ||
-           (json_is_number(v) && json_number_value(v) == 0) || (json_is_array(v) && json_array_size(v) == 0) ||
-           (json_is_object(v) && json_object_size(v) == 0);
+    if (json_is_string(v))
+        return json_string_length(v) == 0;
+    if (json_is_number(v))
+        return json_number_value(v) == 0;
+    if (json_is_array(v))
+        return json_array_size(v) == 0;
+    if (json_is_object(v))
+        return json_object_size(v) == 0;
+    return json_is_null(v) || json_is_false(v);
 }
 
 /* Formats the value's path, such as "services[1].tags[0]: ". The root yields "". */
@@ -157,8 +184,13 @@ static void write_path(const struct json_pos *p, char out[PATH_MAX_BYTES])
     out[0] = '\0';
     while (n-- > 0) {
         size_t room = PATH_MAX_BYTES - len;
-        int more = chain[n]->key == NULL ? snprintf(out + len, room, "[%zu]", chain[n]->index)
-                                         : snprintf(out + len, room, "%s%.30s", len > 0 ? "." : "", chain[n]->key);
+        int more;
+        if (chain[n]->key == NULL)
+            more = snprintf(out + len, room, "[%zu]", chain[n]->index);
+        else if (len == 0)
+            more = snprintf(out, room, "%.30s", chain[n]->key);
+        else
+            more = snprintf(out + len, room, ".%.30s", chain[n]->key);
         len += (size_t)more;
         must(more >= 0 && len + 2 < PATH_MAX_BYTES);
     }

@@ -12,11 +12,10 @@
 #include <string.h>
 
 struct static_file {
-    char *name; /* file name; owned */
-    uint64_t hash;
+    char *name;                  /* file name; owned */
+    uint64_t hash;               /* of the contents or the error in the latest scan */
     struct service_file content; /* the last valid contents */
     bool is_bad;                 /* the file was unreadable or invalid in the latest scan */
-    bool has_hash;               /* `hash` is set */
     size_t n_rejected;           /* instances that could not be added to the registry */
     bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
 };
@@ -49,7 +48,9 @@ struct static_set {
 int static_set_new(struct static_set **out)
 {
     *out = calloc(1, sizeof(**out));
-    return *out != NULL ? 0 : ERR_NOMEM;
+    if (*out == NULL)
+        return ERR_NOMEM;
+    return 0;
 }
 
 static void file_free(struct static_file *f)
@@ -106,7 +107,9 @@ static size_t file_at(const struct static_set *p, const char *name)
 static struct static_file *file_find(const struct static_set *p, const char *name)
 {
     size_t i = file_at(p, name);
-    return i < p->n_files && strcmp(p->files[i]->name, name) == 0 ? p->files[i] : NULL;
+    if (i == p->n_files || strcmp(p->files[i]->name, name) != 0)
+        return NULL;
+    return p->files[i];
 }
 
 static struct static_file *file_find_or_create(struct static_set *p, const char *name)
@@ -137,7 +140,9 @@ static struct static_file *file_find_or_create(struct static_set *p, const char 
 bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash)
 {
     const struct static_file *f = file_find(p, name);
-    return f != NULL && !f->is_deleted && f->has_hash && f->hash == hash;
+    if (f == NULL || f->is_deleted)
+        return false;
+    return f->hash == hash;
 }
 
 int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content, bool *is_new)
@@ -152,7 +157,6 @@ int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct
     f->content = *content;
     *content = (struct service_file){.n = 0};
     f->hash = hash;
-    f->has_hash = true;
     f->is_bad = f->is_deleted = false;
     return 0;
 }
@@ -163,7 +167,6 @@ int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
     if (f == NULL)
         return ERR_NOMEM;
     f->hash = hash;
-    f->has_hash = true;
     f->is_bad = true;
     f->is_deleted = false;
     return 0;
@@ -172,7 +175,9 @@ int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
 size_t static_set_n_defined(const struct static_set *p, const char *name)
 {
     const struct static_file *f = file_find(p, name);
-    return f != NULL ? f->content.n : 0;
+    if (f == NULL)
+        return 0;
+    return f->content.n;
 }
 
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
@@ -206,8 +211,12 @@ void static_set_counts(const struct static_set *p, struct static_counts *out)
 {
     *out = (struct static_counts){.instances = p->n_rows};
     for (size_t i = 0; i < p->n_files; i++) {
-        out->files += !p->files[i]->is_deleted;
-        out->files_bad += !p->files[i]->is_deleted && (p->files[i]->is_bad || p->files[i]->n_rejected > 0);
+        const struct static_file *f = p->files[i];
+        if (f->is_deleted)
+            continue;
+        out->files++;
+        if (f->is_bad || f->n_rejected > 0)
+            out->files_bad++;
     }
 }
 
@@ -217,7 +226,9 @@ static int compare_rows(const void *a, const void *b)
 {
     const struct static_row *x = a, *y = b;
     int rc = service_file_compare(&x->item, &y->item);
-    return rc != 0 ? rc : strcmp(x->file->name, y->file->name);
+    if (rc != 0)
+        return rc;
+    return strcmp(x->file->name, y->file->name);
 }
 
 static void report_duplicate(const struct static_row *first, const struct static_row *row,
@@ -262,20 +273,34 @@ static int collect(struct static_set *p, const struct static_sink *sink, struct 
 
 /* ── applying differences ── */
 
-/* Links each applied row to its successor, and lists the rows that differ. Returns the number of changes. */
+/* Advances *next over the planned rows that sort before `old`. Returns the row for the same instance, or NULL. */
+static struct static_row *find_successor(struct static_set *p, const struct static_row *old, size_t *next)
+{
+    for (; *next < p->n_planned; (*next)++) {
+        int order = service_file_compare(&p->planned[*next].item, &old->item);
+        if (order == 0)
+            return &p->planned[*next];
+        if (order > 0)
+            break;
+    }
+    return NULL;
+}
+
+/* Links each applied row to its successor, and lists the rows that differ. Returns the number of instances to add,
+ * change or remove. */
 static size_t match_rows(struct static_set *p)
 {
     size_t n_removed = 0;
+    size_t next = 0;
     p->n_changed = 0;
-    for (size_t i = 0, k = 0; i < p->n_rows; i++) {
+    for (size_t i = 0; i < p->n_rows; i++) {
         struct static_row *old = &p->rows[i];
-        int order = 1;
-        while (k < p->n_planned && (order = service_file_compare(&p->planned[k].item, &old->item)) < 0)
-            k++;
-        old->successor = order == 0 ? &p->planned[k] : NULL;
-        n_removed += order != 0;
-        if (order == 0 && old->file == p->planned[k].file && spec_equal(old->item.spec, p->planned[k].item.spec))
-            p->planned[k].is_done = true;
+        struct static_row *successor = find_successor(p, old, &next);
+        old->successor = successor;
+        if (successor == NULL)
+            n_removed++;
+        if (successor != NULL && old->file == successor->file && spec_equal(old->item.spec, successor->item.spec))
+            successor->is_done = true;
         else
             p->changed[p->n_changed++] = old;
     }
@@ -288,23 +313,35 @@ static size_t match_rows(struct static_set *p)
 
 int static_set_plan(struct static_set *p, const struct static_sink *sink)
 {
-    if (collect(p, sink, &p->planned, &p->n_planned) != 0 ||
-        (p->merged = calloc(p->n_planned + p->n_rows + 1, sizeof(*p->merged))) == NULL ||
-        (p->changed = calloc(p->n_planned + p->n_rows + 1, sizeof(struct static_row *))) == NULL) {
+    int rc = collect(p, sink, &p->planned, &p->n_planned);
+    if (rc != 0)
+        return rc;
+    p->merged = calloc(p->n_planned + p->n_rows + 1, sizeof(*p->merged));
+    p->changed = calloc(p->n_planned + p->n_rows + 1, sizeof(struct static_row *));
+    if (p->merged == NULL || p->changed == NULL) {
         drop_plan(p);
         return ERR_NOMEM;
     }
-    p->pass = match_rows(p) > STATIC_STEP_MAX ? PASS_EARLY_ADD : PASS_REMOVE;
+    size_t n_changes = match_rows(p);
+    p->pass = n_changes > STATIC_STEP_MAX ? PASS_EARLY_ADD : PASS_REMOVE;
     p->at = 0;
     p->rc = 0;
     return 0;
 }
 
-/* Removes an applied instance if this pass is due to. Returns whether it called the sink. */
+/* Returns whether an applied instance belongs to a deleted file, and another file has failed to replace it. */
+static bool is_orphan(const struct static_row *old)
+{
+    return old->file->is_deleted && old->successor != NULL && !old->successor->is_done;
+}
+
+/* Removes an applied instance: in PASS_REMOVE if no file defines it, and in PASS_ORPHANS if it is an orphan. Returns
+ * whether it called the sink. */
 static bool remove_row(struct static_set *p, struct static_row *old, const struct static_sink *sink)
 {
-    if (p->pass == PASS_REMOVE ? old->successor != NULL
-                               : old->successor == NULL || old->successor->is_done || !old->file->is_deleted)
+    if (p->pass == PASS_REMOVE && old->successor != NULL)
+        return false;
+    if (p->pass == PASS_ORPHANS && !is_orphan(old))
         return false;
     p->rc = sink->remove(sink->arg, old->item.service, old->item.spec->id);
     old->is_done = p->rc == 0;
@@ -329,40 +366,67 @@ static bool add_row(struct static_set *p, struct static_row *row, const struct s
     return true;
 }
 
+/* Visits the next row of the current pass, or starts the next pass if there is none. Returns whether it called the
+ * sink. */
+static bool advance(struct static_set *p, const struct static_sink *sink)
+{
+    size_t i = p->at++;
+    if (p->pass == PASS_REMOVE || p->pass == PASS_ORPHANS) {
+        if (i < p->n_obsolete)
+            return remove_row(p, p->changed[i], sink);
+    } else if (p->n_obsolete + i < p->n_changed) {
+        return add_row(p, p->changed[p->n_obsolete + i], sink);
+    }
+    p->pass++;
+    p->at = 0;
+    return false;
+}
+
 bool static_set_step(struct static_set *p, const struct static_sink *sink)
 {
-    for (unsigned n = 0; p->pass != PASS_END && p->rc == 0;) {
-        bool removes = p->pass == PASS_REMOVE || p->pass == PASS_ORPHANS;
-        if (n > STATIC_STEP_MAX)
+    unsigned n_calls = 0;
+    while (p->pass != PASS_END && p->rc == 0) {
+        if (n_calls > STATIC_STEP_MAX)
             return true;
-        size_t at = p->at++ + (removes ? 0 : p->n_obsolete);
-        if (at < (removes ? p->n_obsolete : p->n_changed)) {
-            n += (removes ? remove_row : add_row)(p, p->changed[at], sink);
-        } else {
-            p->pass++;
-            p->at = 0;
-        }
+        bool has_called_sink = advance(p, sink);
+        if (has_called_sink)
+            n_calls++;
     }
     return false;
 }
 
-/* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed. */
+/* Compares applied row `i` with planned row `k`. An index at the end of its list sorts last. */
+static int compare_at(const struct static_set *p, size_t i, size_t k)
+{
+    if (k == p->n_planned)
+        return -1;
+    if (i == p->n_rows)
+        return 1;
+    return service_file_compare(&p->rows[i].item, &p->planned[k].item);
+}
+
+/* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed.
+ * Returns its length. */
 static size_t merge(const struct static_set *p, struct static_row *out)
 {
-    const struct static_row *old = p->rows, *rows = p->planned;
-    size_t n = 0, i = 0;
-    for (size_t k = 0; k < p->n_planned || i < p->n_rows;) {
-        int order = k == p->n_planned ? -1 : i == p->n_rows ? 1 : service_file_compare(&old[i].item, &rows[k].item);
-        const struct static_row *applied = order >= 0 && rows[k].is_done ? &rows[k] : NULL;
-        if (applied == NULL && order <= 0 && !old[i].is_done)
-            applied = &old[i];
-        if (applied != NULL) {
-            out[n] = *applied;
-            spec_ref(out[n].item.spec);
-            out[n++].is_done = false;
-        }
-        i += order <= 0;
-        k += order >= 0;
+    size_t n = 0, i = 0, k = 0;
+    while (i < p->n_rows || k < p->n_planned) {
+        int order = compare_at(p, i, k);
+        const struct static_row *old = NULL;
+        const struct static_row *planned = NULL;
+        if (order <= 0)
+            old = &p->rows[i++];
+        if (order >= 0)
+            planned = &p->planned[k++];
+        if (planned != NULL && planned->is_done)
+            out[n] = *planned;
+        else if (old != NULL && !old->is_done)
+            out[n] = *old;
+        else
+            continue;
+        spec_ref(out[n].item.spec);
+        out[n].is_done = false;
+        n++;
     }
     return n;
 }

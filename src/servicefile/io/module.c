@@ -67,9 +67,10 @@ static void report_error(struct services *v, const char *text, const char *impac
 
 static void report_file_error(struct services *v, const char *name, const char *text)
 {
-    report_error(v, text,
-                 static_set_n_defined(v->set, name) > 0 ? "the file's last valid contents remain in effect"
-                                                        : "the file is ignored");
+    if (static_set_n_defined(v->set, name) > 0)
+        report_error(v, text, "the file's last valid contents remain in effect");
+    else
+        report_error(v, text, "the file is ignored");
 }
 
 static void log_file(const char *status, const char *name, size_t n)
@@ -94,30 +95,38 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
                  struct buf *warnings, struct err *e)
 {
     char host[ADDRESS_TEXT_MAX];
+    const char *address = v->address;
+    if (address[0] == '\0')
+        address = netconf_host_address(host);
     const struct service_file_options o = {
         .label = name,
         .limits = &spec_default_limits,
-        .address = v->address[0] != '\0' ? v->address : netconf_host_address(host),
+        .address = address,
     };
     return service_file_parse(text, len, &o, out, warnings, e);
 }
 
+/* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
+ * ERR_NOMEM. */
 static int load_file(struct dir_scan *r, const char *name, const char *text, size_t len, uint64_t hash)
 {
     struct services *v = r->v;
-    bool is_unchanged = static_set_is_unchanged(v->set, name, hash), is_new;
+    bool is_unchanged = static_set_is_unchanged(v->set, name, hash);
     struct service_file content;
     struct buf warnings;
     struct err e;
-    if (is_unchanged && !r->v->is_forced)
+    if (is_unchanged && !v->is_forced)
         return 0;
     buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
     if (rc == 0) {
         size_t n = content.n;
+        bool is_new;
         rc = static_set_put(v->set, name, hash, &content, &is_new);
-        if (rc == 0 && (is_new || !is_unchanged))
-            log_file(is_new ? "loaded" : "changed", name, n);
+        if (rc == 0 && is_new)
+            log_file("loaded", name, n);
+        else if (rc == 0 && !is_unchanged)
+            log_file("changed", name, n);
         log_warnings(&warnings);
     } else if (rc != ERR_NOMEM) {
         report_file_error(v, name, e.text);
@@ -134,7 +143,10 @@ static int add_name(struct dir_scan *r, const char *name)
         return ERR_NOMEM;
     r->names = names;
     r->names[r->n_names] = strdup(name);
-    return r->names[r->n_names] != NULL ? (r->n_names++, 0) : ERR_NOMEM;
+    if (r->names[r->n_names] == NULL)
+        return ERR_NOMEM;
+    r->n_names++;
+    return 0;
 }
 
 static int on_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
@@ -173,7 +185,8 @@ static void on_file_removed(void *arg, const char *name)
 static void log_missing_dir(struct services *v, bool exists, bool is_forced)
 {
     const char *path = v->dir;
-    if (path != NULL && !exists && (v->has_dir || is_forced)) {
+    bool is_missing = path != NULL && !exists;
+    if (is_missing && (v->has_dir || is_forced)) {
         log_event(v->has_dir ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
                   "the directory does not exist, so no service files are loaded", NULL);
     }
@@ -185,9 +198,11 @@ static int scan_dir(struct dir_scan *r)
     struct services *v = r->v;
     const char *path = v->dir;
     struct err e;
-    int rc = path != NULL ? services_dir_read(path, on_file, r, &e) : ERR_NOTFOUND;
+    int rc = ERR_NOTFOUND;
+    if (path != NULL)
+        rc = services_dir_read(path, on_file, r, &e);
     if (rc == 0 || rc == ERR_NOTFOUND) {
-        log_missing_dir(v, rc == 0, r->v->is_forced);
+        log_missing_dir(v, rc == 0, v->is_forced);
         static_set_prune(v->set, has_name, on_file_removed, r);
         return 0;
     }
@@ -239,10 +254,14 @@ static struct static_sink sink_of(struct services *v)
 /* Runs STAGE_PLAN or STAGE_FINISH, which do not use the registry. */
 static void run_stage(struct services *v)
 {
+    if (v->stage == STAGE_FINISH) {
+        v->rc = static_set_finish(v->set);
+        return;
+    }
     const struct static_sink sink = sink_of(v);
     struct dir_scan r = {.v = v};
-    v->rc = v->stage == STAGE_PLAN ? scan_dir(&r) : static_set_finish(v->set);
-    if (v->rc == 0 && v->stage == STAGE_PLAN)
+    v->rc = scan_dir(&r);
+    if (v->rc == 0)
         v->rc = static_set_plan(v->set, &sink);
     for (size_t i = 0; i < r.n_names; i++)
         free(r.names[i]);
@@ -258,11 +277,14 @@ static void *run_thread(void *self)
     return NULL;
 }
 
+/* Runs a stage in a new thread if the scan is large, and otherwise at once. */
 static void enter_stage(struct services *v, enum scan_stage stage)
 {
     v->stage = stage;
     v->is_thread_done = false;
-    v->has_thread = v->is_large && thread_start(&v->thread, NULL, run_thread, v) == 0;
+    v->has_thread = false;
+    if (v->is_large)
+        v->has_thread = thread_start(&v->thread, NULL, run_thread, v) == 0;
     if (!v->has_thread)
         run_stage(v);
 }
@@ -279,6 +301,7 @@ static void end_scan(struct services *v)
     }
 }
 
+/* Applies a part of the plan to the registry. Returns true if more remains. */
 static bool apply_step(struct services *v)
 {
     const struct static_sink sink = sink_of(v);
@@ -294,15 +317,25 @@ static void continue_scan(struct services *v)
         if (v->has_thread)
             pthread_join(v->thread, NULL);
         v->has_thread = false;
-        if (v->stage == STAGE_FINISH || v->rc != 0)
+        if (v->stage == STAGE_FINISH || v->rc != 0) {
             end_scan(v);
-        else if (v->stage == STAGE_PLAN)
-            v->stage = STAGE_STEP;
-        else if (!apply_step(v))
+            return;
+        }
+        v->stage = STAGE_STEP;
+        bool has_more = apply_step(v);
+        if (!has_more)
             enter_stage(v, STAGE_FINISH);
         else if (v->is_large)
             return;
     }
+}
+
+/* Returns whether a scan could take long enough to delay the control thread. */
+static bool is_large_scan(const struct services *v)
+{
+    if (v->counts.instances > STATIC_STEP_MAX)
+        return true;
+    return v->dir != NULL && !services_dir_is_small(v->dir);
 }
 
 /* A forced scan parses unchanged files too. Without `may_wait`, the scan is complete on return. */
@@ -312,17 +345,19 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
     if (v->watch != NULL)
         services_watch_set(v->watch, c->registry.services_dir);
     free(v->dir);
-    v->dir = c->registry.services_dir != NULL ? strdup(c->registry.services_dir) : NULL;
+    v->dir = NULL;
+    if (c->registry.services_dir != NULL)
+        v->dir = strdup(c->registry.services_dir);
     if (v->dir == NULL && c->registry.services_dir != NULL) {
         v->rc = ERR_NOMEM;
         end_scan(v);
         return;
     }
-    snprintf(v->address, sizeof(v->address), "%s",
-             c->registry.services_address != NULL ? c->registry.services_address : "");
+    v->address[0] = '\0';
+    if (c->registry.services_address != NULL)
+        snprintf(v->address, sizeof(v->address), "%s", c->registry.services_address);
     v->is_forced = is_forced;
-    v->is_large =
-        may_wait && (v->counts.instances > STATIC_STEP_MAX || (v->dir != NULL && !services_dir_is_small(v->dir)));
+    v->is_large = may_wait && is_large_scan(v);
     enter_stage(v, STAGE_PLAN);
     continue_scan(v);
 }
@@ -341,7 +376,10 @@ static void on_event(void *self, enum module_event event)
 
 static uint64_t next_ms(const void *self)
 {
-    return ((const struct services *)self)->stage == STAGE_STEP ? 0 : UINT64_MAX;
+    const struct services *v = self;
+    if (v->stage == STAGE_STEP)
+        return 0;
+    return UINT64_MAX;
 }
 
 static void on_changed(void *self)
@@ -370,7 +408,9 @@ static int load(struct config *c, void **files, struct err *e)
     if (is_enabled(c) || c->registry.services_dir == NULL)
         return 0;
     int rc = services_dir_read(c->registry.services_dir, reject_file, e, e);
-    return rc == ERR_NOTFOUND ? 0 : rc;
+    if (rc == ERR_NOTFOUND)
+        return 0;
+    return rc;
 }
 
 int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
@@ -446,7 +486,9 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
     if (rc == 0) {
         log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
         begin_scan(&v, true, false);
-        rc = v.rc == 0 && v.n_errors > 0 ? ERR_BADARG : v.rc;
+        rc = v.rc;
+        if (rc == 0 && v.n_errors > 0)
+            rc = ERR_BADARG;
     }
     if (rc == ERR_NOMEM)
         report("out of memory");

@@ -1,7 +1,7 @@
 /* Reads the service files at startup, on reload and when their directory changes, and applies the differences to the
  * registry as static instances.
  *
- *     services_dir_read ──► service_file_parse ──► static_set_apply ──► registry ──► core_effects
+ *     services_dir_read ──► service_file_parse ──► static_set_step ──► registry ──► core_effects
  *
  * If a file is invalid or unreadable, the error is logged and its last valid contents stay in effect. */
 #ifndef SERVICEFILE_IO_MODULE_H

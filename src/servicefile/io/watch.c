@@ -30,6 +30,7 @@
 #define DELAY_MAX_S 1.0 /* maximum delay of a rescan while events keep arriving */
 #define POLL_S      5.0 /* rescan interval if watching is impossible or memory ran out */
 
+#define READ_BYTES  65536 /* the size of one read */
 #define SMALL_BYTES 16384 /* JSON that takes about 2 ms to apply */
 #define ENTRY_BYTES 256   /* the cost of a directory entry, as bytes of JSON */
 
@@ -43,8 +44,9 @@
 static int is_service_file(const struct dirent *d)
 {
     const char *extension = strrchr(d->d_name, '.');
-    return d->d_name[0] != '.' && extension != NULL &&
-           (strcmp(extension, ".json") == 0 || strcmp(extension, ".hcl") == 0);
+    if (d->d_name[0] == '.' || extension == NULL)
+        return false;
+    return strcmp(extension, ".json") == 0 || strcmp(extension, ".hcl") == 0;
 }
 
 static int compare_names(const struct dirent **a, const struct dirent **b)
@@ -61,17 +63,18 @@ static int read_all(int fd, struct buf *out, struct err *e)
     if (!S_ISREG(st.st_mode))
         return err_set(e, ERR_IO, "not a regular file");
     for (;;) {
-        uint8_t *buffer = buf_reserve(out, 65536);
-        if (buffer == NULL && out->len + 65536 > out->limit)
+        uint8_t *buffer = buf_reserve(out, READ_BYTES);
+        if (buffer == NULL && out->len + READ_BYTES > out->limit)
             return err_set(e, ERR_LIMIT, "more than %d bytes", SERVICE_FILE_MAX);
         if (buffer == NULL)
             return err_set(e, ERR_NOMEM, "out of memory");
-        ssize_t n = read(fd, buffer, 65536);
+        ssize_t n = read(fd, buffer, READ_BYTES);
         if (n < 0 && errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
         if (n == 0)
             return 0;
-        out->len += n > 0 ? (size_t)n : 0;
+        if (n > 0)
+            out->len += (size_t)n;
     }
 }
 
@@ -83,10 +86,14 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
-    buf_init(&text, SERVICE_FILE_MAX + 65536);
-    int rc = fd < 0 ? err_set(&e, ERR_IO, "%s", strerror(errno)) : read_all(fd, &text, &e);
-    if (fd >= 0)
+    buf_init(&text, SERVICE_FILE_MAX + READ_BYTES);
+    int rc;
+    if (fd < 0) {
+        rc = err_set(&e, ERR_IO, "%s", strerror(errno));
+    } else {
+        rc = read_all(fd, &text, &e);
         close(fd);
+    }
     if (rc == ERR_NOMEM) {
         buf_fini(&text);
         return rc;
@@ -95,26 +102,49 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         err_set(&error, rc, "%.180s: %.50s", name, e.text);
         rc = each(arg, name, NULL, 0, &error);
     } else {
-        rc = each(arg, name, text.len > 0 ? (const char *)text.data : "", text.len, NULL);
+        const char *contents = text.len > 0 ? (const char *)text.data : "";
+        rc = each(arg, name, contents, text.len, NULL);
     }
     buf_fini(&text);
     return rc;
 }
 
+/* Lists the service files in name order, like scandir. `dir` is the open directory at `path`. */
+#ifdef HAVE_SCANDIRAT
+static int list_files(int dir, const char *path, struct dirent ***names)
+{
+    return scandirat(dir, ".", names, is_service_file, compare_names);
+}
+#else
+static int list_files(int dir, const char *path, struct dirent ***names)
+{
+    /* If the directory has been replaced since it was opened, the watcher triggers another read. */
+    return scandir(path, names, is_service_file, compare_names);
+}
+#endif
+
+/* Turns errno into the error of services_dir_read. */
+static int directory_error(const char *path, struct err *e)
+{
+    int code = ERR_IO;
+    if (errno == ENOENT)
+        code = ERR_NOTFOUND;
+    else if (errno == ENOMEM)
+        code = ERR_NOMEM;
+    return err_set(e, code, "%.180s: %s", path, strerror(errno));
+}
+
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e)
 {
+    int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0)
+        return directory_error(path, e);
+    int rc = 0;
     struct dirent **names;
-    int rc = 0, dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-#ifdef HAVE_SCANDIRAT
-    int n = dir >= 0 ? scandirat(dir, ".", &names, is_service_file, compare_names) : -1;
-#else /* If the directory is replaced between the two calls, the watcher triggers another read. */
-    int n = dir >= 0 ? scandir(path, &names, is_service_file, compare_names) : -1;
-#endif
+    int n = list_files(dir, path, &names);
     if (n < 0) {
-        rc = errno == ENOENT ? ERR_NOTFOUND : errno == ENOMEM ? ERR_NOMEM : ERR_IO;
-        err_set(e, rc, "%.180s: %s", path, strerror(errno));
-        if (dir >= 0)
-            close(dir);
+        rc = directory_error(path, e);
+        close(dir);
         return rc;
     }
     if (n > SERVICES_FILES_MAX)
@@ -128,18 +158,35 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     }
     free(names);
     close(dir);
-    return rc == ERR_NOMEM ? err_set(e, rc, "out of memory") : rc;
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "out of memory");
+    return rc;
+}
+
+/* Returns the size of a service file, or 0 for another entry or on error. */
+static off_t service_file_size(DIR *dir, const struct dirent *entry)
+{
+    struct stat st;
+    if (!is_service_file(entry))
+        return 0;
+    if (fstatat(dirfd(dir), entry->d_name, &st, 0) != 0)
+        return 0;
+    return st.st_size;
 }
 
 bool services_dir_is_small(const char *path)
 {
     DIR *dir = opendir(path);
-    struct stat st;
+    if (dir == NULL)
+        return true;
     off_t cost = 0;
-    for (const struct dirent *d; dir != NULL && cost <= SMALL_BYTES && (d = readdir(dir)) != NULL;)
-        cost += ENTRY_BYTES + (is_service_file(d) && fstatat(dirfd(dir), d->d_name, &st, 0) == 0 ? st.st_size : 0);
-    if (dir != NULL)
-        closedir(dir);
+    while (cost <= SMALL_BYTES) {
+        const struct dirent *entry = readdir(dir);
+        if (entry == NULL)
+            break;
+        cost += ENTRY_BYTES + service_file_size(dir, entry);
+    }
+    closedir(dir);
     return cost <= SMALL_BYTES;
 }
 
@@ -181,11 +228,12 @@ static void schedule_rescan(struct services_watch *w)
 /* Returns the offset of the last path component, and sets *len to its length without trailing slashes. */
 static size_t basename_offset(const char *path, size_t *len)
 {
-    size_t end = strlen(path), begin;
+    size_t end = strlen(path);
     while (end > 1 && path[end - 1] == '/')
         end--;
-    for (begin = end; begin > 0 && path[begin - 1] != '/'; begin--)
-        ;
+    size_t begin = end;
+    while (begin > 0 && path[begin - 1] != '/')
+        begin--;
     *len = end - begin;
     return begin;
 }
@@ -196,21 +244,33 @@ static bool is_created_complete(const struct services_watch *w, const char *name
     char path[PATH_MAX];
     struct stat st;
     int n = snprintf(path, sizeof(path), "%s/%s", w->path, name);
-    return n < 0 || (size_t)n >= sizeof(path) || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink > 1;
+    if (n < 0 || (size_t)n >= sizeof(path))
+        return true;
+    if (lstat(path, &st) != 0)
+        return true;
+    bool is_hard_link = st.st_nlink > 1;
+    return !S_ISREG(st.st_mode) || is_hard_link;
 }
 
-static bool is_relevant(const struct services_watch *w, const struct inotify_event *ev)
+/* Returns whether an event in the parent directory names the watched directory. */
+static bool names_watched_dir(const struct services_watch *w, const struct inotify_event *ev)
 {
     size_t len;
+    size_t begin = basename_offset(w->path, &len);
+    return ev->len > 0 && strlen(ev->name) == len && memcmp(ev->name, w->path + begin, len) == 0;
+}
+
+/* Returns whether an event calls for a rescan. */
+static bool is_relevant(const struct services_watch *w, const struct inotify_event *ev)
+{
     if ((ev->mask & IN_Q_OVERFLOW) != 0)
         return true;
-    if (w->path == NULL || (ev->wd != w->dir_wd && ev->wd != w->parent_wd))
+    if (w->path == NULL)
         return false;
-    if (ev->wd == w->parent_wd && ev->wd != w->dir_wd) {
-        size_t begin = basename_offset(w->path, &len);
-        return ev->len > 0 && strlen(ev->name) == len && memcmp(ev->name, w->path + begin, len) == 0;
-    }
-    return (ev->mask & IN_CREATE) == 0 || ev->len == 0 || is_created_complete(w, ev->name);
+    if (ev->wd != w->dir_wd)
+        return ev->wd == w->parent_wd && names_watched_dir(w, ev);
+    bool is_new_entry = (ev->mask & IN_CREATE) != 0 && ev->len > 0;
+    return !is_new_entry || is_created_complete(w, ev->name);
 }
 
 static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
@@ -221,12 +281,16 @@ static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
         char bytes[4096];
     } buffer;
     bool has_changed = false;
-    for (ssize_t n; (n = read(w->fd, &buffer, sizeof(buffer))) > 0;)
+    for (;;) {
+        ssize_t n = read(w->fd, &buffer, sizeof(buffer));
+        if (n <= 0)
+            break;
         for (ssize_t at = 0; at < n;) {
             const struct inotify_event *ev = (const struct inotify_event *)(const void *)(buffer.bytes + at);
             has_changed = has_changed || is_relevant(w, ev);
             at += (ssize_t)(sizeof(*ev) + ev->len);
         }
+    }
     if (has_changed)
         schedule_rescan(w);
 }
@@ -272,7 +336,9 @@ void services_watch_free(struct services_watch *w)
  * differs. */
 static void replace_watch(struct services_watch *w, int *wd, const char *path, uint32_t mask)
 {
-    int new_wd = path != NULL && w->fd >= 0 ? inotify_add_watch(w->fd, path, mask | IN_ONLYDIR) : -1;
+    int new_wd = -1;
+    if (path != NULL && w->fd >= 0)
+        new_wd = inotify_add_watch(w->fd, path, mask | IN_ONLYDIR);
     if (*wd != -1 && *wd != new_wd)
         (void)inotify_rm_watch(w->fd, *wd); /* fails harmlessly if the directory was deleted */
     *wd = new_wd;
@@ -282,7 +348,8 @@ static void replace_watch(struct services_watch *w, int *wd, const char *path, u
 static void watch_parent(struct services_watch *w)
 {
     char parent[PATH_MAX];
-    size_t len, begin = basename_offset(w->path, &len);
+    size_t len;
+    size_t begin = basename_offset(w->path, &len);
     if (begin + 2 > sizeof(parent))
         return;
     memcpy(parent, w->path, begin);
@@ -292,7 +359,9 @@ static void watch_parent(struct services_watch *w)
 
 void services_watch_set(struct services_watch *w, const char *path)
 {
-    char *copy = path != NULL ? strdup(path) : NULL;
+    char *copy = NULL;
+    if (path != NULL)
+        copy = strdup(path);
     free(w->path);
     w->path = copy;
     replace_watch(w, &w->parent_wd, NULL, 0);
