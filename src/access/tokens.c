@@ -9,7 +9,7 @@
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
 #define TOKEN_MAX 255
-#define BLANKS    " \t\r"
+#define SPACES    " \t\r"
 
 struct pattern {
     char text[SERVICE_NAME_MAX + 1]; /* normalized with label_fold, without the trailing '*' */
@@ -26,19 +26,22 @@ struct access_token {
 struct access_tokens {
     struct access_token *list;
     size_t n;
-    char text[]; /* copy of the sources, which the tokens point into */
+    char text[]; /* The file, the password and the anonymous rights, each with a NUL. The tokens point into them. */
 };
 
+/* The line that is being parsed, for error messages. */
 struct token_position {
     const char *label;
     unsigned line;
     struct err *err;
 };
 
+/* Sets an error for the line. `word` is quoted after the reason, and may be NULL. */
 static int parse_error(const struct token_position *p, const char *reason, const char *word)
 {
-    return err_set(p->err, ERR_BADARG, "%.100s:%u: %s%s%.64s%s", p->label, p->line, reason, word != NULL ? ": \"" : "",
-                   word != NULL ? word : "", word != NULL ? "\"" : "");
+    if (word == NULL)
+        return err_set(p->err, ERR_BADARG, "%.100s:%u: %s", p->label, p->line, reason);
+    return err_set(p->err, ERR_BADARG, "%.100s:%u: %s: \"%.64s\"", p->label, p->line, reason, word);
 }
 
 static int nomem(const struct token_position *p)
@@ -48,43 +51,52 @@ static int nomem(const struct token_position *p)
 
 /* ── parsing a line ── */
 
+/* Adds a service name or a prefix pattern to the token's rights. Modifies `word`. */
 static int add_pattern(const struct token_position *p, struct access_token *t, char *word, bool can_write)
 {
     size_t len = strlen(word);
+    bool is_prefix = len > 0 && word[len - 1] == '*';
+    if (is_prefix) {
+        len--;
+        word[len] = '\0';
+    }
+    bool is_empty = len == 0 && !is_prefix;
+    if (is_empty || len > SERVICE_NAME_MAX || strpbrk(word, "*?[\\=") != NULL)
+        return parse_error(p, "expected a service name, or a prefix followed by '*'", word);
     struct pattern *patterns = realloc(t->patterns, (t->n + 1) * sizeof(*patterns));
     if (patterns == NULL)
         return nomem(p);
     t->patterns = patterns;
-    struct pattern *new = &patterns[t->n++];
-    *new = (struct pattern){.is_prefix = len > 0 && word[len - 1] == '*', .can_write = can_write};
-    len -= new->is_prefix;
-    word[len] = '\0';
-    if (len > SERVICE_NAME_MAX || strpbrk(word, "*?[\\=") != NULL || (len == 0 && !new->is_prefix))
-        return parse_error(p, "expected a service name, or a prefix followed by '*'", word);
-    label_fold(word, new->text);
+    struct pattern *added = &patterns[t->n++];
+    *added = (struct pattern){.is_prefix = is_prefix, .can_write = can_write};
+    label_fold(word, added->text);
     return 0;
 }
 
+/* Returns whether the word has the form read=SERVICES or write=SERVICES. */
+static bool is_service_list(const char *word)
+{
+    return strncmp(word, "read=", strlen("read=")) == 0 || strncmp(word, "write=", strlen("write=")) == 0;
+}
+
+/* Adds the rights of one word: admin, read=SERVICES or write=SERVICES. Modifies `word`. */
 static int add_rights(const struct token_position *p, struct access_token *t, char *word)
 {
     if (strcmp(word, "admin") == 0) {
         t->is_admin = true;
         return 0;
     }
-    bool can_write = strncmp(word, "write=", 6) == 0;
-    if (!can_write && strncmp(word, "read=", 5) != 0)
-        /* The word may be a misplaced secret, which must not reach the log. */
+    if (!is_service_list(word)) /* The word may be a misplaced secret, which must not reach the log. */
         return parse_error(p, "expected read=SERVICES, write=SERVICES or admin", NULL);
-    char *at = word + (can_write ? 6 : 5);
-    int rc = 0;
-    while (rc == 0 && at != NULL) {
-        char *next = strchr(at, ',');
-        if (next != NULL)
-            *next++ = '\0';
-        rc = add_pattern(p, t, at, can_write);
-        at = next;
+    char *services = word;
+    const char *right = strsep(&services, "=");
+    bool can_write = strcmp(right, "write") == 0;
+    while (services != NULL) {
+        int rc = add_pattern(p, t, strsep(&services, ","), can_write);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 /* Returns the next word of a line, or NULL at its end or at a comment. */
@@ -92,10 +104,13 @@ static char *next_word(char **rest)
 {
     if (*rest == NULL)
         return NULL;
-    *rest += strspn(*rest, BLANKS);
-    return **rest == '\0' || **rest == '#' ? NULL : strsep(rest, BLANKS);
+    *rest += strspn(*rest, SPACES);
+    if (**rest == '\0' || **rest == '#')
+        return NULL;
+    return strsep(rest, SPACES);
 }
 
+/* Appends `token` to the set, with the rights that the words of `rights` grant. Modifies `rights`. */
 static int add_token(const struct token_position *p, struct access_tokens *all, struct access_token token, char *rights)
 {
     struct access_token *list = realloc(all->list, (all->n + 1) * sizeof(*list));
@@ -104,12 +119,17 @@ static int add_token(const struct token_position *p, struct access_tokens *all, 
     all->list = list;
     struct access_token *t = &list[all->n++];
     *t = token;
-    int rc = 0;
-    for (char *word; rc == 0 && (word = next_word(&rights)) != NULL;)
-        rc = add_rights(p, t, word);
-    return rc == 0 && t->n == 0 && !t->is_admin ? parse_error(p, "expected NAME TOKEN RIGHTS", NULL) : rc;
+    for (char *word = next_word(&rights); word != NULL; word = next_word(&rights)) {
+        int rc = add_rights(p, t, word);
+        if (rc != 0)
+            return rc;
+    }
+    if (t->n == 0 && !t->is_admin)
+        return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
+    return 0;
 }
 
+/* Returns the last token with this secret, or NULL. It compares all tokens, so its duration does not reveal which. */
 static const struct access_token *find(const struct access_tokens *t, const char *secret)
 {
     const struct access_token *found = NULL;
@@ -119,43 +139,56 @@ static const struct access_token *find(const struct access_tokens *t, const char
     return found;
 }
 
+static bool is_valid_secret(const char *secret)
+{
+    size_t len = strlen(secret);
+    return len >= TOKEN_MIN && len <= TOKEN_MAX && !is_service_list(secret);
+}
+
+/* Adds the token on one line of the file, if the line has one. Modifies `line`. */
 static int add_line(const struct token_position *p, struct access_tokens *all, char *line, bool has_password)
 {
     struct access_token t = {.name = next_word(&line)};
     if (t.name == NULL)
         return 0;
-    if ((t.secret = next_word(&line)) == NULL)
+    t.secret = next_word(&line);
+    if (t.secret == NULL)
         return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
     if (strlen(t.name) > TOKEN_NAME_MAX)
         return parse_error(p, "the token name exceeds 63 characters", NULL);
     if (strcmp(t.secret, "-") == 0) {
         t.secret = "";
         t.is_http_only = has_password; /* A file written for HTTP must not open a port that the password protects. */
-    } else if (strlen(t.secret) < TOKEN_MIN || strlen(t.secret) > TOKEN_MAX || strncmp(t.secret, "read=", 5) == 0 ||
-               strncmp(t.secret, "write=", 6) == 0) {
+    } else if (!is_valid_secret(t.secret)) {
         return parse_error(
             p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
     }
     const struct access_token *other = find(all, t.secret);
-    return other != NULL ? parse_error(p, "duplicate token, already used by", other->name) : add_token(p, all, t, line);
+    if (other != NULL)
+        return parse_error(p, "duplicate token, already used by", other->name);
+    return add_token(p, all, t, line);
 }
 
 /* ── the token set ── */
 
+/* Copies the token file to the start of t->text, and adds its tokens. */
 static int add_file(struct access_tokens *t, const struct access_sources *from, struct err *e)
 {
     struct token_position p = {.label = from->path, .err = e};
     size_t n_before = t->n;
-    int rc = 0;
     memcpy(t->text, from->text, from->len);
     if (strlen(t->text) != from->len)
         return err_set(e, ERR_BADARG, "%.100s: the token file contains a NUL byte", from->path);
-    for (char *rest = t->text; rc == 0 && rest != NULL;) {
+    char *rest = t->text;
+    while (rest != NULL) {
         p.line++;
-        rc = add_line(&p, t, strsep(&rest, "\n"), from->password != NULL);
+        int rc = add_line(&p, t, strsep(&rest, "\n"), from->password != NULL);
+        if (rc != 0)
+            return rc;
     }
-    return rc == 0 && t->n == n_before ? err_set(e, ERR_BADARG, "%.100s: the token file contains no tokens", from->path)
-                                       : rc;
+    if (t->n == n_before)
+        return err_set(e, ERR_BADARG, "%.100s: the token file contains no tokens", from->path);
+    return 0;
 }
 
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e)
@@ -163,19 +196,28 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
     const struct token_position p = {.label = "[access] anonymous", .line = 1, .err = e};
     const char *password = from->password != NULL ? from->password : "";
     const char *anonymous = from->anonymous != NULL ? from->anonymous : "";
-    struct access_tokens *t = calloc(1, sizeof(*t) + from->len + strlen(password) + strlen(anonymous) + 3);
+    size_t file_size = from->len + 1;
+    size_t password_size = strlen(password) + 1;
+    *out = NULL;
+    struct access_tokens *t = calloc(1, sizeof(*t) + file_size + password_size + strlen(anonymous) + 1);
     if (t == NULL)
         return nomem(&p);
-    char *secret = t->text + from->len + 1, *rights = strcpy(stpcpy(secret, password) + 1, anonymous);
-    int rc = rights[0] != '\0' ? add_token(&p, t, (struct access_token){.name = "anonymous", .secret = ""}, rights) : 0;
+    char *password_copy = strcpy(t->text + file_size, password);
+    char *anonymous_copy = strcpy(password_copy + password_size, anonymous);
+    char admin_rights[] = "admin";
+    int rc = 0;
+    if (anonymous[0] != '\0')
+        rc = add_token(&p, t, (struct access_token){.name = "anonymous", .secret = ""}, anonymous_copy);
     if (rc == 0 && from->text != NULL)
         rc = add_file(t, from, e);
-    if (rc == 0 && secret[0] != '\0') /* last, so that it takes precedence over a token with the same secret */
-        rc = add_token(&p, t, (struct access_token){.name = PASSWORD_NAME, .secret = secret}, (char[]){"admin"});
-    if (rc != 0)
+    if (rc == 0 && password[0] != '\0') /* last, so that it takes precedence over a token with the same secret */
+        rc = add_token(&p, t, (struct access_token){.name = PASSWORD_NAME, .secret = password_copy}, admin_rights);
+    if (rc != 0) {
         access_tokens_free(t);
-    *out = rc == 0 ? t : NULL;
-    return rc;
+        return rc;
+    }
+    *out = t;
+    return 0;
 }
 
 void access_tokens_free(struct access_tokens *t)
@@ -190,6 +232,7 @@ void access_tokens_free(struct access_tokens *t)
 
 /* ── clients ── */
 
+/* The token of every client while access control is off. */
 static const struct access_token unrestricted = {.name = "anonymous", .secret = "", .is_admin = true};
 
 bool access_secret_equals(const char *secret, const char *candidate)
@@ -203,11 +246,22 @@ bool access_secret_equals(const char *secret, const char *candidate)
     return differ == 0;
 }
 
+/* Returns the token that a client gets with this secret, which may be NULL, or NULL if it gets none. */
+static const struct access_token *authenticate(const struct access_tokens *t, const char *secret, bool is_http)
+{
+    if (t == NULL)
+        return &unrestricted;
+    if (secret == NULL)
+        secret = "";
+    const struct access_token *token = find(t, secret);
+    if (token != NULL && token->is_http_only && !is_http)
+        return NULL;
+    return token;
+}
+
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
 {
-    c->token = t != NULL ? find(t, secret != NULL ? secret : "") : &unrestricted;
-    if (c->token != NULL && c->token->is_http_only && !c->is_http)
-        c->token = NULL;
+    c->token = authenticate(t, secret, c->is_http);
     snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
 }
 
@@ -219,15 +273,23 @@ struct actor_fields actor_split(const char *actor)
     return f;
 }
 
+static bool has_same_rights(const struct access_token *a, const struct access_token *b)
+{
+    if (a->is_admin != b->is_admin || a->n != b->n)
+        return false;
+    return a->n == 0 || memcmp(a->patterns, b->patterns, a->n * sizeof(*a->patterns)) == 0;
+}
+
 bool access_reload(struct access_client *c, const struct access_tokens *t)
 {
     const struct access_token *old = c->token;
-    access_login(c, t, old != NULL ? old->secret : NULL);
-    const struct access_token *new = c->token;
-    if (new == NULL)
-        access_login(c, t, NULL);
-    return old != NULL && new != NULL && old->is_admin == new->is_admin && old->n == new->n &&
-           (old->n == 0 || memcmp(old->patterns, new->patterns, old->n * sizeof(*old->patterns)) == 0);
+    if (old != NULL) {
+        access_login(c, t, old->secret);
+        if (c->token != NULL)
+            return has_same_rights(old, c->token);
+    }
+    access_login(c, t, NULL);
+    return false;
 }
 
 bool access_is_authenticated(const struct access_client *c)
@@ -237,26 +299,52 @@ bool access_is_authenticated(const struct access_client *c)
 
 const char *access_name(const struct access_client *c)
 {
-    return c->token != NULL ? c->token->name : "anonymous";
+    if (c->token == NULL)
+        return "anonymous";
+    return c->token->name;
+}
+
+static bool pattern_matches(const struct pattern *p, const char *folded)
+{
+    if (p->is_prefix)
+        return strncmp(p->text, folded, strlen(p->text)) == 0;
+    return strcmp(p->text, folded) == 0;
+}
+
+/* Returns whether a pattern of the token grants RIGHT_READ or RIGHT_WRITE to the service. */
+static bool has_service_right(const struct access_token *t, enum access_right right, const char *service)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    if (service == NULL || strlen(service) > SERVICE_NAME_MAX || service_name_is_internal(service))
+        service = "*"; /* Only the pattern * matches it. */
+    label_fold(service, folded);
+    for (size_t i = 0; i < t->n; i++) {
+        bool is_sufficient = t->patterns[i].can_write || right == RIGHT_READ;
+        if (is_sufficient && pattern_matches(&t->patterns[i], folded))
+            return true;
+    }
+    return false;
 }
 
 bool access_allows(const struct access_client *c, enum access_right right, const char *service)
 {
     const struct access_token *t = c->token;
-    char folded[SERVICE_NAME_MAX + 1];
-    if (right <= RIGHT_NONE || t == NULL)
-        return right == RIGHT_NONE;
-    if (t->is_admin || (right != RIGHT_READ && right != RIGHT_WRITE))
-        return t->is_admin || right != RIGHT_ADMIN;
-    bool is_one = service != NULL && strlen(service) <= SERVICE_NAME_MAX && !service_name_is_internal(service);
-    label_fold(is_one ? service : "*", folded);
-    for (size_t i = 0; i < t->n; i++) {
-        const struct pattern *p = &t->patterns[i];
-        bool matches = p->is_prefix ? strncmp(p->text, folded, strlen(p->text)) == 0 : strcmp(p->text, folded) == 0;
-        if (matches && (p->can_write || right == RIGHT_READ))
-            return true;
+    if (right == RIGHT_NONE)
+        return true;
+    if (t == NULL)
+        return false;
+    switch (right) {
+    case RIGHT_ANY:
+    case RIGHT_CUSTOM:
+        return true;
+    case RIGHT_READ:
+    case RIGHT_WRITE:
+        return t->is_admin || has_service_right(t, right, service);
+    case RIGHT_ADMIN:
+        return t->is_admin;
+    default: /* A table row that names no right has 0. */
+        return false;
     }
-    return false;
 }
 
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])

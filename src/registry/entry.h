@@ -56,21 +56,24 @@ static inline const struct service_entry *const_service_entry_of(const struct se
     return CONTAINER_OF((struct service *)(uintptr_t)s, struct service_entry, pub);
 }
 
-/* Returns whether clients can see the service. One that has only pending or blocked IDs is invisible. */
 static inline struct service_entry *service_of(const struct entry *e)
 {
     return CONTAINER_OF(e->pub.service, struct service_entry, pub);
 }
+
 static inline bool entry_is_registered(const struct entry *e)
 {
     return e->pub.spec != NULL;
 }
+
 /* Returns whether an unregistered entry still has a record (left by HOLD) in the cluster store. The entry must then
  * stay, because the next write of this ID needs the record's revision. */
 static inline bool entry_has_tombstone(const struct entry *e)
 {
     return e->pub.spec == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
 }
+
+/* Returns whether clients can see the service. One that has only pending or blocked IDs is invisible. */
 static inline bool service_exists(const struct service *s)
 {
     return s->n_registered > 0 || s->is_configured;
