@@ -13,7 +13,11 @@
 #include "dns/proto.h"
 #include "dns/wire.h"
 
+#define SPACES " \t\r\n"
+
 #define VERSION    1
+#define VERSION_AT 8
+#define TIME_AT    12
 #define HASHED_LEN 16   /* Leading bytes of the cookie that the hash covers. */
 #define AGE_MAX_S  3600 /* RFC 9018 section 4.3 */
 #define SKEW_MAX_S 300  /* Allowed clock skew between servers that share a secret. */
@@ -65,7 +69,9 @@ static inline void sip_word(struct sip *s, uint64_t word)
 static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const uint8_t cookie[HASHED_LEN])
 {
     const uint8_t *key = c->cookies->secrets.bytes[secret];
-    uint64_t k0 = little_endian(key), k1 = little_endian(key + 8), last = (uint64_t)(HASHED_LEN + c->len) << 56;
+    uint64_t k0 = little_endian(key);
+    uint64_t k1 = little_endian(key + 8);
+    uint64_t last = (uint64_t)(HASHED_LEN + c->len) << 56;
     struct sip s = {k0 ^ UINT64_C(0x736f6d6570736575), k1 ^ UINT64_C(0x646f72616e646f6d),
                     k0 ^ UINT64_C(0x6c7967656e657261), k1 ^ UINT64_C(0x7465646279746573)};
     sip_word(&s, little_endian(cookie));
@@ -101,8 +107,8 @@ void cookie_write_option(const struct cookie_client *c, const uint8_t client_coo
 
 bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN])
 {
-    int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + 12)); /* RFC 1982 serial arithmetic */
-    if (cookie[8] != VERSION || age_s > AGE_MAX_S || age_s < -SKEW_MAX_S)
+    int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + TIME_AT)); /* RFC 1982 serial arithmetic */
+    if (cookie[VERSION_AT] != VERSION || age_s > AGE_MAX_S || age_s < -SKEW_MAX_S)
         return false;
     for (size_t i = 0; i < c->cookies->secrets.n; i++)
         if (cookie_hash(c, i, cookie) == little_endian(cookie + HASHED_LEN))
@@ -116,7 +122,10 @@ bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_
 static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
 {
     for (size_t i = 0; i < COOKIE_SECRET_LEN; i++, text += 2) {
-        int high = ascii_hex_value(text[0]), low = high >= 0 ? ascii_hex_value(text[1]) : -1;
+        int high = ascii_hex_value(text[0]);
+        if (high < 0)
+            return NULL;
+        int low = ascii_hex_value(text[1]);
         if (low < 0)
             return NULL;
         out[i] = (uint8_t)(high << 4 | low);
@@ -124,16 +133,27 @@ static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
     return text;
 }
 
-int cookie_secrets_parse(const char *text, struct cookie_secrets *out, struct err *e)
+/* Parses secrets that are separated by white space. Returns false if one is invalid, or if there are too many. */
+static bool read_secrets(const char *text, struct cookie_secrets *out)
 {
     out->n = 0;
-    text += strspn(text, " \t\r\n");
-    while (out->n < COOKIE_SECRETS_MAX && text != NULL && *text != '\0') {
-        text = read_secret(text, out->bytes[out->n++]);
-        size_t space = text != NULL ? strspn(text, " \t\r\n") : 0;
-        text = text != NULL && (space > 0 || *text == '\0') ? text + space : NULL;
+    text += strspn(text, SPACES);
+    while (*text != '\0') {
+        if (out->n == COOKIE_SECRETS_MAX)
+            return false;
+        const char *end = read_secret(text, out->bytes[out->n]);
+        if (end != text + strcspn(text, SPACES))
+            return false;
+        out->n++;
+        text = end + strspn(end, SPACES);
     }
-    if (out->n == 0 || text == NULL || *text != '\0')
+    return true;
+}
+
+int cookie_secrets_parse(const char *text, struct cookie_secrets *out, struct err *e)
+{
+    bool is_valid = read_secrets(text, out);
+    if (!is_valid || out->n == 0)
         return err_set(e, ERR_BADARG,
                        "expected one or two lines of 32 hexadecimal digits; generate one with openssl rand -hex 16");
     return 0;

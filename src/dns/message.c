@@ -6,8 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
+#include "dns/header.h"
 #include "dns/name.h"
-#include "dns/wire.h"
 
 uint16_t message_type(const char *name)
 {
@@ -26,11 +27,18 @@ static void put(struct buf *out, char *text)
 
 static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
 {
-    buf_printf(out, ";; ->>HEADER<<- opcode: QUERY, status: %s\n;; flags: qr%s%s%s%s%s%s;", rcode,
-               ldns_pkt_aa(p) ? " aa" : "", ldns_pkt_tc(p) ? " tc" : "", ldns_pkt_rd(p) ? " rd" : "",
-               ldns_pkt_ra(p) ? " ra" : "", ldns_pkt_ad(p) ? " ad" : "", ldns_pkt_cd(p) ? " cd" : "");
-    buf_printf(out, " QUERY: %u, ANSWER: %u, AUTHORITY: %u, ADDITIONAL: %u\n", ldns_pkt_qdcount(p), ldns_pkt_ancount(p),
-               ldns_pkt_nscount(p), ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
+    const struct {
+        const char *name;
+        bool is_set;
+    } flags[] = {{"aa", ldns_pkt_aa(p)}, {"tc", ldns_pkt_tc(p)}, {"rd", ldns_pkt_rd(p)},
+                 {"ra", ldns_pkt_ra(p)}, {"ad", ldns_pkt_ad(p)}, {"cd", ldns_pkt_cd(p)}};
+    buf_printf(out, ";; ->>HEADER<<- opcode: QUERY, status: %s\n;; flags: qr", rcode);
+    for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++)
+        if (flags[i].is_set)
+            buf_printf(out, " %s", flags[i].name);
+    buf_printf(out, "; QUERY: %u, ANSWER: %u, AUTHORITY: %u, ADDITIONAL: %u\n", ldns_pkt_qdcount(p),
+               ldns_pkt_ancount(p), ldns_pkt_nscount(p),
+               ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
 }
 
 static void write_section(const char *name, const ldns_rr_list *records, struct buf *out)
@@ -52,21 +60,24 @@ static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
     free(text);
 }
 
-/* Appends the Extended DNS Errors from the OPT record. */
+/* Appends the Extended DNS Errors from the OPT record, each as its code and, in parentheses, any text. */
 static void write_reason(const ldns_pkt *p, struct buf *out)
 {
-    const ldns_rdf *data = ldns_pkt_edns_data(p);
-    const uint8_t *at = data != NULL ? ldns_rdf_data(data) : NULL;
-    size_t left = data != NULL ? ldns_rdf_size(data) : 0;
-    while (left >= 4) {
-        uint16_t code = wire_get16(at), size = wire_get16(at + 2);
-        if (size > left - 4U)
-            break;
-        if (code == DNS_OPTION_EDE && size >= 2)
-            buf_printf(out, "%u%s%.*s%s", wire_get16(at + 4), size > 2 ? " (" : "", size - 2, (const char *)at + 6,
-                       size > 2 ? ")" : "");
-        at += 4 + size;
-        left -= 4U + size;
+    const ldns_rdf *options = ldns_pkt_edns_data(p);
+    if (options == NULL || ldns_rdf_size(options) == 0)
+        return;
+    struct wire_reader r = wire_reader(ldns_rdf_data(options), ldns_rdf_size(options));
+    while (r.at < r.end) {
+        uint16_t code = wire_u16(&r);
+        uint16_t len = wire_u16(&r);
+        const uint8_t *option = wire_take(&r, len);
+        if (option == NULL)
+            return;
+        if (code != DNS_OPTION_EDE || len < 2)
+            continue;
+        buf_printf(out, "%u", wire_get16(option));
+        if (len > 2)
+            buf_printf(out, " (%.*s)", len - 2, (const char *)option + 2);
     }
 }
 
@@ -80,8 +91,10 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
 {
     ldns_pkt *p = NULL;
     ldns_status status = ldns_wire2pkt(&p, wire, len);
+    if (status == LDNS_STATUS_MEM_ERR)
+        return ERR_NOMEM;
     if (status != LDNS_STATUS_OK)
-        return status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG;
+        return ERR_BADARG;
     message_status(p, reason, rcode);
     write_header(p, rcode, out);
     if (ldns_pkt_edns(p))
@@ -94,7 +107,9 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
     write_section("AUTHORITY", ldns_pkt_authority(p), out);
     write_section("ADDITIONAL", ldns_pkt_additional(p), out);
     ldns_pkt_free(p);
-    return out->failed || reason->failed ? ERR_NOMEM : 0;
+    if (out->failed || reason->failed)
+        return ERR_NOMEM;
+    return 0;
 }
 
 /* ── summary ── */
@@ -102,6 +117,7 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
 #define SUMMARY_RECORDS  16
 #define SUMMARY_DATA_MAX 1000 /* Bytes of the answer section that are formatted; bounds the time per message. */
 
+/* Writes `text` as a JSON string, and empties it. */
 static void flush_text(struct json *j, const char *key, ldns_buffer *text)
 {
     ldns_buffer_printf(text, "%c", '\0');
@@ -112,18 +128,23 @@ static void flush_text(struct json *j, const char *key, ldns_buffer *text)
 /* Returns the RCODE, including the upper bits in the OPT record (RFC 6891 section 6.1.3). `r` follows the question. */
 static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
 {
-    unsigned rcode = header[3] & DNS_RCODE_MASK;
-    for (const uint8_t *fixed, *rdata; (fixed = wire_take_record(&r, &rdata)) != NULL;)
-        rcode |= wire_get16(fixed) == DNS_OPT ? (unsigned)fixed[4] << 4 : 0;
-    return rcode;
+    unsigned rcode = dns_rcode(header);
+    for (;;) {
+        const uint8_t *rdata;
+        const uint8_t *fixed = wire_take_record(&r, &rdata);
+        if (fixed == NULL)
+            return rcode;
+        if (wire_get16(fixed) == DNS_OPT)
+            rcode |= (unsigned)fixed[DNS_RR_TTL_AT] << 4;
+    }
 }
 
 static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct json *j)
 {
     ldns_rr *rr;
-    size_t end = len - at < SUMMARY_DATA_MAX ? len : at + SUMMARY_DATA_MAX;
+    size_t end = MIN(len, at + SUMMARY_DATA_MAX);
     json_open(j, "answer", '[');
-    for (unsigned i = 0; i < wire_get16(wire + 6) && i < SUMMARY_RECORDS; i++) {
+    for (unsigned i = 0; i < dns_answer_count(wire) && i < SUMMARY_RECORDS; i++) {
         if (ldns_wire2rr(&rr, wire, end, &at, LDNS_SECTION_ANSWER) != LDNS_STATUS_OK)
             break;
         for (size_t k = 0; k < ldns_rr_rd_count(rr); k++) {
@@ -139,22 +160,28 @@ static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffe
 
 void message_summary(const uint8_t *wire, size_t len, struct json *j)
 {
-    char name[DNS_NAME_TEXT_MAX], rcode[MESSAGE_RCODE_MAX];
+    char name[DNS_NAME_TEXT_MAX];
+    name[0] = '\0';
+    char rcode[MESSAGE_RCODE_MAX];
     struct wire_reader r = wire_reader(wire + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
-    size_t name_len = wire_get16(wire + 4) > 0 ? dns_name_len(r.at, len - DNS_HEADER_LEN) : 0;
-    const uint8_t *question = name_len > 0 ? wire_take(&r, name_len + 4) : NULL;
+    size_t name_len = dns_name_len(r.at, len - DNS_HEADER_LEN);
+    const uint8_t *question = NULL;
+    if (dns_question_count(wire) > 0 && name_len > 0)
+        question = wire_take(&r, name_len + DNS_QUESTION_FIXED);
     ldns_buffer *text = ldns_buffer_new(SUMMARY_DATA_MAX);
     if (text == NULL) {
         j->out->failed = true;
         return;
     }
-    json_text(j, "name", question != NULL ? dns_name_text(question, name) : "");
-    if (question != NULL)
+    if (question != NULL) {
+        dns_name_text(question, name);
         ldns_rr_type2buffer_str(text, wire_get16(question + name_len));
+    }
+    json_text(j, "name", name);
     flush_text(j, "type", text);
     format_rcode(full_rcode(wire, r), rcode);
     json_text(j, "rcode", rcode);
-    json_uint(j, "answer_count", wire_get16(wire + 6));
+    json_uint(j, "answer_count", dns_answer_count(wire));
     write_answers(wire, len, (size_t)(r.at - wire), text, j);
     ldns_buffer_free(text);
 }

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text/ascii.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 
 /* Decodes the character or escape sequence at *at and advances past it. Returns -1 for an invalid escape. */
 static int next_byte(const char **at)
@@ -63,7 +63,9 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
     size_t len = 0;
     if (*text == '\0')
         return err_set(e, ERR_BADARG, "the name is empty; use '.' for the root");
-    const char *at = strcmp(text, ".") == 0 ? text + 1 : text;
+    const char *at = text;
+    if (strcmp(text, ".") == 0) /* The root has no labels. */
+        at++;
     while (*at != '\0') {
         uint8_t label[1 + DNS_LABEL_MAX];
         int rc = parse_label(text, &at, label, e);
@@ -80,7 +82,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
     return 0;
 }
 
-/* Appends one byte of a label, escaped as required in a zone file. */
+/* Writes one byte of a label, escaped as required in a zone file. Returns the position after it. */
 static char *put_byte(char *to, uint8_t c)
 {
     if (c <= ' ' || c >= 0x7f)
@@ -158,7 +160,7 @@ bool dns_name_is_under(const struct dns_name *name, const struct dns_name *suffi
         return false;
     size_t boundary = (size_t)name->len - suffix->len;
     size_t at = 0;
-    while (at < boundary)
+    while (at < boundary) /* The suffix must begin at a label. */
         at += 1 + (size_t)name->wire[at];
     return at == boundary && memcmp(name->wire + at, suffix->wire, suffix->len) == 0;
 }

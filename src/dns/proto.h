@@ -2,15 +2,20 @@
 #ifndef DNS_PROTO_H
 #define DNS_PROTO_H
 
-#define DNS_HEADER_LEN  12
-#define DNS_NAME_MAX    255
-#define DNS_LABEL_MAX   63
-#define DNS_UDP_MIN     512  /* UDP size limit without EDNS (RFC 1035 section 4.2.1). */
-#define DNS_UDP_MAX     1232 /* Largest UDP response that we send (DNS Flag Day 2020). */
-#define DNS_TCP_MAX     65535
-#define DNS_POINTER_MAX 16383 /* Largest offset in a compression pointer (RFC 1035 section 4.1.4). */
-#define DNS_RR_FIXED    10    /* type, class, TTL, RDLENGTH */
-#define DNS_OPT_LEN     11    /* RFC 6891: root, type, size, ext. rcode, version, flags, rdlen */
+#define DNS_HEADER_LEN     12
+#define DNS_NAME_MAX       255
+#define DNS_LABEL_MAX      63
+#define DNS_UDP_MIN        512  /* UDP size limit without EDNS (RFC 1035 section 4.2.1). */
+#define DNS_UDP_MAX        1232 /* Largest UDP response that we send (DNS Flag Day 2020). */
+#define DNS_TCP_MAX        65535
+#define DNS_POINTER_MAX    16383  /* Largest offset in a compression pointer (RFC 1035 section 4.1.4). */
+#define DNS_RR_FIXED       10     /* type, class, TTL, RDLENGTH */
+#define DNS_OPT_LEN        11     /* RFC 6891: root, type, size, ext. rcode, version, flags, rdlen */
+#define DNS_QUESTION_FIXED 4      /* Bytes of a question after its name: type and class. */
+#define DNS_POINTER_FLAG   0xc000 /* Turns an offset into a compression pointer. */
+
+/* Offsets within the DNS_RR_FIXED bytes that follow the owner name of a record. The type comes first. */
+enum { DNS_RR_CLASS_AT = 2, DNS_RR_TTL_AT = 4, DNS_RR_RDLENGTH_AT = 8 };
 
 /* Header flags, as masks for the big-endian 16-bit word that follows the message ID. */
 enum {

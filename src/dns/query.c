@@ -10,14 +10,18 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "dns/header.h"
 #include "dns/name.h"
-#include "dns/wire.h"
 
 #define UNDERSCORE 0x5f
 #define TO_HYPHEN  0x72 /* '_' ^ '-' */
 
-#define QUESTION_FIXED 5                   /* Bytes for the root label, QTYPE and QCLASS. */
-#define ONE_QUESTION   (UINT64_C(1) << 48) /* The four header counts as one word: QDCOUNT 1, others 0. */
+#define QUESTION_FIXED 5 /* Bytes for the root label, QTYPE and QCLASS. */
+
+/* The four counts of the header are read as one word, in which QDCOUNT is highest and ARCOUNT lowest. */
+#define QDCOUNT_SHIFT  48
+#define ONE_QUESTION   (UINT64_C(1) << QDCOUNT_SHIFT)
+#define ONE_ADDITIONAL 1
 
 /* ── name normalization in whole blocks: length octets are below 64, so they never match a letter or '_' ── */
 
@@ -37,6 +41,7 @@ static void block_store(uint8_t *at, block b)
     memcpy(at, &b, sizeof(b));
 }
 
+/* A comparison of blocks gives 0xff in each byte for which it is true. */
 static block fold_case(block b)
 {
     block is_upper = (block)(b - 'A' <= 'Z' - 'A');
@@ -69,7 +74,8 @@ static inline void fold_block(struct parsed_query *q, size_t at, block b)
 static inline void fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t cap)
 {
     q->name_len = (uint8_t)len;
-    if (cap < (len + HASH_BLOCK - 1) / HASH_BLOCK * HASH_BLOCK) {
+    size_t padded_len = (len + HASH_BLOCK - 1) / HASH_BLOCK * HASH_BLOCK;
+    if (cap < padded_len) { /* The last block would extend beyond the buffer, so work on a copy. */
         memcpy(q->exact, name, len);
         name = q->exact;
     }
@@ -95,29 +101,32 @@ void query_fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t 
 
 /* ── the question section ── */
 
+/* Returns false if the question is malformed. Only a valid one sets the name, the type, the class and q->end. */
 static bool read_question(struct parsed_query *q, const uint8_t *packet, size_t len, size_t cap)
 {
-    size_t at = DNS_HEADER_LEN, last = len - QUESTION_FIXED; /* Last possible offset of the root label. */
-    bool has_leading = false;
+    size_t at = DNS_HEADER_LEN;
+    size_t last = len - QUESTION_FIXED; /* Last possible offset of the root label. */
+    bool has_leading_underscore = false;
     for (; at <= last && packet[at] != 0; at += (size_t)packet[at] + 1) {
         if (packet[at] > DNS_LABEL_MAX)
             return false;
-        has_leading |= packet[at + 1] == UNDERSCORE;
+        has_leading_underscore |= packet[at + 1] == UNDERSCORE;
     }
     if (at > last || at - DNS_HEADER_LEN >= DNS_NAME_MAX)
         return false;
     at++;
     q->type = wire_get16(packet + at);
     q->class = wire_get16(packet + at + 2);
-    q->end = (uint16_t)(at + 4);
+    q->end = (uint16_t)(at + DNS_QUESTION_FIXED);
     fold(q, packet + DNS_HEADER_LEN, at - DNS_HEADER_LEN, cap - DNS_HEADER_LEN);
-    if (has_leading)
+    if (has_leading_underscore)
         restore_leading_underscores(q);
     return true;
 }
 
 /* ── resource records ── */
 
+/* Reads the class and TTL fields of an OPT record: UDP size (2 bytes), extended RCODE, version, and flags (2 bytes). */
 static void read_opt_fields(struct parsed_query *q, const uint8_t *class_at)
 {
     q->has_opt = true;
@@ -129,7 +138,10 @@ static void read_opt_fields(struct parsed_query *q, const uint8_t *class_at)
 /* Returns whether the data is exactly one OPT record. */
 static bool is_opt(const uint8_t *p, size_t len)
 {
-    return len >= DNS_OPT_LEN && p[0] == 0 && wire_get16(p + 1) == DNS_OPT && wire_get16(p + 9) == len - DNS_OPT_LEN;
+    if (len < DNS_OPT_LEN || p[0] != 0)
+        return false;
+    const uint8_t *fixed = p + 1;
+    return wire_get16(fixed) == DNS_OPT && wire_get16(fixed + DNS_RR_RDLENGTH_AT) == len - DNS_OPT_LEN;
 }
 
 /* Returns false if the cookie has an invalid length. Only the first cookie option is used (RFC 7873 section 5.2). */
@@ -151,29 +163,54 @@ static bool read_cookie(struct parsed_query *q, const uint8_t *cookie, uint16_t 
 static void read_subnet(struct parsed_query *q, const uint8_t *subnet, uint16_t len)
 {
     q->extras |= QUERY_SUBNET;
-    q->subnet_len = (uint8_t)(len <= SUBNET_MAX ? len : SUBNET_MAX + 1);
-    memcpy(q->subnet, subnet, len <= SUBNET_MAX ? len : SUBNET_MAX);
+    q->subnet_len = (uint8_t)MIN(len, SUBNET_MAX + 1);
+    memcpy(q->subnet, subnet, MIN(len, SUBNET_MAX));
+}
+
+/* Returns the width in bits of the addresses of a client subnet family, or -1 if the family is unknown. */
+static int family_bits(uint16_t family)
+{
+    enum { FAMILY_NONE, FAMILY_V4, FAMILY_V6 };
+    switch (family) {
+    case FAMILY_NONE:
+        return 0;
+    case FAMILY_V4:
+        return 32;
+    case FAMILY_V6:
+        return 128;
+    default:
+        return -1;
+    }
 }
 
 bool query_subnet_is_valid(const struct parsed_query *q)
 {
     if (q->subnet_len < SUBNET_ADDRESS_AT || q->subnet_len > SUBNET_MAX || q->subnet[SUBNET_SCOPE_AT] != 0)
         return false;
-    uint8_t source = q->subnet[SUBNET_SOURCE_AT], last = q->subnet[q->subnet_len - 1];
-    /* Address width in bits. Family 0 has no address. */
-    uint16_t family = wire_get16(q->subnet), bits = family == 1 ? 32 : family == 2 ? 128 : 0;
-    bool is_tail_clear = source % 8 == 0 || (last & (0xff >> source % 8)) == 0;
-    return family <= 2 && source <= bits && q->subnet_len == SUBNET_ADDRESS_AT + (source + 7) / 8 && is_tail_clear;
+    int prefix_bits = q->subnet[SUBNET_SOURCE_AT];
+    if (prefix_bits > family_bits(wire_get16(q->subnet)))
+        return false;
+    /* The address has only the bytes that the prefix needs, and the bits beyond the prefix are 0. */
+    if (q->subnet_len != SUBNET_ADDRESS_AT + (prefix_bits + 7) / 8)
+        return false;
+    int last_byte_bits = prefix_bits % 8;
+    return last_byte_bits == 0 || (q->subnet[q->subnet_len - 1] & (0xff >> last_byte_bits)) == 0;
 }
 
+/* Reads the RDATA of an OPT record. Returns false if it is malformed. Unknown options are ignored. */
 static bool read_options(struct parsed_query *q, const uint8_t *data, size_t len)
 {
     struct wire_reader r = wire_reader(data, len);
     while (r.at < r.end) {
-        uint16_t code = wire_u16(&r), option_len = wire_u16(&r);
+        uint16_t code = wire_u16(&r);
+        uint16_t option_len = wire_u16(&r);
         const uint8_t *option = wire_take(&r, option_len);
-        if (option == NULL || (code == DNS_OPTION_COOKIE && !read_cookie(q, option, option_len)))
+        if (option == NULL)
             return false;
+        if (code == DNS_OPTION_COOKIE) {
+            if (!read_cookie(q, option, option_len))
+                return false;
+        }
         if (code == DNS_OPTION_KEEPALIVE)
             q->extras |= QUERY_KEEPALIVE;
         if (code == DNS_OPTION_NSID)
@@ -191,10 +228,10 @@ static bool tsig_is_well_formed(const uint8_t *record, size_t owner_len, const u
     if (algorithm == 0 || dns_name_len(record, owner_len) != owner_len)
         return false;
     struct wire_reader r = wire_reader(rdata + algorithm, rdlen - algorithm);
-    wire_take(&r, 8); /* time, fudge */
-    wire_take(&r, wire_u16(&r));
-    wire_take(&r, 4); /* original id, error */
-    wire_take(&r, wire_u16(&r));
+    wire_take(&r, 8);            /* Time Signed and Fudge */
+    wire_take(&r, wire_u16(&r)); /* MAC */
+    wire_take(&r, 4);            /* Original ID and Error */
+    wire_take(&r, wire_u16(&r)); /* Other Data */
     return !r.failed && r.at == r.end;
 }
 
@@ -202,6 +239,7 @@ struct rr_position {
     bool is_additional, is_last; /* is_last is set for the last record in the packet. */
 };
 
+/* Reads the next record, of which only OPT and TSIG are used. Returns false if it is malformed or misplaced. */
 static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
 {
     const uint8_t *record = r->at;
@@ -210,7 +248,7 @@ static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wi
     const uint8_t *fixed = wire_take(r, DNS_RR_FIXED);
     if (fixed == NULL)
         return false;
-    uint16_t rdlen = wire_get16(fixed + 8);
+    uint16_t rdlen = wire_get16(fixed + DNS_RR_RDLENGTH_AT);
     const uint8_t *rdata = wire_take(r, rdlen);
     if (rdata == NULL)
         return false;
@@ -218,7 +256,7 @@ static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wi
     case DNS_OPT: /* RFC 6891 section 6.1.1 */
         if (!where.is_additional || q->has_opt || owner_len != 1)
             return false;
-        read_opt_fields(q, fixed + 2);
+        read_opt_fields(q, fixed + DNS_RR_CLASS_AT);
         return read_options(q, rdata, rdlen);
     case DNS_TSIG:
         if (!where.is_additional || !where.is_last || !tsig_is_well_formed(record, owner_len, rdata, rdlen))
@@ -231,64 +269,80 @@ static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wi
     }
 }
 
-/* Discards the EDNS and TSIG data of a malformed query. Always returns false. */
-static bool discard_edns(struct parsed_query *q)
+/* Discards the EDNS and TSIG data of a malformed query. */
+static void discard_edns(struct parsed_query *q)
 {
     q->has_opt = false;
     q->extras = 0;
     q->udp_size = 0;
     q->tsig_at = 0;
-    return false;
 }
 
+/* Reads all records after the question. Returns false if one is invalid, or if data follows the last. */
 static bool read_records(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
-    uint32_t n_before = (uint32_t)wire_get16(packet + 6) + wire_get16(packet + 8);
-    uint32_t n = n_before + wire_get16(packet + 10);
+    uint32_t n_before = (uint32_t)dns_answer_count(packet) + dns_authority_count(packet);
+    uint32_t n = n_before + dns_additional_count(packet);
     struct wire_reader r = wire_reader(packet + q->end, len - q->end);
     for (uint32_t i = 0; i < n; i++) {
         struct rr_position where = {.is_additional = i >= n_before, .is_last = i + 1 == n};
-        if (!read_record(q, packet, &r, where))
-            return discard_edns(q);
+        if (!read_record(q, packet, &r, where)) {
+            discard_edns(q);
+            return false;
+        }
     }
     return r.at == r.end;
 }
 
-/* A query without a question may ask for a cookie, RFC 7873 section 5.4. */
+/* A query without a question is valid only if it requests a cookie (RFC 7873 section 5.4). Returns true if it does. */
 static bool read_cookie_query(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
     q->end = DNS_HEADER_LEN;
-    bool is_valid = read_records(q, packet, len) && (q->extras & QUERY_COOKIE) != 0;
+    bool is_well_formed = read_records(q, packet, len);
     q->end = 0;
-    return is_valid || discard_edns(q);
+    if (is_well_formed && (q->extras & QUERY_COOKIE) != 0)
+        return true;
+    discard_edns(q);
+    return false;
 }
 
 void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size_t cap)
 {
-    q->flags = wire_get16(packet + 2);
+    q->flags = dns_flags(packet);
     q->end = q->tsig_at = q->tsig_len = 0;
     q->type = q->class = 0;
     q->udp_size = 0;
     q->edns_version = 0;
     q->has_opt = q->is_do = q->is_malformed = false;
     q->extras = 0;
-    uint64_t counts = wire_get64(packet + 4);
-    /* QDCOUNT must be 1 (RFC 9619), or 0 in a query that only requests a cookie. */
-    if (counts >> 48 != 1 || len > DNS_TCP_MAX || !read_question(q, packet, len, cap)) {
-        q->is_malformed = counts >> 48 != 0 || !read_cookie_query(q, packet, len);
+    uint64_t counts = wire_get64(packet + DNS_QDCOUNT_AT);
+    uint64_t n_questions = counts >> QDCOUNT_SHIFT;
+    if (n_questions != 1 || len > DNS_TCP_MAX) { /* RFC 9619 */
+        if (n_questions == 0)
+            q->is_malformed = !read_cookie_query(q, packet, len);
+        else
+            q->is_malformed = true;
+        return;
+    }
+    if (!read_question(q, packet, len, cap)) {
+        q->is_malformed = true;
         return;
     }
     if (counts == ONE_QUESTION && len == q->end)
         return;
     const uint8_t *rest = packet + q->end;
     size_t rest_len = len - q->end;
-    if (counts != ONE_QUESTION + 1 || !is_opt(rest, rest_len)) {
+    if (counts != ONE_QUESTION + ONE_ADDITIONAL || !is_opt(rest, rest_len)) {
         q->is_malformed = !read_records(q, packet, len);
         return;
     }
-    read_opt_fields(q, rest + 3);
-    if (rest_len > DNS_OPT_LEN && !read_options(q, rest + DNS_OPT_LEN, rest_len - DNS_OPT_LEN))
-        q->is_malformed = !discard_edns(q);
+    read_opt_fields(q, rest + 1 + DNS_RR_CLASS_AT);
+    if (rest_len == DNS_OPT_LEN)
+        return;
+    if (!read_options(q, rest + DNS_OPT_LEN, rest_len - DNS_OPT_LEN)) {
+        discard_edns(q);
+        q->is_malformed = true;
+    }
 }
 
 static void put_option(struct wire_writer *w, uint16_t code, const void *data, uint16_t len)
@@ -302,17 +356,18 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
 {
     struct wire_writer w = wire_writer(packet, cap);
     w.at += q->end;
-    wire_put16(packet + 4, 1);
-    wire_put32(packet + 6, 0);
-    wire_put16(packet + 10, q->has_opt);
+    wire_put16(packet + DNS_QDCOUNT_AT, 1);
+    wire_put16(packet + DNS_ANCOUNT_AT, 0);
+    wire_put16(packet + DNS_NSCOUNT_AT, 0);
+    wire_put16(packet + DNS_ARCOUNT_AT, q->has_opt);
     if (!q->has_opt)
         return q->end;
     wire_write_u8(&w, 0);
     wire_write_u16(&w, DNS_OPT);
     wire_write_u16(&w, q->udp_size);
-    wire_write_u16(&w, 0);
+    wire_write_u16(&w, 0); /* The extended RCODE and the version. */
     wire_write_u16(&w, q->is_do ? DNS_EDNS_DO : 0);
-    wire_write_u16(&w, 0);
+    wire_write_u16(&w, 0); /* RDLENGTH, which is set below. */
     uint8_t *options = w.at;
     if ((q->extras & QUERY_COOKIE) != 0)
         put_option(&w, DNS_OPTION_COOKIE, q->cookie, COOKIE_CLIENT_LEN);
@@ -320,7 +375,8 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
         put_option(&w, DNS_OPTION_NSID, "", 0);
     if ((q->extras & QUERY_SUBNET) != 0) {
         put_option(&w, DNS_OPTION_SUBNET, q->subnet, q->subnet_len);
-        options[(w.at - options) - q->subnet_len + SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */
+        uint8_t *subnet = w.at - q->subnet_len;
+        subnet[SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */
     }
     must(!w.failed);
     wire_put16(options - 2, (uint16_t)(w.at - options));

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/minmax.h"
 #include "dns/cookie.h"
 #include "dns/proto.h"
 
@@ -56,8 +57,8 @@ struct parsed_query {
 /* Returns the maximum size in bytes of a UDP response to this query. */
 static inline size_t query_udp_limit(const struct parsed_query *q)
 {
-    size_t limit = q->udp_size > DNS_UDP_MIN ? q->udp_size : DNS_UDP_MIN;
-    return limit < DNS_UDP_MAX ? limit : DNS_UDP_MAX;
+    size_t limit = MAX(q->udp_size, DNS_UDP_MIN);
+    return MIN(limit, DNS_UDP_MAX);
 }
 
 /* Parses `packet`, which holds at least a DNS header, in a buffer of `cap` >= len bytes. Errors set q->is_malformed.

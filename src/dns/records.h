@@ -9,12 +9,6 @@
 
 #include "dns/name.h"
 
-#define DNS_QUESTION_FIXED 4      /* Bytes of a question after its name: type and class. */
-#define DNS_POINTER_FLAG   0xc000 /* Turns an offset into a compression pointer. */
-
-/* Offsets within the DNS_RR_FIXED bytes that follow the owner name of a record. The type comes first. */
-enum { DNS_RR_CLASS_AT = 2, DNS_RR_TTL_AT = 4, DNS_RR_RDLENGTH_AT = 8 };
-
 /* Decompresses the name at offset `at` (RFC 1035 section 4.1.4). Returns the offset after it, or 0 if it is invalid. */
 size_t dns_read_name(const uint8_t *packet, size_t len, size_t at, struct dns_name *name);
 

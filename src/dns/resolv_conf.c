@@ -13,12 +13,29 @@ static void add_server(struct resolv_conf *r, const char *text)
     struct forward_server server = {.port = DNS_PORT};
     char unscoped[RESOLV_ADDRESS_MAX];
     snprintf(unscoped, sizeof(unscoped), "%.*s", (int)strcspn(text, "%"), text);
-    server.is_v6 = inet_pton(AF_INET, text, server.address) != 1;
-    if (server.is_v6 && inet_pton(AF_INET6, unscoped, server.address) != 1) {
+    if (inet_pton(AF_INET, text, server.address) == 1) {
+        server.is_v6 = false;
+    } else if (inet_pton(AF_INET6, unscoped, server.address) == 1) {
+        server.is_v6 = true;
+    } else {
         snprintf(r->invalid, sizeof(r->invalid), "%s", text);
-    } else if (r->n_servers < RESOLV_SERVERS_MAX) {
-        r->addresses[r->n_servers] = server;
-        snprintf(r->servers[r->n_servers++], RESOLV_ADDRESS_MAX, "%s", text);
+        return;
+    }
+    if (r->n_servers == RESOLV_SERVERS_MAX)
+        return;
+    r->addresses[r->n_servers] = server;
+    snprintf(r->servers[r->n_servers], RESOLV_ADDRESS_MAX, "%s", text);
+    r->n_servers++;
+}
+
+/* Replaces the search list with the domain `word` and those in `rest`, as far as they fit. */
+static void read_search(const char *word, char *rest, struct resolv_conf *r)
+{
+    size_t len = 1;
+    strcpy(r->search, " ");
+    while (word != NULL && len + strlen(word) + 2 < sizeof(r->search)) {
+        len += (size_t)sprintf(r->search + len, "%s ", word);
+        word = strtok_r(NULL, SPACES, &rest);
     }
 }
 
@@ -30,16 +47,15 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
     }
     char *rest = NULL;
     const char *key = strtok_r(line, SPACES, &rest);
-    const char *word = key == line ? strtok_r(NULL, SPACES, &rest) : NULL;
+    if (key != line) /* The C library ignores an indented line. */
+        return;
+    const char *word = strtok_r(NULL, SPACES, &rest);
     if (word == NULL)
         return;
     if (strcmp(key, "nameserver") == 0) {
         add_server(r, word);
     } else if (strcmp(key, "search") == 0 || strcmp(key, "domain") == 0) {
-        size_t len = 1;
-        strcpy(r->search, " ");
-        for (; word != NULL && len + strlen(word) + 2 < sizeof(r->search); word = strtok_r(NULL, SPACES, &rest))
-            len += (size_t)sprintf(r->search + len, "%s ", word);
+        read_search(word, rest, r);
     } else if (strcmp(key, "options") == 0) {
         for (; word != NULL; word = strtok_r(NULL, SPACES, &rest))
             if (strncmp(word, "ndots:", 6) == 0)

@@ -5,6 +5,8 @@
 
 #include <stdint.h>
 
+#include "base/minmax.h"
+
 #define SRV_WEIGHT_UNIT 256
 
 struct srv_weights { /* Initialise to zero. */
@@ -14,8 +16,8 @@ struct srv_weights { /* Initialise to zero. */
 /* Includes a record's weight, which must be at least 1. */
 static inline void srv_weights_add(struct srv_weights *all, uint16_t weight)
 {
-    all->max = weight > all->max ? weight : all->max;
-    while (weight != 0) {
+    all->max = MAX(all->max, weight);
+    while (weight != 0) { /* Euclid's algorithm. */
         uint16_t rest = all->gcd % weight;
         all->gcd = weight;
         weight = rest;
@@ -27,8 +29,10 @@ static inline uint16_t srv_weights_scale(const struct srv_weights *all, uint16_t
 {
     if (all->gcd == all->max || all->gcd % SRV_WEIGHT_UNIT == 0)
         return weight;
-    unsigned divisor = all->max < SRV_WEIGHT_UNIT ? 1 : all->gcd, factor = UINT16_MAX / (all->max / divisor);
-    return (uint16_t)(weight / divisor * (factor < SRV_WEIGHT_UNIT ? factor : SRV_WEIGHT_UNIT));
+    /* Multiply by the unit, or by as much as fits in 16 bits. Large weights are first reduced to make room. */
+    unsigned divisor = all->max < SRV_WEIGHT_UNIT ? 1 : all->gcd;
+    unsigned factor_max = UINT16_MAX / (all->max / divisor);
+    return (uint16_t)(weight / divisor * MIN(factor_max, SRV_WEIGHT_UNIT));
 }
 
 #endif

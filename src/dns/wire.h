@@ -84,11 +84,11 @@ static inline void wire_skip_name(struct wire_reader *r)
         uint8_t n = wire_u8(r);
         if (n == 0)
             return; /* Reached the root label or the end of the data. */
-        if (n >= 0xc0) {
+        if (n >= DNS_POINTER_FLAG >> 8) {
             wire_u8(r);
             return;
         }
-        if (n > 63)
+        if (n > DNS_LABEL_MAX)
             break;
         wire_take(r, n);
     }
@@ -100,7 +100,11 @@ static inline const uint8_t *wire_take_record(struct wire_reader *r, const uint8
 {
     wire_skip_name(r);
     const uint8_t *fixed = wire_take(r, DNS_RR_FIXED);
-    *rdata = wire_take(r, fixed != NULL ? wire_get16(fixed + 8) : 0);
+    if (fixed == NULL) {
+        *rdata = NULL;
+        return NULL;
+    }
+    *rdata = wire_take(r, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
     return *rdata != NULL ? fixed : NULL;
 }
 

@@ -11,13 +11,16 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 #include "dns/zone_type.h"
 
-#define RDATA_MAX 65535
+#define RDATA_MAX    65535
+#define BASE64_GROUP 4 /* Base64 text is padded to a multiple of this length. */
 
+/* Returns true if the name ends with a dot that is not escaped. */
 static bool is_absolute(const char *text, size_t len)
 {
     size_t n_backslashes = 0;
@@ -41,9 +44,10 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
     for (size_t i = 0; i < bare.len; i++) {
         if (len + 3 > sizeof(text))
             return err_set(e, ERR_FORMAT, "the name exceeds 255 bytes");
-        if (bare.at[i] == ' ' || bare.at[i] == '\\') /* A quoted name may contain unescaped spaces. */
+        if (bare.at[i] == '\\') /* Copy an escape as it is. */
+            text[len++] = bare.at[i++];
+        else if (bare.at[i] == ' ') /* A quoted name may contain unescaped spaces. */
             text[len++] = '\\';
-        i += bare.at[i] == '\\';
         text[len++] = bare.at[i];
     }
     text[len] = '\0';
@@ -66,15 +70,21 @@ int zone_type_parse(const struct zone_word *w, uint16_t *type, struct err *e)
     uint64_t number = 0;
     if (w->len < sizeof(text))
         memcpy(text, w->at, w->len);
-    if (strncasecmp(text, "TYPE", 4) != 0)
+    const size_t prefix_len = strlen("TYPE");
+    if (strncasecmp(text, "TYPE", prefix_len) == 0) {
+        const struct zone_word digits = {w->at + prefix_len, w->len - prefix_len};
+        if (zone_word_number(&digits, UINT16_MAX, &number) != 0)
+            return err_set(e, ERR_FORMAT, "invalid record type '%.*s': expected TYPE1 to TYPE65535", WORD_ARGS(w));
+    } else {
         number = zone_type_by_name(text);
-    else if (zone_word_number(&(struct zone_word){w->at + 4, w->len - 4}, UINT16_MAX, &number) != 0)
-        return err_set(e, ERR_FORMAT, "invalid record type '%.*s': expected TYPE1 to TYPE65535", WORD_ARGS(w));
+    }
     *type = (uint16_t)number;
-    return number != 0 ? 0 : err_set(e, ERR_FORMAT, "unknown record type '%.*s'", WORD_ARGS(w));
+    if (number == 0)
+        return err_set(e, ERR_FORMAT, "unknown record type '%.*s'", WORD_ARGS(w));
+    return 0;
 }
 
-/* ── fields ── */
+/* ── fields: a read_ function appends one field to p->out, and returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason ── */
 
 struct rdata_parser {
     const char *at;        /* The text after `word`. */
@@ -87,49 +97,88 @@ struct rdata_parser {
 
 #define FIELD_ERROR(p, ...) err_set(&(p)->reason, ERR_FORMAT, __VA_ARGS__)
 
-#define ANGLE(below, max) "(0*" below " 0*[0-5]?[0-9] 0*[0-5]?[0-9](\\.[0-9]{0,3})?|" max " 0+ 0+(\\.0*)?)"
-#define METERS            "[0-9]{1,8}(\\.[0-9]{0,2})?m?"
+/* Moves on to the next word. Returns false at the end of the line. */
+static bool next_word(struct rdata_parser *p)
+{
+    return zone_word_next(&p->at, &p->word);
+}
+
+/* Appends `separator` to the text of the field, unless the text is empty. */
+static void separate(struct rdata_parser *p, const char *separator)
+{
+    if (p->text.len > 0)
+        buf_puts(&p->text, separator);
+}
+
+/* Decimal numbers from 0 to a limit, with any leading zeros. */
+#define UP_TO_32  "0*([12]?[0-9]|3[0-2])"
+#define UP_TO_59  "0*[0-5]?[0-9]"
+#define UP_TO_89  "0*[0-8]?[0-9]"
+#define UP_TO_128 "0*((1[01]|[0-9])?[0-9]|12[0-8])"
+#define UP_TO_179 "0*(1[0-7]|[0-9])?[0-9]"
+
+/* LOC (RFC 1876 section 3), such as "52 22 23.000 N 4 53 32.000 E -2.00m 1m 10000m 10m". */
+#define ARC_FRACTION  " " UP_TO_59 " " UP_TO_59 "(\\.[0-9]{0,3})?" /* Minutes and seconds. */
+#define ZERO_FRACTION " 0+ 0+(\\.0*)?"
+#define LATITUDE      "(" UP_TO_89 ARC_FRACTION "|90" ZERO_FRACTION ") [NS]"
+#define LONGITUDE     "(" UP_TO_179 ARC_FRACTION "|180" ZERO_FRACTION ") [EW]"
+#define METERS        "[0-9]{1,8}(\\.[0-9]{0,2})?m?"
+#define ALTITUDE      "[-+]?" METERS
+#define PRECISIONS    "( " METERS "){0,3}" /* The size, and the horizontal and vertical precision. */
+
+/* NSAP (RFC 1706 section 7), such as "0x47.0005.80": whole bytes, with dots anywhere. */
+#define NSAP_BYTE "(\\.*[0-9a-fA-F]){2}"
+
+/* APL (RFC 3123 section 5), such as "!1:192.0.2.0/24". ldns checks the addresses. */
+#define APL_V4 "1:[0-9.]+/" UP_TO_32
+#define APL_V6 "2:[0-9a-fA-F:.]+/" UP_TO_128
 
 /* Returns the POSIX extended regular expression for a field whose syntax ldns does not check, otherwise NULL. */
 static const char *pattern_of(ldns_rdf_type field)
 {
     switch (field) {
-    case LDNS_RDF_TYPE_LOC: /* RFC 1876 section 3 */
-        return "^" ANGLE("[0-8]?[0-9]", "90") " [NS] " ANGLE("(1[0-7]|[0-9])?[0-9]", "180") " [EW] [-+]?" METERS
-                                                                                            "( " METERS "){0,3}$";
-    case LDNS_RDF_TYPE_NSAP: /* RFC 1706 section 7 */
-        return "^0x((\\.*[0-9a-fA-F]){2})+\\.*$";
-    case LDNS_RDF_TYPE_APL: /* RFC 3123 section 5 */
-        return "^!?(1:[0-9.]+/0*([12]?[0-9]|3[0-2])|2:[0-9a-fA-F:.]+/0*((1[01]|[0-9])?[0-9]|12[0-8]))$";
+    case LDNS_RDF_TYPE_LOC:
+        return "^" LATITUDE " " LONGITUDE " " ALTITUDE PRECISIONS "$";
+    case LDNS_RDF_TYPE_NSAP:
+        return "^0x(" NSAP_BYTE ")+\\.*$";
+    case LDNS_RDF_TYPE_APL:
+        return "^!?(" APL_V4 "|" APL_V6 ")$";
     default:
         return NULL;
     }
 }
 
-static int check_pattern(const char *pattern, const char *text)
+/* Checks what ldns would not check in the text of a field. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+static int check_syntax(ldns_rdf_type field, const char *text)
 {
+    if (field == LDNS_RDF_TYPE_B64 && strlen(text) % BASE64_GROUP != 0)
+        return ERR_FORMAT;
+    const char *pattern = pattern_of(field);
+    if (pattern == NULL)
+        return 0;
     regex_t compiled;
     if (regcomp(&compiled, pattern, REG_EXTENDED | REG_NOSUB) != 0)
         return ERR_NOMEM;
-    int rc = regexec(&compiled, text, 0, NULL, 0) == 0 ? 0 : ERR_FORMAT;
+    bool is_match = regexec(&compiled, text, 0, NULL, 0) == 0;
     regfree(&compiled);
-    return rc;
+    return is_match ? 0 : ERR_FORMAT;
 }
 
-/* Converts p->text with ldns. */
+/* Converts p->text with ldns, and appends the result to p->out. */
 static int convert(struct rdata_parser *p, ldns_rdf_type field)
 {
-    const char *text = buf_cstr(&p->text), *pattern = pattern_of(field);
-    int rc = pattern != NULL ? check_pattern(pattern, text) : 0;
+    const char *text = buf_cstr(&p->text);
+    int rc = check_syntax(field, text);
     if (rc == ERR_NOMEM || p->text.failed)
         return ERR_NOMEM;
-    if (field == LDNS_RDF_TYPE_B64 && p->text.len % 4 != 0)
-        rc = ERR_FORMAT;
-    ldns_rdf *rdf = rc == 0 ? ldns_rdf_new_frm_str(field, text) : NULL;
-    if (rdf == NULL && field == LDNS_RDF_TYPE_STR && p->text.len > UINT8_MAX)
-        return FIELD_ERROR(p, "a string exceeds 255 bytes; split it into several quoted strings");
-    if (rdf == NULL)
+    ldns_rdf *rdf = NULL;
+    if (rc == 0)
+        rdf = ldns_rdf_new_frm_str(field, text);
+    if (rdf == NULL) {
+        if (field == LDNS_RDF_TYPE_STR && p->text.len > UINT8_MAX)
+            return FIELD_ERROR(p, "a string exceeds 255 bytes; split it into several quoted strings");
         return FIELD_ERROR(p, "invalid value '%.60s'", text);
+    }
     if (ldns_rdf_size(rdf) > 0)
         buf_append(p->out, ldns_rdf_data(rdf), ldns_rdf_size(rdf));
     ldns_rdf_deep_free(rdf);
@@ -150,12 +199,14 @@ static int check_number(struct rdata_parser *p, struct zone_word w, uint64_t max
     return 0;
 }
 
-/* Reads a number, or a mnemonic if the field has any. */
+/* Reads a number up to `max`, which ldns knows as `integer`. If `field` is another format, it also has mnemonics. */
 static int read_number(struct rdata_parser *p, ldns_rdf_type field, ldns_rdf_type integer, uint64_t max)
 {
     if (field != integer && ascii_is_letter(p->word.at[0]))
         return read_word(p, field, p->word);
-    return check_number(p, p->word, max) != 0 ? ERR_FORMAT : read_word(p, integer, p->word);
+    if (check_number(p, p->word, max) != 0)
+        return ERR_FORMAT;
+    return read_word(p, integer, p->word);
 }
 
 static int read_period(struct rdata_parser *p)
@@ -179,32 +230,41 @@ static int read_name(struct rdata_parser *p)
 /* Reads hexadecimal digits from `at` to the end of the line. */
 static int read_hex(struct rdata_parser *p, const char *at)
 {
-    unsigned byte = 1; /* Accumulates digits after a sentinel bit, which exceeds 0xff after two digits. */
+    int high = -1; /* The first digit of the current byte, once it has been read. */
     for (p->at = at; *p->at != '\0'; p->at++) {
         if (*p->at == ' ')
             continue;
-        if (ascii_hex_value(*p->at) < 0)
+        int digit = ascii_hex_value(*p->at);
+        if (digit < 0)
             return FIELD_ERROR(p, "invalid hexadecimal digit '%c'", *p->at);
-        byte = byte << 4 | (unsigned)ascii_hex_value(*p->at);
-        if (byte > 0xff) {
-            buf_putc(p->out, (char)byte);
-            byte = 1;
+        if (high < 0) {
+            high = digit;
+        } else {
+            buf_putc(p->out, (char)(high << 4 | digit));
+            high = -1;
         }
     }
-    return byte == 1 ? 0 : FIELD_ERROR(p, "odd number of hexadecimal digits");
+    if (high >= 0)
+        return FIELD_ERROR(p, "odd number of hexadecimal digits");
+    return 0;
 }
 
-/* Reads `n` hexadecimal groups of `size` bytes, such as a MAC address. ldns would require leading zeros. */
+/* Reads `n` hexadecimal groups of `size` bytes (1 or 2), such as a MAC address. ldns would require leading zeros. */
 static int read_groups(struct rdata_parser *p, size_t n, size_t size, char separator)
 {
-    for (const char *at = p->word.at; n-- > 0; at++) {
-        uint8_t wire[2];
-        size_t digits = strspn(at, "0123456789abcdefABCDEF");
-        wire_put16(wire, (uint16_t)strtoul(at, NULL, 16));
-        at += digits;
-        if (digits == 0 || digits > 2 * size || (n > 0 ? *at != separator : at != p->word.at + p->word.len))
+    const char *at = p->word.at;
+    const char *word_end = at + p->word.len;
+    for (size_t i = 0; i < n; i++) {
+        size_t n_digits = strspn(at, "0123456789abcdefABCDEF");
+        const char *group_end = at + n_digits;
+        bool is_last = i + 1 == n;
+        bool is_terminated = is_last ? group_end == word_end : *group_end == separator;
+        if (n_digits == 0 || n_digits > 2 * size || !is_terminated)
             return FIELD_ERROR(p, "invalid value '%.*s'", WORD_ARGS(&p->word));
-        buf_append(p->out, wire + 2 - size, size);
+        uint8_t wire[2];
+        wire_put16(wire, (uint16_t)strtoul(at, NULL, 16));
+        buf_append(p->out, wire + sizeof(wire) - size, size);
+        at = group_end + 1;
     }
     return 0;
 }
@@ -216,85 +276,174 @@ static int read_types(struct rdata_parser *p, ldns_rdf_type field)
         uint16_t type = 0;
         if (zone_type_parse(&p->word, &type, &p->reason) != 0)
             return ERR_FORMAT;
-        buf_printf(&p->text, "%sTYPE%u", p->text.len > 0 ? " " : "", type);
-    } while (field == LDNS_RDF_TYPE_NSEC && zone_word_next(&p->at, &p->word));
+        separate(p, " ");
+        buf_printf(&p->text, "TYPE%u", type);
+    } while (field == LDNS_RDF_TYPE_NSEC && next_word(p));
     return convert(p, field);
 }
 
-/* Appends the value of alpn=, which is escaped twice (RFC 9460 appendix A.1), with the one level that ldns expects. */
+/* Returns the length of the escaped backslash at `at`, which is \\ or \092. Returns 0 if there is none, or if nothing
+ * follows it before `end`. */
+static size_t escaped_backslash_len(const char *at, const char *end)
+{
+    static const char *const spellings[] = {"\\\\", "\\092"};
+    for (size_t i = 0; i < sizeof(spellings) / sizeof(spellings[0]); i++) {
+        size_t len = strlen(spellings[i]);
+        if (len < (size_t)(end - at) && memcmp(at, spellings[i], len) == 0)
+            return len;
+    }
+    return 0;
+}
+
+/* Appends an alpn= parameter in the form that ldns expects. Its value is escaped twice (RFC 9460 appendix A.1), as a
+ * comma-separated list and then as a string, but ldns removes only one level of escapes:
+ *
+ *     zone file      ldns   meaning
+ *     ,  or  \,      ,      the separator of the list
+ *     \\,  or  \\\,  \,     a comma within an item
+ *     \\\\           \\     a backslash within an item */
 static void append_alpn(struct buf *text, struct zone_word w)
 {
-    for (const char *at = w.at, *end = at + w.len; at < end; at++) {
-        size_t outer = strncmp(at, "\\\\", 2) == 0 ? 2 : strncmp(at, "\\092", 4) == 0 ? 4 : 0;
-        at += at + outer < end ? outer : 0;
-        if (*at == '\\' ? *++at != ',' || outer > 0 : *at == ',' && outer > 0)
+    const char *end = w.at + w.len;
+    for (const char *at = w.at; at < end; at++) {
+        size_t list_escape_len = escaped_backslash_len(at, end);
+        at += list_escape_len;
+        bool has_list_escape = list_escape_len > 0;
+        bool has_string_escape = *at == '\\';
+        if (has_string_escape)
+            at++;
+        bool needs_escape = *at == ',' ? has_list_escape : has_string_escape;
+        if (needs_escape)
             buf_putc(text, '\\');
         buf_putc(text, *at);
     }
 }
 
+/* A SvcParam in presentation format: key, key=value or key="value". */
+struct svc_param {
+    struct zone_word key;
+    struct zone_word value; /* Without quotes. */
+};
+
+static struct svc_param split_param(struct zone_word w)
+{
+    size_t key_len = strcspn(w.at, "= ");
+    size_t value_at = MIN(key_len + 1, w.len);
+    const struct zone_word value = {w.at + value_at, w.len - value_at};
+    return (struct svc_param){.key = {w.at, key_len}, .value = zone_word_unquote(value)};
+}
+
+/* Checks the SvcParam in p->word, and appends it to p->text. */
+static int append_param(struct rdata_parser *p, const struct svc_param *param)
+{
+    if (zone_word_is(&param->key, "ech") && param->value.len % BASE64_GROUP != 0)
+        return FIELD_ERROR(p, "invalid base64 in '%.*s'", WORD_ARGS(&p->word));
+    bool is_port = zone_word_is(&param->key, "port") || zone_word_is(&param->key, "key3");
+    if (is_port && check_number(p, param->value, UINT16_MAX) != 0)
+        return ERR_FORMAT;
+    separate(p, " ");
+    if (param->value.len == 0 && param->key.len > 0) /* ldns accepts an empty value only without the "=". */
+        buf_append(&p->text, param->key.at, param->key.len);
+    else if (zone_word_is(&param->key, "alpn"))
+        append_alpn(&p->text, p->word);
+    else
+        buf_append(&p->text, p->word.at, p->word.len);
+    return 0;
+}
+
+static size_t count_list_items(struct zone_word list)
+{
+    size_t n = 1;
+    for (size_t i = 0; i < list.len; i++)
+        if (list.at[i] == ',')
+            n++;
+    return n;
+}
+
+/* Reads all remaining words as the SvcParams of an SVCB or HTTPS record. */
 static int read_params(struct rdata_parser *p)
 {
-    size_t n_mandatory = 0, start = p->out->len;
+    size_t n_mandatory = 0;
     do {
-        struct zone_word w = p->word;
-        size_t key_len = strcspn(w.at, "= "), skip = key_len + (key_len < w.len);
-        const struct zone_word key = {w.at, key_len},
-                               value = zone_word_unquote((struct zone_word){w.at + skip, w.len - skip});
-        w = value.len == 0 && key.len > 0 ? key : w; /* ldns accepts an empty value only without the "=". */
-        if (zone_word_is(&key, "ech") && value.len % 4 != 0)
-            return FIELD_ERROR(p, "invalid base64 in '%.*s'", WORD_ARGS(&w));
-        if ((zone_word_is(&key, "port") || zone_word_is(&key, "key3")) && check_number(p, value, UINT16_MAX) != 0)
+        const struct svc_param param = split_param(p->word);
+        if (append_param(p, &param) != 0)
             return ERR_FORMAT;
-        for (size_t i = 0; zone_word_is(&key, "mandatory") && i < w.len; i++)
-            n_mandatory += i == 0 || w.at[i] == ',';
-        buf_puts(&p->text, p->text.len > 0 ? " " : "");
-        if (zone_word_is(&key, "alpn"))
-            append_alpn(&p->text, w);
-        else
-            buf_append(&p->text, w.at, w.len);
-    } while (zone_word_next(&p->at, &p->word));
+        if (zone_word_is(&param.key, "mandatory"))
+            n_mandatory += count_list_items(param.value);
+    } while (next_word(p));
+    size_t start = p->out->len;
     int rc = convert(p, LDNS_RDF_TYPE_SVCPARAMS);
-    /* ldns removes duplicates from the list, which is the first parameter in wire format. */
-    if (n_mandatory > 0 && p->out->len >= start + 4 && wire_get16(p->out->data + start + 2) != 2 * n_mandatory)
-        return FIELD_ERROR(p, "mandatory= must list each key once");
+    /* ldns removes duplicates from the list. In wire format it is the first parameter: its key, its length, and then
+     * the keys that it lists, two bytes each. */
+    if (n_mandatory > 0 && p->out->len >= start + 4) {
+        size_t list_len = wire_get16(p->out->data + start + 2);
+        if (list_len != 2 * n_mandatory)
+            return FIELD_ERROR(p, "mandatory= must list each key once");
+    }
     return rc;
 }
 
-/* Supplies omitted minutes and seconds, because ldns would copy them from the latitude to the longitude. */
+/* Returns true if word number `n` of a LOC record, counted from 0, holds minutes or seconds. */
+static bool is_minutes_or_seconds(size_t n)
+{
+    enum { DEGREES, MINUTES, SECONDS, HEMISPHERE, ANGLE_WORDS };
+    if (n >= 2 * ANGLE_WORDS)
+        return false;
+    return n % ANGLE_WORDS == MINUTES || n % ANGLE_WORDS == SECONDS;
+}
+
+/* Reads a LOC record. Supplies omitted minutes and seconds, because ldns would copy them from the latitude to the
+ * longitude. */
 static int read_location(struct rdata_parser *p)
 {
-    size_t n = 0;
+    size_t n_words = 0;
     do {
-        for (; n < 8 && n % 4 != 0 && n % 4 != 3 && ascii_is_letter(p->word.at[0]); n++)
+        bool is_hemisphere = ascii_is_letter(p->word.at[0]);
+        for (; is_hemisphere && is_minutes_or_seconds(n_words); n_words++)
             buf_puts(&p->text, " 0");
-        buf_printf(&p->text, "%s%.*s", n++ > 0 ? " " : "", (int)p->word.len, p->word.at);
-    } while (zone_word_next(&p->at, &p->word));
+        separate(p, " ");
+        buf_append(&p->text, p->word.at, p->word.len);
+        n_words++;
+    } while (next_word(p));
     return convert(p, LDNS_RDF_TYPE_LOC);
+}
+
+/* Returns true if the RDATA of a WKS record has protocol 0 or lists port 0 (RFC 1035 section 3.4.2). */
+static bool has_zero_service(const struct buf *rdata)
+{
+    enum { PROTOCOL_AT = 4, BITMAP_AT = 5, PORT_0_BIT = 0x80 };
+    if (rdata->len <= BITMAP_AT)
+        return false;
+    return rdata->data[PROTOCOL_AT] == 0 || (rdata->data[BITMAP_AT] & PORT_0_BIT) != 0;
 }
 
 /* Reads the protocol and ports of a WKS record. ldns converts an unknown name to 0. */
 static int read_services(struct rdata_parser *p)
 {
-    bool has_zero = false;
+    bool text_has_zero = false;
     do {
-        if (!ascii_is_letter(p->word.at[0]) && check_number(p, p->word, p->text.len == 0 ? UINT8_MAX : UINT16_MAX) != 0)
+        bool is_protocol = p->text.len == 0;
+        uint64_t max = is_protocol ? UINT8_MAX : UINT16_MAX;
+        if (!ascii_is_letter(p->word.at[0]) && check_number(p, p->word, max) != 0)
             return ERR_FORMAT;
-        has_zero |= p->word.at[0] == '0';
+        text_has_zero |= p->word.at[0] == '0';
         buf_printf(&p->text, "%.*s ", (int)p->word.len, p->word.at);
-    } while (zone_word_next(&p->at, &p->word));
+    } while (next_word(p));
     int rc = convert(p, LDNS_RDF_TYPE_WKS);
-    if (!has_zero && p->out->len > 5 && (p->out->data[4] == 0 || (p->out->data[5] & 0x80) != 0))
+    if (!text_has_zero && has_zero_service(p->out))
         return FIELD_ERROR(p, "unknown protocol or service in '%.60s'; use numbers", buf_cstr(&p->text));
     return rc;
 }
 
+/* Reads a character string. Outside SvcParams, key="value" is two strings, so the word ends before the quote. */
 static int read_string(struct rdata_parser *p, ldns_rdf_type field)
 {
-    for (size_t i = 1; p->word.at[0] != '"' && i < p->word.len; i++) {
-        if (p->word.at[i - 1] == '=' && p->word.at[i] == '"') { /* Outside SvcParams, key="value" is two strings. */
+    bool is_quoted = p->word.at[0] == '"';
+    for (size_t i = 1; !is_quoted && i < p->word.len; i++) {
+        if (p->word.at[i - 1] == '=' && p->word.at[i] == '"') {
             p->word.len = i;
             p->at = p->word.at + i;
+            break;
         }
     }
     return read_word(p, field, zone_word_unquote(p->word));
@@ -304,20 +453,36 @@ static int read_string(struct rdata_parser *p, ldns_rdf_type field)
 static int read_words(struct rdata_parser *p, ldns_rdf_type field, const char *separator, size_t n_words)
 {
     do {
-        buf_printf(&p->text, "%s%.*s", p->text.len > 0 ? separator : "", (int)p->word.len, p->word.at);
-    } while (--n_words > 0 && zone_word_next(&p->at, &p->word));
+        separate(p, separator);
+        buf_append(&p->text, p->word.at, p->word.len);
+        n_words--;
+    } while (n_words > 0 && next_word(p));
     return convert(p, field);
 }
 
 /* Reads the gateway of an IPSECKEY record, whose second field gives its format (RFC 4025 section 2.3). */
 static int read_gateway(struct rdata_parser *p)
 {
+    enum { GATEWAY_NONE, GATEWAY_V4, GATEWAY_V6, GATEWAY_NAME };
     uint8_t format = p->out->data[1];
-    if (format == 1 || format == 2)
-        return read_word(p, format == 1 ? LDNS_RDF_TYPE_A : LDNS_RDF_TYPE_AAAA, p->word);
-    if (format == 3)
+    if (format == GATEWAY_NONE && zone_word_is(&p->word, "."))
+        return 0;
+    if (format == GATEWAY_V4)
+        return read_word(p, LDNS_RDF_TYPE_A, p->word);
+    if (format == GATEWAY_V6)
+        return read_word(p, LDNS_RDF_TYPE_AAAA, p->word);
+    if (format == GATEWAY_NAME)
         return read_name(p);
-    return format == 0 && zone_word_is(&p->word, ".") ? 0 : FIELD_ERROR(p, "invalid gateway for type %u", format);
+    return FIELD_ERROR(p, "invalid gateway for type %u", format);
+}
+
+/* Reads a time in seconds, or a date (RFC 4034 section 3.2). */
+static int read_time(struct rdata_parser *p)
+{
+    bool is_date = p->word.len == strlen("YYYYMMDDHHmmSS");
+    if (check_number(p, p->word, is_date ? 99991231235959 : UINT32_MAX) != 0)
+        return ERR_FORMAT;
+    return read_word(p, LDNS_RDF_TYPE_TIME, p->word);
 }
 
 static int read_field(struct rdata_parser *p, ldns_rdf_type field)
@@ -348,8 +513,9 @@ static int read_field(struct rdata_parser *p, ldns_rdf_type field)
     case LDNS_RDF_TYPE_SVCPARAMS:
         return read_params(p);
     case LDNS_RDF_TYPE_EUI48:
+        return read_groups(p, 6, 1, '-');
     case LDNS_RDF_TYPE_EUI64:
-        return read_groups(p, field == LDNS_RDF_TYPE_EUI48 ? 6 : 8, 1, '-');
+        return read_groups(p, 8, 1, '-');
     case LDNS_RDF_TYPE_ILNP64:
         return read_groups(p, 4, 2, ':');
     case LDNS_RDF_TYPE_HIP:
@@ -364,10 +530,8 @@ static int read_field(struct rdata_parser *p, ldns_rdf_type field)
         return read_number(p, field, LDNS_RDF_TYPE_INT16, UINT16_MAX);
     case LDNS_RDF_TYPE_INT32:
         return read_number(p, field, field, UINT32_MAX);
-    case LDNS_RDF_TYPE_TIME: /* Seconds or a date (RFC 4034 section 3.2). */
-        if (check_number(p, p->word, p->word.len == strlen("YYYYMMDDHHmmSS") ? 99991231235959 : UINT32_MAX) != 0)
-            return ERR_FORMAT;
-        return read_word(p, field, p->word);
+    case LDNS_RDF_TYPE_TIME:
+        return read_time(p);
     default:
         return read_word(p, field, p->word);
     }
@@ -379,7 +543,8 @@ static int read_field(struct rdata_parser *p, ldns_rdf_type field)
 static int read_generic(struct rdata_parser *p)
 {
     uint64_t len;
-    if (!zone_word_next(&p->at, &p->word) || zone_word_number(&p->word, RDATA_MAX, &len) != 0)
+    next_word(p); /* A missing word is empty, which is not a number. */
+    if (zone_word_number(&p->word, RDATA_MAX, &len) != 0)
         return FIELD_ERROR(p, "\\# must be followed by the RDATA length, 0 to 65535");
     int rc = read_hex(p, p->at);
     if (rc == 0 && p->out->len != len)
@@ -387,20 +552,47 @@ static int read_generic(struct rdata_parser *p)
     return rc;
 }
 
+/* Returns true if the first word introduces generic RDATA. In a TXT record, \# without a length is just a string. */
+static bool is_generic(const struct rdata_parser *p, uint16_t type)
+{
+    if (!zone_word_is(&p->word, "\\#"))
+        return false;
+    const char *next = p->at + strspn(p->at, " ");
+    return type != DNS_TXT || ascii_is_digit(*next);
+}
+
 static int read_fields(struct rdata_parser *p, uint16_t type)
 {
-    size_t n = 0;
-    for (; !p->out->failed && zone_word_next(&p->at, &p->word); n++) {
-        if (n == 0 && zone_word_is(&p->word, "\\#") && (type != DNS_TXT || ascii_is_digit(p->at[strspn(p->at, " ")])))
+    size_t n_fields = 0;
+    while (next_word(p)) {
+        if (n_fields == 0 && is_generic(p, type))
             return read_generic(p);
         buf_reset(&p->text);
-        int rc = read_field(p, zone_type_field(type, n));
+        int rc = read_field(p, zone_type_field(type, n_fields));
         if (rc != 0)
             return rc;
+        if (p->out->failed)
+            return ERR_NOMEM;
+        n_fields++;
     }
     if (p->out->len > RDATA_MAX)
         return FIELD_ERROR(p, "the data exceeds 65535 bytes");
-    return n < zone_type_min_fields(type) ? FIELD_ERROR(p, "field %zu is missing", n + 1) : 0;
+    if (n_fields < zone_type_min_fields(type))
+        return FIELD_ERROR(p, "field %zu is missing", n_fields + 1);
+    return 0;
+}
+
+/* Sets `e` to a message with the type, the reason and an example. Returns ERR_FORMAT or ERR_NOMEM. */
+static int rdata_error(uint16_t type, const char *reason, struct err *e)
+{
+    char *name = ldns_rr_type2str(type);
+    if (name == NULL)
+        return ERR_NOMEM;
+    const char *example = zone_type_example(type);
+    const char *label = example[0] != '\0' ? "; example: " : "";
+    int rc = err_set(e, ERR_FORMAT, "invalid %s record data: %s%s%s", name, reason, label, example);
+    free(name);
+    return rc;
 }
 
 int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out, struct err *e)
@@ -412,14 +604,10 @@ int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *ori
     const uint8_t *wire = (const uint8_t *)buf_cstr(out);
     if (rc == ERR_NOMEM || out->failed)
         return ERR_NOMEM;
-    const char *reason = rc != 0 ? p.reason.text : zone_rdata_check(type, wire, out->len);
-    if (reason == NULL)
-        return 0;
-    const char *example = zone_type_example(type);
-    char *name = ldns_rr_type2str(type);
-    rc = name == NULL ? ERR_NOMEM
-                      : err_set(e, ERR_FORMAT, "invalid %s record data: %s%s%s", name, reason,
-                                example[0] != '\0' ? "; example: " : "", example);
-    free(name);
-    return rc;
+    if (rc != 0)
+        return rdata_error(type, p.reason.text, e);
+    const char *reason = zone_rdata_check(type, wire, out->len);
+    if (reason != NULL)
+        return rdata_error(type, reason, e);
+    return 0;
 }

@@ -13,6 +13,7 @@
 
 #include "base/array.h"
 #include "base/list.h"
+#include "base/minmax.h"
 #include "dns/zone_type.h"
 
 #define FILE_NAME_MAX 80
@@ -33,14 +34,17 @@ int zone_error(struct err *e, const char *file_name, size_t line, const char *fm
 {
     char text[ERR_TEXT_MAX];
     size_t len = strlen(file_name);
-    const char *ellipsis = len > FILE_NAME_MAX ? "..." : "";
+    const char *ellipsis = "";
+    if (len > FILE_NAME_MAX) {
+        ellipsis = "...";
+        file_name += len - FILE_NAME_MAX;
+    }
     va_list args;
     va_start(args, fmt);
     if (vsnprintf(text, sizeof(text), fmt, args) < 0)
         text[0] = '\0';
     va_end(args);
-    return err_set(e, ERR_FORMAT, "%s%s:%zu: %s", ellipsis, file_name + (len > FILE_NAME_MAX ? len - FILE_NAME_MAX : 0),
-                   line, text);
+    return err_set(e, ERR_FORMAT, "%s%s:%zu: %s", ellipsis, file_name, line, text);
 }
 
 void zone_records_init(struct zone_records *r)
@@ -61,9 +65,10 @@ const char *zone_records_add_file(struct zone_records *r, const char *name)
 
 void zone_records_fini(struct zone_records *r)
 {
-    for (struct zone_file_name *next; r->files != NULL; r->files = next) {
-        next = r->files->next;
-        free(r->files);
+    while (r->files != NULL) {
+        struct zone_file_name *file = r->files;
+        r->files = file->next;
+        free(file);
     }
     free(r->items);
     buf_fini(&r->wire);
@@ -81,8 +86,17 @@ int zone_records_add(struct zone_records *r, const struct zone_record *record, c
         return ERR_NOMEM;
     r->items[r->n] = *record;
     r->items[r->n].order = r->n;
-    r->items[r->n++].wire_at = wire_at;
+    r->items[r->n].wire_at = wire_at;
+    r->n++;
     return 0;
+}
+
+/* Returns a negative number, 0 or a positive number, as the other comparisons below do. */
+static int compare_numbers(size_t a, size_t b)
+{
+    if (a < b)
+        return -1;
+    return a > b ? 1 : 0;
 }
 
 static uint8_t fold(uint8_t c)
@@ -94,31 +108,34 @@ static uint8_t fold(uint8_t c)
 static int compare_owners(const struct dns_name *a, const struct dns_name *b)
 {
     if (a->len != b->len)
-        return a->len < b->len ? -1 : 1;
+        return compare_numbers(a->len, b->len);
     for (size_t i = 0; i < a->len; i++)
         if (fold(a->wire[i]) != fold(b->wire[i]))
-            return fold(a->wire[i]) < fold(b->wire[i]) ? -1 : 1;
+            return compare_numbers(fold(a->wire[i]), fold(b->wire[i]));
     return 0;
 }
 
 static int compare_sets(const struct zone_record *a, const struct zone_record *b)
 {
     int order = compare_owners(&a->owner, &b->owner);
-    return order != 0 ? order : (a->type > b->type) - (a->type < b->type);
+    if (order != 0)
+        return order;
+    return compare_numbers(a->type, b->type);
 }
 
 /* Names in RDATA are compared without regard to case (RFC 4343). */
 static int compare_rdata(const struct zone_record *a, const struct zone_record *b)
 {
     if (a->len != b->len)
-        return a->len < b->len ? -1 : 1;
+        return compare_numbers(a->len, b->len);
     return zone_rdata_compare(a->type, a->rdata, b->rdata, a->len);
 }
 
 static int by_order(const void *a, const void *b)
 {
-    size_t x = ((const struct zone_record *)a)->order, y = ((const struct zone_record *)b)->order;
-    return (x > y) - (x < y);
+    const struct zone_record *x = a;
+    const struct zone_record *y = b;
+    return compare_numbers(x->order, y->order);
 }
 
 static int by_set_and_rdata(const void *a, const void *b)
@@ -126,7 +143,9 @@ static int by_set_and_rdata(const void *a, const void *b)
     int order = compare_sets(a, b);
     if (order == 0)
         order = compare_rdata(a, b);
-    return order != 0 ? order : by_order(a, b);
+    if (order == 0)
+        order = by_order(a, b);
+    return order;
 }
 
 /* Returns the index after the last record of the RRset that starts at `from`. */
@@ -141,15 +160,18 @@ static size_t set_end(const struct zone_records *r, size_t from)
 /* Groups the records into RRsets and removes duplicates. Each RRset stays in file order. */
 static void sort_and_deduplicate(struct zone_records *r)
 {
-    size_t n_unique = 0;
+    if (r->n == 0)
+        return;
     qsort(r->items, r->n, sizeof(r->items[0]), by_set_and_rdata);
-    for (size_t i = 0; i < r->n; i++) {
-        struct zone_record *last = n_unique > 0 ? &r->items[n_unique - 1] : NULL;
-        if (last != NULL && compare_sets(last, &r->items[i]) == 0 && compare_rdata(last, &r->items[i]) == 0) {
-            last->ttl_s = r->items[i].ttl_s < last->ttl_s ? r->items[i].ttl_s : last->ttl_s;
-            continue;
-        }
-        r->items[n_unique++] = r->items[i];
+    size_t n_unique = 1;
+    for (size_t i = 1; i < r->n; i++) {
+        struct zone_record *last = &r->items[n_unique - 1];
+        const struct zone_record *record = &r->items[i];
+        bool is_duplicate = compare_sets(last, record) == 0 && compare_rdata(last, record) == 0;
+        if (is_duplicate)
+            last->ttl_s = MIN(last->ttl_s, record->ttl_s);
+        else
+            r->items[n_unique++] = *record;
     }
     r->n = n_unique;
     for (size_t from = 0, end; from < r->n; from = end) {
@@ -170,10 +192,13 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
                        struct err *e)
 {
     char text[DNS_NAME_TEXT_MAX];
-    const struct zone_record *cname = NULL, *other = NULL;
+    const struct zone_record *cname = NULL;
+    const struct zone_record *other = NULL; /* A record that may not accompany a CNAME. */
     for (size_t i = from; i < end; i++) {
         const struct zone_record *at = &r->items[i];
-        if ((at->type == DNS_SOA || at->type == DNS_DNAME) && i > from && r->items[i - 1].type == at->type)
+        bool must_be_single = at->type == DNS_SOA || at->type == DNS_DNAME;
+        bool is_repeated = i > from && r->items[i - 1].type == at->type;
+        if (must_be_single && is_repeated)
             return zone_error(e, at->file, at->line, "duplicate %s record (the first is on line %zu)",
                               at->type == DNS_SOA ? "SOA" : "DNAME", r->items[i - 1].line);
         if (at->type == DNS_CNAME && cname == NULL)
@@ -184,12 +209,13 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
     if (cname == NULL)
         return 0;
     dns_name_text(cname->owner.wire, text);
-    const struct zone_record *later = other != NULL && other->order > cname->order ? other : cname;
-    if (other != NULL)
+    if (other != NULL) {
+        const struct zone_record *later = other->order > cname->order ? other : cname;
         return zone_error(
             e, later->file, later->line,
             "'%.80s' has a CNAME and other data (lines %zu and %zu); a CNAME must be the only record of its name", text,
             cname->line, other->line);
+    }
     if (compare_owners(&cname->owner, apex) == 0)
         return zone_error(e, cname->file, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
     return 0;
@@ -212,7 +238,10 @@ static int check_owners(const struct zone_records *r, const struct dns_name *ape
  * Owner names count as compression pointers. */
 static int check_sizes(const struct zone_records *r, struct err *e)
 {
-    enum { ROOM = DNS_TCP_MAX - DNS_HEADER_LEN - (DNS_NAME_MAX + 4) - DNS_OPT_LEN, RR_HEAD = 2 + 10 };
+    enum {
+        ROOM = DNS_TCP_MAX - DNS_HEADER_LEN - (DNS_NAME_MAX + DNS_QUESTION_FIXED) - DNS_OPT_LEN,
+        RR_HEAD = 2 + DNS_RR_FIXED
+    };
     char text[DNS_NAME_TEXT_MAX];
     size_t used = 0;
     for (size_t i = 0; i < r->n; i++) {
@@ -236,6 +265,7 @@ static size_t count_sets(const struct zone_records *r)
     return n;
 }
 
+/* Fills the zone's RRsets from the sorted records. An RRset gets the lowest TTL of its records. */
 static void fill_sets(struct zone_store *s, const struct zone_records *r)
 {
     struct zone_rrset *set = s->zone.rrsets;
@@ -281,8 +311,7 @@ int zone_records_build(struct zone_records *r, const struct dns_name *apex, cons
     for (size_t i = 0; i < r->n; i++)
         /* The buffer is complete and will not be reallocated, so pointers into it are now safe. */
         r->items[i].rdata = (const uint8_t *)buf_cstr(&r->wire) + r->items[i].wire_at;
-    if (r->n > 0)
-        sort_and_deduplicate(r);
+    sort_and_deduplicate(r);
     int rc = check_owners(r, apex, e);
     if (rc == 0)
         rc = check_sizes(r, e);
@@ -308,13 +337,14 @@ void zone_free(struct zone *z)
 
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type)
 {
-    size_t low = 0, high = z->n;
+    size_t low = 0;
+    size_t high = z->n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
         const struct zone_rrset *set = &z->rrsets[mid];
         int order = compare_owners(&set->owner, owner_exact);
         if (order == 0)
-            order = (set->type > type) - (set->type < type);
+            order = compare_numbers(set->type, type);
         if (order == 0)
             return set;
         if (order < 0)

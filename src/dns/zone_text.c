@@ -8,6 +8,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/ascii.h"
+
 void zone_text_init(struct zone_text *t, const char *text, size_t len)
 {
     *t = (struct zone_text){.at = text, .end = text + len, .line = 1};
@@ -47,10 +49,12 @@ static void skip_comment(struct zone_text *t)
 static int take_escape(struct zone_text *t, bool is_quoted)
 {
     buf_putc(&t->record, *t->at++);
-    if (t->at == t->end || (!is_quoted && (*t->at == '\n' || *t->at == '\r')))
+    bool is_line_end = peek(t) == '\n' || peek(t) == '\r';
+    if (t->at == t->end || (is_line_end && !is_quoted))
         return syntax_error(t, t->line,
                             "a line ends with a backslash; use parentheses to continue a record on the next line");
-    t->line += *t->at == '\n';
+    if (*t->at == '\n')
+        t->line++;
     buf_putc(&t->record, *t->at++);
     return 0;
 }
@@ -78,17 +82,27 @@ static int take_quoted(struct zone_text *t)
     return 0;
 }
 
+/* Consumes a parenthesis, white space or a line break within parentheses, all of which separate words. */
+static void take_separator(struct zone_text *t)
+{
+    if (*t->at == '\n')
+        t->line++;
+    buf_putc(&t->record, ' ');
+    t->at++;
+}
+
 /* Reads one logical line and consumes its terminating newline. */
 static int take_line(struct zone_text *t)
 {
-    size_t depth = 0, opened_line = 0;
-    int rc = 0;
-    while (rc == 0 && !t->record.failed) {
+    size_t depth = 0;       /* Open parentheses. */
+    size_t opened_line = 0; /* The line of the outermost one. */
+    while (!t->record.failed) {
         char c = peek(t);
-        if (c == '\n' && t->at == t->end && depth > 0)
-            return syntax_error(t, opened_line, "a parenthesis is opened but never closed");
+        int rc = 0;
         if (c == '\n' && depth == 0)
             break;
+        if (t->at == t->end)
+            return syntax_error(t, opened_line, "a parenthesis is opened but never closed");
         if (c == ';') {
             skip_comment(t);
         } else if (c == '\\') {
@@ -96,25 +110,28 @@ static int take_line(struct zone_text *t)
         } else if (c == '"') {
             rc = take_quoted(t);
         } else if (c == '(') {
-            opened_line = depth++ == 0 ? t->line : opened_line;
-            buf_putc(&t->record, ' ');
-            t->at++;
+            if (depth == 0)
+                opened_line = t->line;
+            depth++;
+            take_separator(t);
         } else if (c == ')') {
-            if (depth-- == 0)
+            if (depth == 0)
                 return syntax_error(t, t->line, "unmatched closing parenthesis");
-            buf_putc(&t->record, ' ');
-            t->at++;
+            depth--;
+            take_separator(t);
+        } else if (c == '\n' || is_space(c)) {
+            take_separator(t);
         } else {
-            t->line += c == '\n';
-            buf_putc(&t->record, c == '\n' || is_space(c) ? ' ' : c);
+            buf_putc(&t->record, c);
             t->at++;
         }
+        if (rc != 0)
+            return rc;
     }
-    if (rc == 0) {
-        t->at += t->at < t->end;
-        t->line++;
-    }
-    return rc;
+    if (t->at < t->end)
+        t->at++;
+    t->line++;
+    return 0;
 }
 
 /* Rejects NUL bytes, which would truncate a logical line. */
@@ -124,15 +141,18 @@ static int check_bytes(struct zone_text *t)
     for (const char *p = t->at; p < t->end; p++) {
         if (*p == '\0')
             return syntax_error(t, line, "invalid NUL byte; the file must be ASCII or UTF-8 text");
-        line += *p == '\n';
+        if (*p == '\n')
+            line++;
     }
     return 0;
 }
 
 int zone_text_next(struct zone_text *t)
 {
-    if (t->line == 1 && check_bytes(t) != 0)
-        return ERR_FORMAT;
+    if (t->line == 1) { /* The first call checks the whole file. */
+        if (check_bytes(t) != 0)
+            return ERR_FORMAT;
+    }
     while (t->at < t->end) {
         buf_reset(&t->record);
         t->record_line = t->line;
@@ -144,7 +164,8 @@ int zone_text_next(struct zone_text *t)
         if (t->record.failed)
             return ERR_NOMEM;
         const char *text = buf_cstr(&t->record);
-        if (strspn(text, " ") < t->record.len)
+        bool is_empty = strspn(text, " ") == t->record.len;
+        if (!is_empty)
             return 1;
     }
     return 0;
@@ -167,7 +188,9 @@ bool zone_word_next(const char **at, struct zone_word *w)
 
 struct zone_word zone_word_unquote(struct zone_word w)
 {
-    return w.len >= 2 && w.at[0] == '"' ? (struct zone_word){w.at + 1, w.len - 2} : w;
+    if (w.len < 2 || w.at[0] != '"')
+        return w;
+    return (struct zone_word){w.at + 1, w.len - 2};
 }
 
 bool zone_word_is(const struct zone_word *w, const char *text)
@@ -179,7 +202,7 @@ int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out)
 {
     uint64_t n = 0;
     for (size_t i = 0; i < w->len; i++) {
-        if (w->at[i] < '0' || w->at[i] > '9')
+        if (!ascii_is_digit(w->at[i]))
             return ERR_BADARG;
         n = n * 10 + (uint64_t)(w->at[i] - '0');
         if (n > max)
@@ -214,13 +237,17 @@ int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s)
     size_t i = 0;
     while (i < w->len) {
         struct zone_word digits = {.at = w->at + i};
-        while (i + digits.len < w->len && w->at[i + digits.len] >= '0' && w->at[i + digits.len] <= '9')
+        while (i + digits.len < w->len && ascii_is_digit(w->at[i + digits.len]))
             digits.len++;
         uint64_t n;
         if (zone_word_number(&digits, UINT32_MAX, &n) != 0)
             return ERR_BADARG;
         i += digits.len;
-        uint64_t unit_s = i < w->len ? ttl_unit_s(w->at[i++]) : 1;
+        uint64_t unit_s = 1; /* The last number may lack a unit. */
+        if (i < w->len) {
+            unit_s = ttl_unit_s(w->at[i]);
+            i++;
+        }
         total += n * unit_s;
         if (unit_s == 0 || total > UINT32_MAX)
             return ERR_BADARG;

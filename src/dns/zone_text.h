@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/minmax.h"
 
 #define ZONE_LINE_MAX (300 * 1024) /* Holds 64 KiB of RDATA as \DDD escapes. */
 
@@ -34,7 +35,7 @@ struct zone_word {
     size_t len;
 };
 
-#define WORD_ARGS(w) (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s" in a message. */
+#define WORD_ARGS(w) (int)MIN((w)->len, 60), (w)->at /* Arguments for "%.*s" in a message. */
 
 /* Returns the word without its enclosing quotes, if it has any. */
 struct zone_word zone_word_unquote(struct zone_word w);

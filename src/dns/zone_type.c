@@ -57,8 +57,9 @@ static const struct layout *find_layout(uint16_t type)
 
 uint16_t zone_type_by_name(const char *name)
 {
-    /* AVC is a build option of ldns. */
-    return (uint16_t)(strcasecmp(name, "AVC") == 0 ? LDNS_RR_TYPE_AVC : ldns_get_rr_type_by_name(name));
+    if (strcasecmp(name, "AVC") == 0) /* AVC is a build option of ldns. */
+        return LDNS_RR_TYPE_AVC;
+    return (uint16_t)ldns_get_rr_type_by_name(name);
 }
 
 const char *zone_type_example(uint16_t type)
@@ -74,8 +75,12 @@ unsigned zone_type_field(uint16_t type, size_t index)
     const struct layout *layout = find_layout(type);
     if (layout != NULL)
         return index < FIELDS_MAX ? layout->fields[index] : F(NONE);
-    const ldns_rr_descriptor *d = ldns_rr_descript(type == LDNS_RR_TYPE_AVC ? DNS_TXT : type);
-    return index < ldns_rr_descriptor_maximum(d) ? ldns_rr_descriptor_field_type(d, index) : F(NONE);
+    if (type == LDNS_RR_TYPE_AVC)
+        type = DNS_TXT;
+    const ldns_rr_descriptor *descriptor = ldns_rr_descript(type);
+    if (index >= ldns_rr_descriptor_maximum(descriptor))
+        return F(NONE);
+    return ldns_rr_descriptor_field_type(descriptor, index);
 }
 
 size_t zone_type_min_fields(uint16_t type)
@@ -83,7 +88,9 @@ size_t zone_type_min_fields(uint16_t type)
     const struct layout *layout = find_layout(type);
     if (layout != NULL)
         return layout->min_fields;
-    return zone_type_field(type, 0) == F(UNKNOWN) ? 1 : ldns_rr_descriptor_minimum(ldns_rr_descript(type));
+    if (zone_type_field(type, 0) == F(UNKNOWN))
+        return 1;
+    return ldns_rr_descriptor_minimum(ldns_rr_descript(type));
 }
 
 bool zone_type_is_meta(uint16_t type)
@@ -93,56 +100,95 @@ bool zone_type_is_meta(uint16_t type)
 
 /* ── SvcParams (RFC 9460 sections 2.2, 7 and 8) ── */
 
+enum svc_key { MANDATORY, ALPN, NO_DEFAULT_ALPN, PORT, IPV4HINT, ECH, IPV6HINT };
+
+static bool has_more(const struct wire_reader *r)
+{
+    return !r->failed && r->at < r->end;
+}
+
 static bool has_key(struct wire_reader params, int32_t key)
 {
-    for (; !params.failed && params.at < params.end; wire_take(&params, wire_u16(&params)))
+    while (has_more(&params)) {
         if (wire_u16(&params) == key)
             return true;
+        uint16_t value_len = wire_u16(&params);
+        wire_take(&params, value_len);
+    }
     return false;
 }
 
+/* The list must be in ascending order, and name only other keys that `params` contains. */
+static bool is_valid_mandatory(struct wire_reader params, struct wire_reader list)
+{
+    int32_t previous = MANDATORY;
+    while (has_more(&list)) {
+        int32_t key = wire_u16(&list);
+        if (key <= previous || !has_key(params, key))
+            return false;
+        previous = key;
+    }
+    return !list.failed;
+}
+
+/* Each item has a length byte, and must not be empty. */
+static bool is_valid_alpn(struct wire_reader list)
+{
+    while (has_more(&list)) {
+        uint8_t item_len = wire_u8(&list);
+        if (item_len == 0)
+            return false;
+        wire_take(&list, item_len);
+    }
+    return !list.failed;
+}
+
+/* Checks the value of one of the parameters in `params`. Unknown keys may have any value. */
 static bool is_valid_param(struct wire_reader params, int32_t key, const uint8_t *value, size_t len)
 {
-    enum { MANDATORY, ALPN, NO_DEFAULT_ALPN, PORT, IPV4HINT, ECH, IPV6HINT };
-    struct wire_reader r = wire_reader(value, len);
     switch (key) {
     case MANDATORY:
-        for (int32_t last = MANDATORY, listed; !r.failed && r.at < r.end; last = listed)
-            if ((listed = wire_u16(&r)) <= last || !has_key(params, listed))
-                return false;
-        return len > 0 && !r.failed;
+        return len > 0 && is_valid_mandatory(params, wire_reader(value, len));
     case ALPN:
-        while (!r.failed && r.at < r.end && *r.at != 0)
-            wire_take(&r, wire_u8(&r));
-        return len > 0 && !r.failed && r.at == r.end;
+        return len > 0 && is_valid_alpn(wire_reader(value, len));
     case NO_DEFAULT_ALPN:
         return len == 0 && has_key(params, ALPN);
     case PORT:
         return len == 2;
     case IPV4HINT:
+        return len > 0 && len % 4 == 0;
     case IPV6HINT:
-        return len > 0 && len % (key == IPV4HINT ? 4 : 16) == 0;
+        return len > 0 && len % 16 == 0;
     default:
         return true;
     }
 }
 
+/* Returns NULL if the parameters are valid, otherwise a static message. */
 static const char *check_params(struct wire_reader params)
 {
     struct wire_reader r = params;
-    for (int32_t last = -1, key; r.at < r.end; last = key) {
-        key = wire_u16(&r);
+    int32_t previous = -1;
+    while (has_more(&r)) {
+        int32_t key = wire_u16(&r);
         size_t len = wire_u16(&r);
         const uint8_t *value = wire_take(&r, len);
         if (r.failed || !is_valid_param(params, key, value, len))
             return "a parameter has an invalid value or requires another parameter";
-        if (key <= last)
+        if (key <= previous)
             return "a parameter is repeated or out of order";
+        previous = key;
     }
     return NULL;
 }
 
 /* ── fields ── */
+
+static size_t name_field_len(const uint8_t *at, size_t left)
+{
+    size_t len = dns_name_len(at, left);
+    return len != 0 ? len : SIZE_MAX;
+}
 
 /* Returns the length of the field at `at`. The result exceeds `left`, the remaining length, if the field is invalid. */
 static size_t field_len(unsigned field, const uint8_t *at, size_t left)
@@ -156,17 +202,25 @@ static size_t field_len(unsigned field, const uint8_t *at, size_t left)
     case F(NONE):
         return SIZE_MAX;
     case F(DNAME):
-        return dns_name_len(at, left) != 0 ? dns_name_len(at, left) : SIZE_MAX;
+        return name_field_len(at, left);
     case F(STR):
     case F(NSEC3_SALT):
-        return left > 0 ? 1u + at[0] : SIZE_MAX;
+        if (left == 0)
+            return SIZE_MAX;
+        return 1U + at[0];
     case F(TAG):
-    case F(NSEC3_NEXT_OWNER):
-        return left > 0 && at[0] > 0 ? 1u + at[0] : SIZE_MAX;
-    case F(APL):
-        return left >= 4 ? 4u + (at[3] & 0x7f) : SIZE_MAX;
+    case F(NSEC3_NEXT_OWNER): /* These must not be empty. */
+        if (left == 0 || at[0] == 0)
+            return SIZE_MAX;
+        return 1U + at[0];
+    case F(APL): /* Family (2 bytes), prefix, negation bit and address length, address (RFC 3123 section 4). */
+        if (left < 4)
+            return SIZE_MAX;
+        return 4U + (at[3] & 0x7f);
     default:
-        return field < sizeof(fixed) && fixed[field] != 0 ? fixed[field] : left;
+        if (field < sizeof(fixed) && fixed[field] != 0)
+            return fixed[field];
+        return left; /* The other formats extend to the end of the RDATA. */
     }
 }
 
@@ -187,11 +241,17 @@ const char *zone_rdata_check(uint16_t type, const uint8_t *wire, size_t len)
 
 int zone_rdata_compare(uint16_t type, const uint8_t *a, const uint8_t *b, size_t len)
 {
-    int order = 0;
-    for (size_t i = 0, at = 0; order == 0 && at < len; i++) {
+    size_t at = 0;
+    for (size_t i = 0; at < len; i++) {
         unsigned field = zone_type_field(type, i);
-        for (size_t end = at + field_len(field, a + at, len - at); order == 0 && at < end; at++)
-            order = field == F(DNAME) ? tolower(a[at]) - tolower(b[at]) : a[at] - b[at];
+        size_t field_end = at + field_len(field, a + at, len - at);
+        for (; at < field_end; at++) {
+            int order = a[at] - b[at];
+            if (field == F(DNAME))
+                order = tolower(a[at]) - tolower(b[at]);
+            if (order != 0)
+                return order;
+        }
     }
-    return order;
+    return 0;
 }

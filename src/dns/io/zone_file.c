@@ -30,7 +30,7 @@ static int read_file(const char *path, struct buf *text, struct err *e)
     return rc;
 }
 
-/* Opening a FIFO would block the control thread. */
+/* Reads a file for $INCLUDE, which must be a regular one. Opening a FIFO would block the control thread. */
 static int read_included(const char *path, struct buf *text, struct err *e)
 {
     struct stat status;
@@ -46,9 +46,11 @@ int zone_load(const char *path, const struct dns_name *apex, uint32_t default_tt
     struct buf text;
     buf_init(&text, ZONE_TEXT_MAX);
     int rc = read_file(path, &text, e);
-    if (rc == 0)
-        rc = zone_parse(&(struct zone_source){buf_cstr(&text), text.len, path, read_included}, apex, default_ttl, out,
-                        e);
+    if (rc == 0) {
+        const struct zone_source source = {
+            .text = buf_cstr(&text), .len = text.len, .file_name = path, .read = read_included};
+        rc = zone_parse(&source, apex, default_ttl, out, e);
+    }
     buf_fini(&text);
     return rc;
 }
