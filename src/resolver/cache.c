@@ -15,6 +15,7 @@
 #include "base/fair.h"
 #include "base/hash.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/wheel.h"
 
@@ -46,28 +47,38 @@ struct host_cache {
 
 int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
 {
-    struct host_cache *h = calloc(1, sizeof(*h));
-    if (h == NULL || map_init(&h->names) != 0 || fair_init(&h->queue, HOST_CACHE_RUNNING_MAX, key) != 0) {
-        host_cache_free(h);
+    struct host_cache *cache = calloc(1, sizeof(*cache));
+    if (cache == NULL)
+        return ERR_NOMEM;
+    int rc = map_init(&cache->names);
+    if (rc == 0)
+        rc = fair_init(&cache->queue, HOST_CACHE_RUNNING_MAX, key);
+    if (rc != 0) {
+        host_cache_free(cache);
         return ERR_NOMEM;
     }
-    wheel_init(&h->wheel, now_ms);
-    list_init(&h->urgent);
-    list_init(&h->idle);
-    h->key = key;
-    *out = h;
+    wheel_init(&cache->wheel, now_ms);
+    list_init(&cache->urgent);
+    list_init(&cache->idle);
+    cache->key = key;
+    *out = cache;
     return 0;
 }
 
-void host_cache_free(struct host_cache *h)
+void host_cache_free(struct host_cache *cache)
 {
-    if (h == NULL)
+    if (cache == NULL)
         return;
-    MAP_FOR_EACH_SAFE (struct host, host, &h->names, node)
+    MAP_FOR_EACH_SAFE (struct host, host, &cache->names, node)
         free(host);
-    map_fini(&h->names);
-    fair_fini(&h->queue);
-    free(h);
+    map_fini(&cache->names);
+    fair_fini(&cache->queue);
+    free(cache);
+}
+
+static bool is_failing(const struct host *host)
+{
+    return host->backoff_ms != 0;
 }
 
 /* ── names ── */
@@ -75,30 +86,37 @@ void host_cache_free(struct host_cache *h)
 #define FOLDED_MAX (HOST_NAME_LEN_MAX + 2)
 
 /* Returns the cached host, or NULL. Also outputs the lower-case name and its hash, for inserting a new host. */
-static struct host *host_find(const struct host_cache *h, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
+static struct host *host_find(const struct host_cache *cache, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
 {
     size_t len = strnlen(name, FOLDED_MAX - 1);
-    for (size_t i = 0; i < len; i++)
-        folded[i] = name[i] >= 'A' && name[i] <= 'Z' ? (char)(name[i] | 0x20) : name[i];
+    for (size_t i = 0; i < len; i++) {
+        folded[i] = name[i];
+        if (name[i] >= 'A' && name[i] <= 'Z')
+            folded[i] |= 0x20;
+    }
     folded[len] = '\0';
-    *hash = hash_bytes(folded, len, h->key);
-    MAP_FOR_EACH_HASH (struct host, host, &h->names, node, *hash)
+    *hash = hash_bytes(folded, len, cache->key);
+    MAP_FOR_EACH_HASH (struct host, host, &cache->names, node, *hash)
         if (strcmp(host->name, folded) == 0)
             return host;
     return NULL;
 }
 
 /* Finds or creates the host. Returns NULL if out of memory. */
-static struct host *host_get(struct host_cache *h, const char *name, const struct host_subscriber *sub, uint64_t now_ms)
+static struct host *host_get(struct host_cache *cache, const char *name, const struct host_subscriber *sub,
+                             uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
     uint64_t hash;
-    struct host *host = host_find(h, name, folded, &hash);
+    struct host *host = host_find(cache, name, folded, &hash);
     if (host != NULL)
         return host;
     size_t len = strlen(folded);
     host = calloc(1, sizeof(*host) + len + 1);
-    if (host == NULL || (host->share = fair_get(&h->queue, sub->token, sub->service)) == NULL) {
+    if (host == NULL)
+        return NULL;
+    host->share = fair_get(&cache->queue, sub->token, sub->service);
+    if (host->share == NULL) {
         free(host);
         return NULL;
     }
@@ -107,82 +125,88 @@ static struct host *host_get(struct host_cache *h, const char *name, const struc
     list_init(&host->link);
     list_init(&host->subscribers);
     memcpy(host->name, folded, len + 1);
-    map_insert(&h->names, &host->node, hash);
+    map_insert(&cache->names, &host->node, hash);
     return host;
 }
 
-static void enqueue(struct host_cache *h, struct host *host, bool is_urgent)
+static void enqueue(struct host_cache *cache, struct host *host, bool is_urgent)
 {
-    wheel_disarm(&h->wheel, &host->timer);
+    wheel_disarm(&cache->wheel, &host->timer);
     fair_remove(host->share, &host->link);
     if (is_urgent)
-        list_push(&h->urgent, &host->link);
+        list_push(&cache->urgent, &host->link);
     else
         fair_push(host->share, &host->link);
 }
 
 /* Moves a host without subscribers or a running lookup to the idle list, evicting the oldest if the list is full. */
-static void make_idle(struct host_cache *h, struct host *host)
+static void make_idle(struct host_cache *cache, struct host *host)
 {
-    wheel_disarm(&h->wheel, &host->timer);
+    wheel_disarm(&cache->wheel, &host->timer);
     fair_remove(host->share, &host->link);
-    list_push(&h->idle, &host->link);
+    list_push(&cache->idle, &host->link);
     host->is_idle = true;
-    if (++h->n_idle <= HOST_CACHE_IDLE_MAX)
+    cache->n_idle++;
+    if (cache->n_idle <= HOST_CACHE_IDLE_MAX)
         return;
-    struct host *first = CONTAINER_OF(h->idle.next, struct host, link);
+    struct host *first = CONTAINER_OF(cache->idle.next, struct host, link);
     list_remove(&first->link);
-    h->n_idle--;
-    map_remove(&h->names, &first->node);
-    fair_put(&h->queue, first->share);
+    cache->n_idle--;
+    map_remove(&cache->names, &first->node);
+    fair_put(&cache->queue, first->share);
     free(first);
 }
 
 /* ── subscribers ── */
 
-static void count_subscribed(struct host_cache *h, const struct host *host, int n)
+/* Updates the statistics for a host that has gained its first subscriber (`n` is 1) or lost its last (`n` is -1). */
+static void count_subscribed(struct host_cache *cache, const struct host *host, int n)
 {
-    h->counts.names += (uint64_t)n;
-    h->counts.failing += host->backoff_ms != 0 ? (uint64_t)n : 0;
+    cache->counts.names += (uint64_t)n;
+    if (is_failing(host))
+        cache->counts.failing += (uint64_t)n;
 }
 
-int host_cache_subscribe(struct host_cache *h, const char *name, uint64_t now_ms, struct host_subscriber *sub)
+int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms, struct host_subscriber *sub)
 {
     must(sub->host == NULL);
-    struct host *host = host_get(h, name, sub, now_ms);
+    struct host *host = host_get(cache, name, sub, now_ms);
     if (host == NULL)
         return ERR_NOMEM;
     if (host->is_idle) {
         list_remove(&host->link);
         host->is_idle = false;
-        h->n_idle--;
+        cache->n_idle--;
     }
-    if (host->n_subscribers++ == 0)
-        count_subscribed(h, host, 1);
+    host->n_subscribers++;
+    if (host->n_subscribers == 1)
+        count_subscribed(cache, host, 1);
     list_push(&host->subscribers, &sub->link);
     sub->host = host;
     sub->is_waiting = host->is_running || host->timer.deadline_ms <= now_ms;
     if (host->is_running)
         return 0;
+    bool is_queued = !list_is_empty(&host->link);
     if (!sub->is_waiting)
-        wheel_arm(&h->wheel, &host->timer, host->timer.deadline_ms);
-    else if (list_is_empty(&host->link) || sub->is_urgent)
-        enqueue(h, host, sub->is_urgent);
+        wheel_arm(&cache->wheel, &host->timer, host->timer.deadline_ms);
+    else if (!is_queued || sub->is_urgent)
+        enqueue(cache, host, sub->is_urgent);
     return 0;
 }
 
-void host_cache_unsubscribe(struct host_cache *h, struct host_subscriber *sub)
+void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *sub)
 {
     struct host *host = sub->host;
     if (host == NULL)
         return;
     sub->host = NULL;
     list_remove(&sub->link);
-    if (--host->n_subscribers > 0)
+    host->n_subscribers--;
+    if (host->n_subscribers > 0)
         return;
-    count_subscribed(h, host, -1);
+    count_subscribed(cache, host, -1);
     if (!host->is_running && !host->is_notifying)
-        make_idle(h, host);
+        make_idle(cache, host);
 }
 
 const struct host_addresses *host_cache_addresses(const struct host_subscriber *sub)
@@ -197,23 +221,38 @@ const char *host_cache_error(const struct host_subscriber *sub)
 
 /* ── lookups ── */
 
-static struct host *next_host(const struct host_cache *h)
+/* Returns the queued host to look up next, or NULL if there is none or the concurrency limit is reached. */
+static struct host *next_host(const struct host_cache *cache)
 {
-    struct list *next = !list_is_empty(&h->urgent) ? h->urgent.next : fair_peek(&h->queue);
-    return next != NULL ? CONTAINER_OF(next, struct host, link) : NULL;
+    if (!list_is_empty(&cache->urgent))
+        return CONTAINER_OF(cache->urgent.next, struct host, link);
+    struct list *next = fair_peek(&cache->queue);
+    if (next == NULL)
+        return NULL;
+    return CONTAINER_OF(next, struct host, link);
 }
 
-size_t host_cache_due(struct host_cache *h, uint64_t now_ms, struct host **out, size_t cap)
+static void enqueue_expired(struct host_cache *cache, uint64_t now_ms)
 {
-    struct wheel_entry *e;
-    struct host *host;
+    for (;;) {
+        struct wheel_entry *timer = wheel_pop(&cache->wheel, now_ms);
+        if (timer == NULL)
+            return;
+        enqueue(cache, CONTAINER_OF(timer, struct host, timer), false);
+    }
+}
+
+size_t host_cache_due(struct host_cache *cache, uint64_t now_ms, struct host **out, size_t cap)
+{
+    enqueue_expired(cache, now_ms);
     size_t n = 0;
-    while ((e = wheel_pop(&h->wheel, now_ms)) != NULL)
-        enqueue(h, CONTAINER_OF(e, struct host, timer), false);
-    while (n < cap && (host = next_host(h)) != NULL) {
+    while (n < cap) {
+        struct host *host = next_host(cache);
+        if (host == NULL)
+            break;
         fair_start(host->share, &host->link);
         host->is_running = true;
-        h->counts.lookups++;
+        cache->counts.lookups++;
         out[n++] = host;
     }
     return n;
@@ -224,6 +263,8 @@ const char *host_cache_name(const struct host *host)
     return host->name;
 }
 
+/* Calls the subscribers that wait for their first result, or all of them if the addresses have changed. Works on a
+ * detached list, because a callback may subscribe or unsubscribe. */
 static void notify_subscribers(struct host *host, bool is_changed)
 {
     struct list all;
@@ -244,22 +285,23 @@ static void notify_subscribers(struct host *host, bool is_changed)
 
 static uint32_t next_backoff_ms(const struct host *host)
 {
-    uint32_t next_ms = host->backoff_ms == 0 ? HOST_CACHE_TTL_MIN_MS : 2 * host->backoff_ms;
-    return next_ms < HOST_CACHE_BACKOFF_MAX_MS ? next_ms : HOST_CACHE_BACKOFF_MAX_MS;
+    if (!is_failing(host))
+        return HOST_CACHE_TTL_MIN_MS;
+    return MIN(2 * host->backoff_ms, HOST_CACHE_BACKOFF_MAX_MS);
 }
 
 static uint32_t clamp_ttl_ms(uint32_t ttl_s)
 {
     if (ttl_s >= HOST_CACHE_TTL_MAX_MS / 1000)
         return HOST_CACHE_TTL_MAX_MS;
-    return ttl_s * 1000 > HOST_CACHE_TTL_MIN_MS ? ttl_s * 1000 : HOST_CACHE_TTL_MIN_MS;
+    return MAX(ttl_s * 1000, HOST_CACHE_TTL_MIN_MS);
 }
 
-static void stop_running(struct host_cache *h, struct host *host)
+static void stop_running(struct host_cache *cache, struct host *host)
 {
     must(host->is_running);
     host->is_running = false;
-    fair_finish(&h->queue, host->share);
+    fair_finish(&cache->queue, host->share);
 }
 
 /* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates
@@ -275,13 +317,18 @@ static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
 static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
     struct host_addresses before = host->addresses;
-    bool has_failed = !host_addresses_has_any(&a->addresses);
-    host->backoff_ms = has_failed ? next_backoff_ms(host) : 0;
-    host->timer.deadline_ms = now_ms + (has_failed ? host->backoff_ms : clamp_ttl_ms(a->ttl_s));
-    snprintf(host->reason, sizeof(host->reason), "%s", has_failed ? a->reason : "");
+    if (host_addresses_has_any(&a->addresses)) {
+        host->backoff_ms = 0;
+        host->timer.deadline_ms = now_ms + clamp_ttl_ms(a->ttl_s);
+        host->reason[0] = '\0';
+    } else {
+        host->backoff_ms = next_backoff_ms(host);
+        host->timer.deadline_ms = now_ms + host->backoff_ms;
+        snprintf(host->reason, sizeof(host->reason), "%s", a->reason);
+    }
     host->addresses = a->addresses;
-    bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms),
-         keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);
+    bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms);
+    bool keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);
     for (size_t i = 0; keep_v4 && i < before.n_v4; i++)
         host_addresses_add(&host->addresses, false, before.v4[i]);
     for (size_t i = 0; keep_v6 && i < before.n_v6; i++)
@@ -289,39 +336,55 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
     return memcmp(&host->addresses, &before, sizeof(before)) != 0;
 }
 
-enum host_transition host_cache_done(struct host_cache *h, struct host *host, const struct host_answer *a,
-                                     uint64_t now_ms)
+static void count_result(struct host_cache *cache, const struct host *host, enum host_transition transition)
 {
-    bool was_failing = host->backoff_ms != 0, is_changed = store_result(host, a, now_ms),
-         has_failed = host->backoff_ms != 0;
-    stop_running(h, host);
-    h->counts.failures += has_failed;
-    if (host->n_subscribers > 0)
-        h->counts.failing += (uint64_t)has_failed - (uint64_t)was_failing;
-    wheel_arm(&h->wheel, &host->timer, host->timer.deadline_ms);
-    notify_subscribers(host, is_changed);
+    if (is_failing(host))
+        cache->counts.failures++;
     if (host->n_subscribers == 0)
-        make_idle(h, host);
-    return has_failed == was_failing ? HOST_UNCHANGED : has_failed ? HOST_STARTED_FAILING : HOST_RECOVERED;
+        return;
+    if (transition == HOST_STARTED_FAILING)
+        cache->counts.failing++;
+    else if (transition == HOST_RECOVERED)
+        cache->counts.failing--;
 }
 
-void host_cache_requeue(struct host_cache *h, struct host *host)
+enum host_transition host_cache_done(struct host_cache *cache, struct host *host, const struct host_answer *a,
+                                     uint64_t now_ms)
 {
-    stop_running(h, host);
+    bool was_failing = is_failing(host);
+    bool is_changed = store_result(host, a, now_ms);
+    enum host_transition transition = HOST_UNCHANGED;
+    if (is_failing(host) != was_failing)
+        transition = was_failing ? HOST_RECOVERED : HOST_STARTED_FAILING;
+    stop_running(cache, host);
+    count_result(cache, host, transition);
+    wheel_arm(&cache->wheel, &host->timer, host->timer.deadline_ms);
+    notify_subscribers(host, is_changed);
     if (host->n_subscribers == 0)
-        make_idle(h, host);
+        make_idle(cache, host);
+    return transition;
+}
+
+void host_cache_requeue(struct host_cache *cache, struct host *host)
+{
+    stop_running(cache, host);
+    if (host->n_subscribers == 0)
+        make_idle(cache, host);
     else
-        enqueue(h, host, true);
+        enqueue(cache, host, true);
 }
 
 /* ── transfer to a new server process ── */
 
-struct host *host_cache_each(const struct host_cache *h, const struct host *after)
+struct host *host_cache_each(const struct host_cache *cache, const struct host *after)
 {
-    struct map_node *n = map_each(&h->names, after != NULL ? &after->node : NULL);
-    while (n != NULL && !host_addresses_has_any(&CONTAINER_OF(n, struct host, node)->addresses))
-        n = map_each(&h->names, n);
-    return n != NULL ? CONTAINER_OF(n, struct host, node) : NULL;
+    const struct map_node *previous = after != NULL ? &after->node : NULL;
+    for (struct map_node *n = map_each(&cache->names, previous); n != NULL; n = map_each(&cache->names, n)) {
+        struct host *host = CONTAINER_OF(n, struct host, node);
+        if (host_addresses_has_any(&host->addresses))
+            return host;
+    }
+    return NULL;
 }
 
 const struct host_addresses *host_cache_known(const struct host *host)
@@ -330,31 +393,33 @@ const struct host_addresses *host_cache_known(const struct host *host)
 }
 
 /* The pending lookup still runs. If it fails, the restored addresses are kept like those of an earlier lookup. */
-void host_cache_restore(struct host_cache *h, const char *name, const struct host_addresses *a, uint64_t now_ms)
+void host_cache_restore(struct host_cache *cache, const char *name, const struct host_addresses *a, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
     uint64_t hash;
-    struct host *host = host_find(h, name, folded, &hash);
+    struct host *host = host_find(cache, name, folded, &hash);
     if (host == NULL || host->n_subscribers == 0 || host_addresses_has_any(&host->addresses))
         return;
     host->addresses = *a;
     host->v4_ms = host->v6_ms = now_ms;
     notify_subscribers(host, true);
     if (host->n_subscribers == 0 && !host->is_running)
-        make_idle(h, host);
+        make_idle(cache, host);
 }
 
-uint64_t host_cache_next_ms(const struct host_cache *h)
+uint64_t host_cache_next_ms(const struct host_cache *cache)
 {
-    return next_host(h) != NULL ? 0 : wheel_next_ms(&h->wheel);
+    if (next_host(cache) != NULL)
+        return 0;
+    return wheel_next_ms(&cache->wheel);
 }
 
-bool host_cache_is_busy(const struct host_cache *h)
+bool host_cache_is_busy(const struct host_cache *cache)
 {
-    return h->queue.root.running > 0 || host_cache_next_ms(h) == 0;
+    return cache->queue.root.running > 0 || host_cache_next_ms(cache) == 0;
 }
 
-void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out)
+void host_cache_counts(const struct host_cache *cache, struct host_cache_counts *out)
 {
-    *out = h->counts;
+    *out = cache->counts;
 }

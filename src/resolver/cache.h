@@ -47,14 +47,14 @@ struct host_subscriber {
 
 /* Creates an empty cache; `key` seeds its hash table. Returns 0 or ERR_NOMEM. */
 int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out) MUST_CHECK;
-void host_cache_free(struct host_cache *h); /* Accepts NULL. Subscribers are not notified. */
+void host_cache_free(struct host_cache *cache); /* Accepts NULL. Subscribers are not notified. */
 
 /* Subscribes to a name, which is copied and case-insensitive. Set on_update and is_urgent, and zero the other members
  * first. Returns 0 or ERR_NOMEM. */
-int host_cache_subscribe(struct host_cache *h, const char *name, uint64_t now_ms,
+int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms,
                          struct host_subscriber *sub) MUST_CHECK;
 /* Ends a subscription. Does nothing if `sub` is not subscribed. */
-void host_cache_unsubscribe(struct host_cache *h, struct host_subscriber *sub);
+void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *sub);
 /* Returns the known addresses of the subscribed name. The set is empty while the name is unresolved. */
 const struct host_addresses *host_cache_addresses(const struct host_subscriber *sub);
 /* Returns the reason why the latest lookup failed, or "" if it succeeded or none has completed. */
@@ -68,13 +68,13 @@ static inline bool host_cache_has_result(const struct host_subscriber *sub)
 /* Transfer the cache to a new server process. host_cache_each iterates over the hosts that have addresses (NULL starts
  * and ends the iteration), and host_cache_known returns those addresses. host_cache_restore imports them, unless the
  * name has no subscribers or already has addresses. */
-struct host *host_cache_each(const struct host_cache *h, const struct host *after);
+struct host *host_cache_each(const struct host_cache *cache, const struct host *after);
 const struct host_addresses *host_cache_known(const struct host *host);
-void host_cache_restore(struct host_cache *h, const char *name, const struct host_addresses *a, uint64_t now_ms);
+void host_cache_restore(struct host_cache *cache, const char *name, const struct host_addresses *a, uint64_t now_ms);
 
 /* Stores up to `cap` hosts to look up now and returns their number. Each host, and its lower-case name from
  * host_cache_name, stays valid until it is passed to host_cache_done or host_cache_requeue. */
-size_t host_cache_due(struct host_cache *h, uint64_t now_ms, struct host **out, size_t cap);
+size_t host_cache_due(struct host_cache *cache, uint64_t now_ms, struct host **out, size_t cap);
 const char *host_cache_name(const struct host *host);
 
 struct host_answer {
@@ -86,22 +86,22 @@ struct host_answer {
 
 enum host_transition { HOST_UNCHANGED, HOST_STARTED_FAILING, HOST_RECOVERED };
 /* Stores a lookup result and notifies subscribers. Returns whether the host started or stopped failing. */
-enum host_transition host_cache_done(struct host_cache *h, struct host *host, const struct host_answer *a,
+enum host_transition host_cache_done(struct host_cache *cache, struct host *host, const struct host_answer *a,
                                      uint64_t now_ms);
 /* Requeues a lookup that could not be carried out for a local reason. This does not count as a failure. */
-void host_cache_requeue(struct host_cache *h, struct host *host);
+void host_cache_requeue(struct host_cache *cache, struct host *host);
 /* Returns when host_cache_due next has work: 0 for immediately, UINT64_MAX for never. */
-uint64_t host_cache_next_ms(const struct host_cache *h);
-bool host_cache_is_busy(const struct host_cache *h); /* Returns true while lookups are queued or running. */
+uint64_t host_cache_next_ms(const struct host_cache *cache);
+bool host_cache_is_busy(const struct host_cache *cache); /* Returns true while lookups are queued or running. */
 
 /* Cache statistics, which host_cache_counts copies and host_cache_collect reports as metrics. */
 struct host_cache_counts {
     uint64_t names, failing; /* Names with subscribers, and those among them whose latest lookup failed. */
     uint64_t lookups, failures;
 };
-void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out);
+void host_cache_counts(const struct host_cache *cache, struct host_cache_counts *out);
 
 extern const struct metric_table resolver_metrics;
-void host_cache_collect(const struct host_cache *h, struct metric_sink *sink); /* Emits the metrics. */
+void host_cache_collect(const struct host_cache *cache, struct metric_sink *sink); /* Emits the metrics. */
 
 #endif

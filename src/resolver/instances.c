@@ -30,7 +30,9 @@ struct host_instances {
 int host_instances_new(struct host_cache *hosts, struct host_instances **out)
 {
     struct host_instances *r = calloc(1, sizeof(*r));
-    if (r == NULL || map_init(&r->map) != 0) {
+    if (r == NULL)
+        return ERR_NOMEM;
+    if (map_init(&r->map) != 0) {
         free(r);
         return ERR_NOMEM;
     }
@@ -47,78 +49,85 @@ static uint64_t hash_of(const struct instance *i)
 
 static struct host_instance *find(const struct host_instances *r, const struct instance *i)
 {
-    struct map_node *n = map_first(&r->map, hash_of(i));
-    while (n != NULL && CONTAINER_OF(n, struct host_instance, node)->instance != i)
-        n = map_next(n);
-    return n != NULL ? CONTAINER_OF(n, struct host_instance, node) : NULL;
+    if (r->map.len == 0) /* Most registries have no host names. */
+        return NULL;
+    MAP_FOR_EACH_HASH (struct host_instance, entry, &r->map, node, hash_of(i))
+        if (entry->instance == i)
+            return entry;
+    return NULL;
 }
 
-static void remove_entry(struct host_instances *r, struct host_instance *x)
+static void remove_entry(struct host_instances *r, struct host_instance *entry)
 {
-    host_cache_unsubscribe(r->hosts, &x->subscriber);
-    list_remove(&x->pending);
-    map_remove(&r->map, &x->node);
-    spec_unref(x->spec);
-    free(x);
+    host_cache_unsubscribe(r->hosts, &entry->subscriber);
+    list_remove(&entry->pending);
+    map_remove(&r->map, &entry->node);
+    spec_unref(entry->spec);
+    free(entry);
 }
 
 void host_instances_free(struct host_instances *r)
 {
     if (r == NULL)
         return;
-    MAP_FOR_EACH_SAFE (struct host_instance, resident, &r->map, node)
-        remove_entry(r, resident);
+    MAP_FOR_EACH_SAFE (struct host_instance, entry, &r->map, node)
+        remove_entry(r, entry);
     map_fini(&r->map);
     free(r);
 }
 
 static void on_update(struct host_subscriber *sub)
 {
-    struct host_instance *x = CONTAINER_OF(sub, struct host_instance, subscriber);
-    if (list_is_empty(&x->pending))
-        list_push(&x->owner->pending, &x->pending);
+    struct host_instance *entry = CONTAINER_OF(sub, struct host_instance, subscriber);
+    if (list_is_empty(&entry->pending))
+        list_push(&entry->owner->pending, &entry->pending);
 }
 
 static int add_entry(struct host_instances *r, struct instance *i, uint64_t now_ms)
 {
-    struct host_instance *x = calloc(1, sizeof(*x));
-    if (x == NULL)
+    struct host_instance *entry = calloc(1, sizeof(*entry));
+    if (entry == NULL)
         return ERR_NOMEM;
-    x->subscriber = (struct host_subscriber){on_update, .token = spec_token(i->spec), .service = i->service->name};
-    if (host_cache_subscribe(r->hosts, i->spec->more->host, now_ms, &x->subscriber) != 0) {
-        free(x);
+    entry->subscriber =
+        (struct host_subscriber){.on_update = on_update, .token = spec_token(i->spec), .service = i->service->name};
+    if (host_cache_subscribe(r->hosts, i->spec->more->host, now_ms, &entry->subscriber) != 0) {
+        free(entry);
         return ERR_NOMEM;
     }
-    x->owner = r;
-    x->instance = i;
-    x->spec = spec_ref(i->spec);
-    list_init(&x->pending);
-    map_insert(&r->map, &x->node, hash_of(i));
-    if (host_cache_has_result(&x->subscriber))
-        on_update(&x->subscriber);
+    entry->owner = r;
+    entry->instance = i;
+    entry->spec = spec_ref(i->spec);
+    list_init(&entry->pending);
+    map_insert(&r->map, &entry->node, hash_of(i));
+    if (host_cache_has_result(&entry->subscriber))
+        on_update(&entry->subscriber);
     return 0;
 }
 
 /* Creates, updates or removes the subscription to match the instance's current spec. */
 static int sync_instance(struct host_instances *r, struct instance *i, bool is_removed, uint64_t now_ms)
 {
-    const struct instance_spec *spec = is_removed ? NULL : i->spec;
-    struct host_instance *x = r->map.len > 0 ? find(r, i) : NULL;
-    if (x != NULL && spec != NULL && spec->has_host && strcmp(spec->more->host, x->spec->more->host) == 0) {
-        spec_unref(x->spec);
-        x->spec = spec_ref(i->spec);
-        return 0;
+    bool has_host = !is_removed && i->spec != NULL && i->spec->has_host;
+    struct host_instance *entry = find(r, i);
+    if (entry != NULL) {
+        bool is_same_host = has_host && strcmp(i->spec->more->host, entry->spec->more->host) == 0;
+        if (is_same_host) {
+            spec_unref(entry->spec);
+            entry->spec = spec_ref(i->spec);
+            return 0;
+        }
+        remove_entry(r, entry);
     }
-    if (x != NULL)
-        remove_entry(r, x);
-    return spec != NULL && spec->has_host ? add_entry(r, i, now_ms) : 0;
+    if (!has_host)
+        return 0;
+    return add_entry(r, i, now_ms);
 }
 
-int host_instances_effect(struct host_instances *r, const struct effect *x, uint64_t now_ms)
+int host_instances_effect(struct host_instances *r, const struct effect *effect, uint64_t now_ms)
 {
-    if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
+    if (effect->type != EFFECT_CHANGE || effect->u.change.instance == NULL)
         return 0;
-    return sync_instance(r, x->u.change.instance, x->u.change.is_removed, now_ms);
+    return sync_instance(r, effect->u.change.instance, effect->u.change.is_removed, now_ms);
 }
 
 int host_instances_resync(struct host_instances *r, const struct registry *registry, uint64_t now_ms)
@@ -135,11 +144,11 @@ bool host_instances_peek(const struct host_instances *r, struct event *ev)
 {
     if (list_is_empty(&r->pending))
         return false;
-    const struct host_instance *x = CONTAINER_OF(r->pending.next, struct host_instance, pending);
+    const struct host_instance *entry = CONTAINER_OF(r->pending.next, struct host_instance, pending);
     *ev = (struct event){.type = EVENT_RESOLVED,
-                         .service = x->instance->service->name,
-                         .id = x->spec->id,
-                         .u.resolved = host_cache_addresses(&x->subscriber)};
+                         .service = entry->instance->service->name,
+                         .id = entry->spec->id,
+                         .u.resolved = host_cache_addresses(&entry->subscriber)};
     return true;
 }
 
@@ -150,6 +159,11 @@ void host_instances_pop(struct host_instances *r)
 
 const char *host_instances_error(const struct host_instances *r, const struct instance *i)
 {
-    const struct host_instance *x = r != NULL && r->map.len > 0 ? find(r, i) : NULL;
-    return x != NULL && host_cache_error(&x->subscriber)[0] != '\0' ? host_cache_error(&x->subscriber) : NULL;
+    if (r == NULL)
+        return NULL;
+    const struct host_instance *entry = find(r, i);
+    if (entry == NULL)
+        return NULL;
+    const char *reason = host_cache_error(&entry->subscriber);
+    return reason[0] != '\0' ? reason : NULL;
 }

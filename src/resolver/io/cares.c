@@ -19,6 +19,7 @@
 
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 
 #define TIMEOUT_MS  2000 /* Timeout of the first attempt; c-ares doubles it for a retry. */
 #define TRIES       2
@@ -67,17 +68,19 @@ struct lookup {
 static void on_response(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
     struct address_query *q = arg;
-    struct lookup *l = q->lookup;
+    struct lookup *lookup = q->lookup;
     q->status = status;
     q->found = found;
-    if (--l->n_pending > 0)
+    lookup->n_pending--;
+    if (lookup->n_pending > 0)
         return;
-    list_remove(&l->link);
-    list_push(&l->owner->completed, &l->link);
+    list_remove(&lookup->link);
+    list_push(&lookup->owner->completed, &lookup->link);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events);
 
+/* Finds or creates the watcher of a socket. Returns NULL if out of memory. */
 static struct cares_socket *socket_get(struct channel *c, int fd)
 {
     struct resolver *r = c->owner;
@@ -93,6 +96,7 @@ static struct cares_socket *socket_get(struct channel *c, int fd)
     return w;
 }
 
+/* c-ares reports the events that it needs on a socket. It needs none when it closes the socket. */
 static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 {
     struct channel *c = arg;
@@ -105,7 +109,12 @@ static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
         free(w);
         return;
     }
-    ev_io_set(&w->io, fd, (is_read ? EV_READ : 0) | (is_written ? EV_WRITE : 0));
+    int events = 0;
+    if (is_read)
+        events |= EV_READ;
+    if (is_written)
+        events |= EV_WRITE;
+    ev_io_set(&w->io, fd, events);
     ev_io_start(c->owner->loop, &w->io);
 }
 
@@ -114,7 +123,9 @@ static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 /* Sets the channel's upstreams. Link-local servers are skipped, because this c-ares API cannot take an interface. */
 static int set_servers(const struct forward_table *table, uint32_t servers, ares_channel ares)
 {
-    struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX], *first = NULL, **end = &first;
+    struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX];
+    struct ares_addr_port_node *first = NULL;
+    struct ares_addr_port_node **end = &first;
     memset(nodes, 0, sizeof(nodes));
     for (size_t i = 0; i < table->n_servers; i++) {
         const struct forward_server *s = &table->servers[i];
@@ -164,7 +175,9 @@ static int channel_get(struct resolver *r, const char *name, ares_channel *out)
     if (route == NULL)
         return ARES_ESERVFAIL;
     struct channel *c = &r->channels[route - r->table.routes];
-    int status = c->ares == NULL ? open_channel(c, route->servers) : ARES_SUCCESS;
+    int status = ARES_SUCCESS;
+    if (c->ares == NULL)
+        status = open_channel(c, route->servers);
     *out = c->ares;
     return status;
 }
@@ -196,9 +209,12 @@ static const char *status_text(int status)
     return ares_strerror(status);
 }
 
+/* Returns the lower TTL. c-ares reports a TTL with the top bit set as negative, which is ignored. */
 static uint32_t min_ttl(uint32_t ttl_s, int other_s)
 {
-    return other_s >= 0 && (uint32_t)other_s < ttl_s ? (uint32_t)other_s : ttl_s;
+    if (other_s < 0)
+        return ttl_s;
+    return MIN(ttl_s, (uint32_t)other_s);
 }
 
 /* Adds one query's addresses and TTL to `out`. Returns true if it was inconclusive (timeout or server error). */
@@ -209,8 +225,10 @@ static bool read_query_result(const struct address_query *q, struct host_answer 
     for (const struct ares_addrinfo_node *n = q->found->nodes; n != NULL; n = n->ai_next) {
         const struct sockaddr_in6 *v6 = (const void *)n->ai_addr;
         const struct sockaddr_in *v4 = (const void *)n->ai_addr;
-        bool is_v6 = n->ai_family == AF_INET6;
-        host_addresses_add(&out->addresses, is_v6, is_v6 ? v6->sin6_addr.s6_addr : (const uint8_t *)&v4->sin_addr);
+        if (n->ai_family == AF_INET6)
+            host_addresses_add(&out->addresses, true, v6->sin6_addr.s6_addr);
+        else
+            host_addresses_add(&out->addresses, false, (const uint8_t *)&v4->sin_addr);
         out->ttl_s = min_ttl(out->ttl_s, n->ai_ttl);
     }
     for (const struct ares_addrinfo_cname *n = q->found->cnames; n != NULL; n = n->next)
@@ -218,16 +236,16 @@ static bool read_query_result(const struct address_query *q, struct host_answer 
     return false;
 }
 
-static void read_result(const struct lookup *l, struct host_answer *out)
+static void read_result(const struct lookup *lookup, struct host_answer *out)
 {
-    *out = (struct host_answer){.addresses = l->in_file, .ttl_s = UINT32_MAX};
-    if (host_addresses_has_any(&l->in_file)) {
+    *out = (struct host_answer){.addresses = lookup->in_file, .ttl_s = UINT32_MAX};
+    if (host_addresses_has_any(&lookup->in_file)) {
         out->ttl_s = 0;
         return;
     }
-    out->is_v4_unknown = read_query_result(&l->v4, out);
-    out->is_v6_unknown = read_query_result(&l->v6, out);
-    out->reason = status_text(out->is_v6_unknown ? l->v6.status : l->v4.status);
+    out->is_v4_unknown = read_query_result(&lookup->v4, out);
+    out->is_v6_unknown = read_query_result(&lookup->v6, out);
+    out->reason = status_text(out->is_v6_unknown ? lookup->v6.status : lookup->v4.status);
 }
 
 static void log_transition(const struct resolver *r, const char *name, const char *reason,
@@ -249,20 +267,22 @@ static void log_transition(const struct resolver *r, const char *name, const cha
 static void deliver_results(struct resolver *r)
 {
     while (!list_is_empty(&r->completed)) {
-        struct lookup *l = CONTAINER_OF(r->completed.next, struct lookup, link);
+        struct lookup *lookup = CONTAINER_OF(r->completed.next, struct lookup, link);
         struct host_answer a;
         char name[HOST_NAME_LEN_MAX + 2];
-        list_remove(&l->link);
-        if (l->v4.status == ARES_EDESTRUCTION || l->v6.status == ARES_EDESTRUCTION) {
-            host_cache_requeue(r->hosts, l->host);
+        list_remove(&lookup->link);
+        bool is_cancelled = lookup->v4.status == ARES_EDESTRUCTION || lookup->v6.status == ARES_EDESTRUCTION;
+        if (is_cancelled) { /* The channel was closed. */
+            host_cache_requeue(r->hosts, lookup->host);
         } else {
-            read_result(l, &a);
-            strcpy(name, host_cache_name(l->host)); /* Copy the name, because host_cache_done may free the host. */
-            log_transition(r, name, a.reason, host_cache_done(r->hosts, l->host, &a, clock_mono_ms()));
+            read_result(lookup, &a);
+            strcpy(name, host_cache_name(lookup->host)); /* Copy the name, because host_cache_done may free the host. */
+            enum host_transition transition = host_cache_done(r->hosts, lookup->host, &a, clock_mono_ms());
+            log_transition(r, name, a.reason, transition);
         }
-        ares_freeaddrinfo(l->v4.found);
-        ares_freeaddrinfo(l->v6.found);
-        free(l);
+        ares_freeaddrinfo(lookup->v4.found);
+        ares_freeaddrinfo(lookup->v6.found);
+        free(lookup);
     }
 }
 
@@ -270,58 +290,67 @@ static void deliver_results(struct resolver *r)
 
 /* Returns true if the hosts file lists the name. Its entries then count as complete, as they do for other programs;
  * c-ares itself would query DNS for a missing address family. */
-static bool read_hosts_file(struct lookup *l, ares_channel ares)
+static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
     struct hostent *found;
     for (int i = 0; i < 2; i++) {
-        if (ares_gethostbyname_file(ares, host_cache_name(l->host), families[i], &found) != ARES_SUCCESS)
+        if (ares_gethostbyname_file(ares, host_cache_name(lookup->host), families[i], &found) != ARES_SUCCESS)
             continue;
         for (char **at = found->h_addr_list; *at != NULL; at++)
-            host_addresses_add(&l->in_file, i == 1, (const uint8_t *)*at);
+            host_addresses_add(&lookup->in_file, families[i] == AF_INET6, (const uint8_t *)*at);
         ares_free_hostent(found);
     }
-    return host_addresses_has_any(&l->in_file);
+    return host_addresses_has_any(&lookup->in_file);
 }
 
 /* Returns true if the channel has servers. Without any, c-ares 1.18 leaks memory on every query. */
 static bool has_servers(ares_channel ares)
 {
     struct ares_addr_node *all = NULL;
-    bool has_any = ares_get_servers(ares, &all) == ARES_SUCCESS && all != NULL;
+    int status = ares_get_servers(ares, &all);
+    bool has_any = status == ARES_SUCCESS && all != NULL;
     ares_free_data(all);
     return has_any;
 }
 
+/* Completes a lookup for which no query is sent. */
+static void skip_queries(struct lookup *lookup, int status)
+{
+    on_response(&lookup->v4, status, 0, NULL);
+    on_response(&lookup->v6, status, 0, NULL);
+}
+
+static void send_query(ares_channel ares, struct address_query *q, int family)
+{
+    const struct ares_addrinfo_hints hints = {
+        .ai_flags = ARES_AI_NOSORT, .ai_family = family, .ai_socktype = SOCK_STREAM};
+    ares_getaddrinfo(ares, host_cache_name(q->lookup->host), NULL, &hints, on_response, q);
+}
+
 static void start_lookup(struct resolver *r, struct host *host)
 {
-    static const struct ares_addrinfo_hints v4 = {.ai_flags = ARES_AI_NOSORT,
-                                                  .ai_family = AF_INET,
-                                                  .ai_socktype = SOCK_STREAM},
-                                            v6 = {.ai_flags = ARES_AI_NOSORT,
-                                                  .ai_family = AF_INET6,
-                                                  .ai_socktype = SOCK_STREAM};
-    struct lookup *l = calloc(1, sizeof(*l));
-    ares_channel ares = NULL;
-    if (l == NULL) {
+    struct lookup *lookup = calloc(1, sizeof(*lookup));
+    if (lookup == NULL) {
         host_cache_requeue(r->hosts, host);
         return;
     }
-    l->owner = r;
-    l->host = host;
-    l->n_pending = 2;
-    l->v4.lookup = l->v6.lookup = l;
-    list_push(&r->lookups, &l->link);
+    lookup->owner = r;
+    lookup->host = host;
+    lookup->n_pending = 2;
+    lookup->v4.lookup = lookup->v6.lookup = lookup;
+    list_push(&r->lookups, &lookup->link);
+    ares_channel ares = NULL;
     int status = channel_get(r, host_cache_name(host), &ares);
-    bool is_known = status == ARES_SUCCESS && read_hosts_file(l, ares);
-    if (status == ARES_SUCCESS && !is_known && !has_servers(ares))
-        status = ARES_ESERVFAIL;
-    if (status != ARES_SUCCESS || is_known) {
-        on_response(&l->v4, status, 0, NULL);
-        on_response(&l->v6, status, 0, NULL);
+    if (status != ARES_SUCCESS) {
+        skip_queries(lookup, status);
+    } else if (read_hosts_file(lookup, ares)) {
+        skip_queries(lookup, ARES_SUCCESS);
+    } else if (!has_servers(ares)) {
+        skip_queries(lookup, ARES_ESERVFAIL);
     } else {
-        ares_getaddrinfo(ares, host_cache_name(host), NULL, &v4, on_response, &l->v4);
-        ares_getaddrinfo(ares, host_cache_name(host), NULL, &v6, on_response, &l->v6);
+        send_query(ares, &lookup->v4, AF_INET);
+        send_query(ares, &lookup->v6, AF_INET6);
     }
 }
 
@@ -332,8 +361,9 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     const struct cares_socket *w = CONTAINER_OF(io, struct cares_socket, io);
     struct resolver *r = w->channel->owner;
     int fd = io->fd; /* Copied because c-ares may close the socket, which frees `io`. */
-    ares_process_fd(w->channel->ares, events & EV_READ ? fd : ARES_SOCKET_BAD,
-                    events & EV_WRITE ? fd : ARES_SOCKET_BAD);
+    ares_socket_t readable = (events & EV_READ) != 0 ? fd : ARES_SOCKET_BAD;
+    ares_socket_t writable = (events & EV_WRITE) != 0 ? fd : ARES_SOCKET_BAD;
+    ares_process_fd(w->channel->ares, readable, writable);
     deliver_results(r);
 }
 
@@ -346,20 +376,28 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     deliver_results(r);
 }
 
+/* Returns the time until a result must be delivered, a name is due, or a query times out. */
 static double sleep_s(const struct resolver *r)
 {
-    uint64_t next_ms = host_cache_next_ms(r->hosts), now_ms = clock_mono_ms();
-    double s = !list_is_empty(&r->completed) || next_ms <= now_ms ? 0.
-               : next_ms == UINT64_MAX                            ? SLEEP_MAX_S
-                                                                  : (double)(next_ms - now_ms) / 1e3;
-    struct timeval t;
-    for (size_t i = 0; !list_is_empty(&r->lookups) && i < r->table.n_routes; i++) {
-        if (r->channels[i].ares == NULL || ares_timeout(r->channels[i].ares, NULL, &t) == NULL)
+    uint64_t next_ms = host_cache_next_ms(r->hosts);
+    uint64_t now_ms = clock_mono_ms();
+    if (!list_is_empty(&r->completed) || next_ms <= now_ms)
+        return 0.;
+    double min_s = SLEEP_MAX_S;
+    if (next_ms != UINT64_MAX)
+        min_s = (double)(next_ms - now_ms) / 1e3;
+    if (list_is_empty(&r->lookups))
+        return min_s;
+    for (size_t i = 0; i < r->table.n_routes; i++) {
+        struct timeval timeout;
+        if (r->channels[i].ares == NULL)
             continue;
-        double ares_s = (double)t.tv_sec + (double)t.tv_usec / 1e6;
-        s = ares_s < s ? ares_s : s;
+        if (ares_timeout(r->channels[i].ares, NULL, &timeout) == NULL)
+            continue;
+        double timeout_s = (double)timeout.tv_sec + (double)timeout.tv_usec / 1e6;
+        min_s = MIN(min_s, timeout_s);
     }
-    return s;
+    return min_s;
 }
 
 static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
@@ -379,7 +417,9 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out)
 {
     struct resolver *r = calloc(1, sizeof(*r));
-    if (r == NULL || ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS) {
+    if (r == NULL)
+        return ERR_NOMEM;
+    if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS) {
         free(r);
         return ERR_NOMEM;
     }
