@@ -23,7 +23,7 @@
 struct route_builder {
     struct forwarding *forwarding;
     const struct sockets *sockets;
-    struct forward_options *o;
+    struct forward_options *options;
     uint32_t servers; /* Bit mask of the upstreams of the current section. */
     uint32_t named;   /* Bit mask of the upstreams, in all sections, that are configured only by host name. */
 };
@@ -35,64 +35,111 @@ struct own_address {
     bool is_own;
 };
 
+static size_t address_len(bool is_v6)
+{
+    return is_v6 ? 16 : 4;
+}
+
+static bool has_address(const struct forward_server *server, bool is_v6, const uint8_t *address)
+{
+    return server->is_v6 == is_v6 && memcmp(server->address, address, address_len(is_v6)) == 0;
+}
+
 static void on_own_address(void *arg, const struct config_network *network, const uint8_t *address)
 {
-    struct own_address *a = arg;
-    bool is_v6 = a->server->is_v6;
-    a->is_own |= network->is_v6 == is_v6 && memcmp(address, a->server->address, is_v6 ? 16 : 4) == 0;
+    struct own_address *search = arg;
+    if (has_address(search->server, network->is_v6, address))
+        search->is_own = true;
+}
+
+/* Returns true if an interface of this host has the server's address. */
+static bool is_on_this_host(const struct forward_server *server)
+{
+    struct own_address search = {.server = server};
+    if (netconf_networks(on_own_address, &search) != 0)
+        return false;
+    return search.is_own;
+}
+
+/* Returns true if a query to `server` would reach the listener. The IPv6 wildcard address also receives IPv4. */
+static bool reaches_listener(const struct forward_server *server, const struct config_listen *listener)
+{
+    if (listener->port != server->port)
+        return false;
+    if (has_address(server, listener->is_v6, listener->address))
+        return true;
+    bool receives_family = listener->is_v6 || !server->is_v6;
+    return receives_family && listen_is_wildcard(listener) && is_on_this_host(server);
 }
 
 static bool is_this_server(const struct sockets *s, const struct forward_server *server)
 {
-    struct own_address a = {.server = server};
-    for (size_t i = 0; i < s->n_dns; i++) {
-        const struct config_listen *at = &s->dns[i];
-        if (at->port != server->port || (at->is_v6 != server->is_v6 && !at->is_v6))
-            continue;
-        if (at->is_v6 == server->is_v6 && memcmp(at->address, server->address, at->is_v6 ? 16 : 4) == 0)
+    for (size_t i = 0; i < s->n_dns; i++)
+        if (reaches_listener(server, &s->dns[i]))
             return true;
-        if (listen_is_wildcard(at) && netconf_networks(on_own_address, &a) == 0 && a.is_own)
-            return true;
-    }
     return false;
 }
 
-static void add_server(struct route_builder *g, const struct forward_server *server, bool is_named)
+/* Returns the index of `server` among the `n` servers, or `n` if it is not there. */
+static size_t index_of(const struct forward_server *server, const struct forward_server *servers, size_t n)
 {
-    struct forward_options *o = g->o;
     size_t i = 0;
-    if (is_this_server(g->sockets, server))
-        return;
-    while (i < o->table.n_servers && memcmp(&o->table.servers[i], server, sizeof(*server)) != 0)
+    while (i < n && memcmp(&servers[i], server, sizeof(*server)) != 0)
         i++;
+    return i;
+}
+
+/* Adds an upstream to the current section, and to the table if it is new. `is_named` says that its address comes from a
+ * host name. */
+static void add_server(struct route_builder *builder, const struct forward_server *server, bool is_named)
+{
+    struct forward_table *table = &builder->options->table;
+    if (is_this_server(builder->sockets, server))
+        return;
+    size_t i = index_of(server, table->servers, table->n_servers);
     if (i == FORWARD_SERVERS_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason", "too many upstreams; only the first 32 are used",
                   NULL);
         return;
     }
     uint32_t bit = UINT32_C(1) << i;
-    if (i == o->table.n_servers) {
-        memcpy(&o->table.servers[o->table.n_servers++], server, sizeof(*server));
-        g->named |= bit;
+    if (i == table->n_servers) {
+        memcpy(&table->servers[i], server, sizeof(*server));
+        table->n_servers++;
+        builder->named |= bit;
     }
-    g->named &= is_named ? UINT32_MAX : ~bit;
-    g->servers |= bit;
+    if (!is_named)
+        builder->named &= ~bit;
+    builder->servers |= bit;
 }
 
+/* Reads the name servers of a resolv.conf file. Returns false, with an empty list, if it is unreadable. */
 static bool read_list(const char *path, struct forwarding_list *out)
 {
     memset(out, 0, sizeof(*out));
     int n = netconf_name_servers(path, out->servers, CONFIG_LIST_MAX);
-    out->n = n > 0 ? (size_t)n : 0;
-    return n >= 0;
+    if (n < 0)
+        return false;
+    out->n = (size_t)n;
+    return true;
 }
 
 static size_t count_own(const struct sockets *s, const struct forwarding_list *list)
 {
     size_t n = 0;
     for (size_t i = 0; i < list->n; i++)
-        n += is_this_server(s, &list->servers[i]);
+        if (is_this_server(s, &list->servers[i]))
+            n++;
     return n;
+}
+
+/* Returns true if `now` lists no other server, or if this server has taken the place of one that `before` lists. */
+static bool lists_all_of(const struct forwarding_list *list, const struct forwarding_list *other)
+{
+    for (size_t i = 0; i < other->n; i++)
+        if (index_of(&other->servers[i], list->servers, list->n) == list->n)
+            return false;
+    return true;
 }
 
 /* Returns true if `now` lists no other server, or if this server has taken the place of one that `before` lists. */
@@ -100,33 +147,29 @@ static bool is_switched(const struct sockets *s, const struct forwarding_list *b
                         const struct forwarding_list *now)
 {
     size_t n_own = count_own(s, now);
-    bool has_lost = false;
-    for (size_t i = 0; i < before->n; i++) {
-        size_t k = 0;
-        while (k < now->n && memcmp(&now->servers[k], &before->servers[i], sizeof(now->servers[k])) != 0)
-            k++;
-        has_lost |= k == now->n;
-    }
-    return n_own == now->n || (n_own > 0 && has_lost && count_own(s, before) == 0);
+    if (n_own == now->n)
+        return true;
+    bool is_newly_listed = n_own > 0 && count_own(s, before) == 0;
+    return is_newly_listed && !lists_all_of(now, before);
 }
 
 /* Pointing resolv.conf at this server removes the default upstreams from it, so the state directory has a copy. Adds
  * the servers of that copy after such a switch, and otherwise updates it. */
-static void keep_previous(struct route_builder *g, const struct forwarding_list *now)
+static void keep_previous(struct route_builder *builder, const struct forwarding_list *now)
 {
-    const struct config *c = g->forwarding->config;
-    struct forwarding_list *saved = &g->forwarding->saved;
+    const struct config *c = builder->forwarding->config;
+    struct forwarding_list *saved = &builder->forwarding->saved;
     char path[PATH_MAX];
     snprintf(path, sizeof(path), "%s/resolv.conf", c->server.state_dir);
     if (saved->n == 0 && !c->is_dev)
         (void)read_list(path, saved);
-    if (is_switched(g->sockets, saved, now)) {
+    if (is_switched(builder->sockets, saved, now)) {
         for (size_t i = 0; i < saved->n; i++)
-            add_server(g, &saved->servers[i], false);
-        if (g->servers != 0)
+            add_server(builder, &saved->servers[i], false);
+        if (builder->servers != 0)
             log_event(LOG_LEVEL_INFO, "upstreams_kept", "file", path, "impact",
                       "the previous upstreams stay in use; to change them, set [forward] upstreams", NULL);
-    } else if (g->forwarding->is_running && memcmp(saved, now, sizeof(*now)) != 0) {
+    } else if (builder->forwarding->is_running && memcmp(saved, now, sizeof(*now)) != 0) {
         memcpy(saved, now, sizeof(*now));
         if (!c->is_dev && netconf_save_name_servers(path, now->servers, now->n) != 0)
             log_event(LOG_LEVEL_WARN, "upstreams_not_saved", "file", path, "reason", strerror(errno), "impact",
@@ -134,51 +177,59 @@ static void keep_previous(struct route_builder *g, const struct forwarding_list 
     }
 }
 
-static void add_file(struct route_builder *g, const char *path)
+static void add_file(struct route_builder *builder, const char *path)
 {
-    const struct config_forward *root = forward_config(g->forwarding->config);
+    const struct config_forward *root = forward_config(builder->forwarding->config);
     struct forwarding_list list;
     if (!read_list(path, &list))
         log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
                   "cannot read this file, which is listed in [forward] upstreams", NULL);
-    if (root->n_upstreams == 1 && path == root->upstreams[0].file)
-        keep_previous(g, &list);
+    bool is_only_default = root->n_upstreams == 1 && path == root->upstreams[0].file; /* The same entry, not a copy. */
+    if (is_only_default)
+        keep_previous(builder, &list);
     for (size_t i = 0; i < list.n; i++)
-        add_server(g, &list.servers[i], false);
+        add_server(builder, &list.servers[i], false);
+}
+
+static void add_address(struct route_builder *builder, bool is_v6, const uint8_t *address, uint16_t port, bool is_named)
+{
+    struct forward_server server;
+    memset(&server, 0, sizeof(server)); /* Servers are compared with memcmp. */
+    server.is_v6 = is_v6;
+    server.port = port;
+    memcpy(server.address, address, address_len(is_v6));
+    add_server(builder, &server, is_named);
+}
+
+static const struct forwarding_host *find_host(const struct forwarding *f, const char *name)
+{
+    for (size_t i = 0; i < f->n_hosts; i++)
+        if (strcmp(f->hosts[i].name, name) == 0)
+            return &f->hosts[i];
+    return NULL;
 }
 
 /* Adds the addresses of an upstream that is configured by host name. Adds nothing until the name is resolved. */
-static void add_host(struct route_builder *g, const struct config_upstream *u)
+static void add_host(struct route_builder *builder, const struct config_upstream *upstream)
 {
-    size_t at = 0;
-    while (at < g->forwarding->n_hosts && strcmp(g->forwarding->hosts[at].name, u->host) != 0)
-        at++;
-    if (at == g->forwarding->n_hosts)
+    const struct forwarding_host *host = find_host(builder->forwarding, upstream->host);
+    if (host == NULL)
         return;
-    const struct host_addresses *a = host_cache_addresses(&g->forwarding->hosts[at].subscriber);
-    for (size_t i = 0; i < (size_t)a->n_v4 + a->n_v6; i++) {
-        struct forward_server server;
-        memset(&server, 0, sizeof(server));
-        server.port = u->port;
-        server.is_v6 = i >= a->n_v4;
-        memcpy(server.address, server.is_v6 ? a->v6[i - a->n_v4] : a->v4[i], server.is_v6 ? 16 : 4);
-        add_server(g, &server, true);
-    }
+    const struct host_addresses *addresses = host_cache_addresses(&host->subscriber);
+    for (size_t i = 0; i < addresses->n_v4; i++)
+        add_address(builder, false, addresses->v4[i], upstream->port, true);
+    for (size_t i = 0; i < addresses->n_v6; i++)
+        add_address(builder, true, addresses->v6[i], upstream->port, true);
 }
 
-static void add_upstream(struct route_builder *g, const struct config_upstream *u)
+static void add_upstream(struct route_builder *builder, const struct config_upstream *upstream)
 {
-    struct forward_server server;
-    memset(&server, 0, sizeof(server));
-    server.is_v6 = u->is_v6;
-    server.port = u->port;
-    memcpy(server.address, u->address, sizeof(server.address));
-    if (u->file[0] != '\0')
-        add_file(g, u->file);
-    else if (u->host[0] != '\0')
-        add_host(g, u);
+    if (upstream->file[0] != '\0')
+        add_file(builder, upstream->file);
+    else if (upstream->host[0] != '\0')
+        add_host(builder, upstream);
     else
-        add_server(g, &server, false);
+        add_address(builder, upstream->is_v6, upstream->address, upstream->port, false);
 }
 
 /* The default upstreams keep their order if they may know different names: if they come from a resolv.conf file, which
@@ -187,48 +238,53 @@ static bool is_ordered(const struct config_forward *root, const struct forward_t
 {
     size_t n_public = 0;
     for (size_t i = 0; i < t->n_servers; i++)
-        n_public += forward_server_is_public(&t->servers[i]);
-    return n_public < t->n_servers && (n_public > 0 || root->upstreams[0].file[0] != '\0');
+        if (forward_server_is_public(&t->servers[i]))
+            n_public++;
+    if (n_public == t->n_servers) /* Public resolvers all know the same names. */
+        return false;
+    bool is_from_file = root->upstreams[0].file[0] != '\0';
+    return is_from_file || n_public > 0;
 }
 
 /* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
-static void add_route(struct route_builder *g, const struct config_forward *section, uint32_t number)
+static void add_route(struct route_builder *builder, const struct config_forward *section, uint32_t number)
 {
-    struct forward_options *o = g->o;
+    struct forward_options *options = builder->options;
     char name[DNS_NAME_TEXT_MAX];
     bool has_host = false; /* A host name may not be resolved yet; resolution failures are logged elsewhere. */
-    if (o->table.n_routes == FORWARD_ROUTES_MAX) {
+    if (options->table.n_routes == FORWARD_ROUTES_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason",
                   "too many [forward DOMAIN] sections; only the first 63 are used", NULL);
         return;
     }
-    g->servers = 0;
+    builder->servers = 0;
     for (size_t i = 0; i < section->n_upstreams; i++) {
         has_host |= section->upstreams[i].host[0] != '\0';
-        add_upstream(g, &section->upstreams[i]);
+        add_upstream(builder, &section->upstreams[i]);
     }
-    if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
+    if (section->n_upstreams > 0 && builder->servers == 0 && !has_host) {
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
                   "no upstream other than this server itself is available; set [forward] upstreams", NULL);
     }
     /* Tables are compared with memcmp, so padding and the unused bytes of names must stay zero. */
-    struct forward_route *r = &o->table.routes[o->table.n_routes++];
-    r->domain.len = section->domain.len;
-    memcpy(r->domain.wire, section->domain.wire, r->domain.len);
-    r->remote_domain.len = section->remote_domain.len;
-    memcpy(r->remote_domain.wire, section->remote_domain.wire, r->remote_domain.len);
-    r->number = number;
-    r->servers = g->servers;
-    r->is_cluster = section->is_cluster;
-    r->is_ordered = number == 0 && is_ordered(section, &o->table);
+    struct forward_route *route = &options->table.routes[options->table.n_routes++];
+    route->domain.len = section->domain.len;
+    memcpy(route->domain.wire, section->domain.wire, route->domain.len);
+    route->remote_domain.len = section->remote_domain.len;
+    memcpy(route->remote_domain.wire, section->remote_domain.wire, route->remote_domain.len);
+    route->number = number;
+    route->servers = builder->servers;
+    route->is_cluster = section->is_cluster;
+    route->is_ordered = number == 0 && is_ordered(section, &options->table);
 }
 
+/* Returns true if all upstreams of the section are host names, or if it has none. */
 static bool has_only_hosts(const struct config_forward *section)
 {
-    size_t i = 0;
-    while (i < section->n_upstreams && section->upstreams[i].host[0] != '\0')
-        i++;
-    return i == section->n_upstreams;
+    for (size_t i = 0; i < section->n_upstreams; i++)
+        if (section->upstreams[i].host[0] == '\0')
+            return false;
+    return true;
 }
 
 /* Selects the upstreams that resolve host names. The default route omits upstreams configured by name, which could not
@@ -236,20 +292,21 @@ static bool has_only_hosts(const struct config_forward *section)
 static void build_resolver_routes(const struct route_builder *all, const struct config_forward *root,
                                   struct forward_options *out)
 {
-    struct route_builder g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
-    memcpy(out, all->o, sizeof(*out));
+    struct route_builder builder = {.forwarding = all->forwarding, .sockets = all->sockets, .options = out};
+    memcpy(out, all->options, sizeof(*out));
     bool has_root = out->table.n_routes > 0 && out->table.routes[0].domain.len == 1;
     if (!has_root && out->table.n_routes == FORWARD_ROUTES_MAX)
         return;
-    if (!has_root) {
-        memmove(&out->table.routes[1], &out->table.routes[0], out->table.n_routes++ * sizeof(out->table.routes[0]));
+    if (!has_root) { /* Insert an empty default route. */
+        memmove(&out->table.routes[1], &out->table.routes[0], out->table.n_routes * sizeof(out->table.routes[0]));
+        out->table.n_routes++;
         memset(&out->table.routes[0], 0, sizeof(out->table.routes[0]));
         out->table.routes[0].domain.len = 1;
     }
-    g.servers = out->table.routes[0].servers & ~all->named;
+    builder.servers = out->table.routes[0].servers & ~all->named;
     if (has_only_hosts(root))
-        add_file(&g, SYSTEM_FILE);
-    out->table.routes[0].servers = g.servers;
+        add_file(&builder, SYSTEM_FILE);
+    out->table.routes[0].servers = builder.servers;
 }
 
 /* ── access lists ── */
@@ -262,21 +319,36 @@ struct network_visitor {
 
 static void on_network(void *arg, const struct config_network *network, const uint8_t *address)
 {
-    struct network_visitor *v = arg;
-    v->is_full |= network->prefix_len > 0 && !v->add(v->list, network);
+    struct network_visitor *visitor = arg;
+    if (network->prefix_len == 0) /* It would admit every client. */
+        return;
+    if (!visitor->add(visitor->list, network))
+        visitor->is_full = true;
+}
+
+/* Adds the loopback networks and those of the host's interfaces. Returns false if the former do not fit, or if the
+ * latter cannot be listed. */
+static bool add_local_networks(struct network_visitor *visitor)
+{
+    static const struct config_network loopback = {.prefix_len = 8, .address = {127}};
+    static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
+    if (!visitor->add(visitor->list, &loopback))
+        return false;
+    if (!visitor->add(visitor->list, &loopback_v6))
+        return false;
+    return netconf_networks(on_network, visitor) == 0;
 }
 
 void forwarding_networks(const struct config_clients *c, networks_add *add, void *list)
 {
-    static const struct config_network loopback = {.prefix_len = 8, .address = {127}};
-    static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
-    struct network_visitor v = {.add = add, .list = list};
+    struct network_visitor visitor = {.add = add, .list = list};
     bool is_ok = true;
     if (c->has_local) /* Local networks go first, because they send the most queries. */
-        is_ok = add(list, &loopback) && add(list, &loopback_v6) && netconf_networks(on_network, &v) == 0;
+        is_ok = add_local_networks(&visitor);
     for (size_t i = 0; i < c->n; i++)
-        is_ok = add(list, &c->networks[i]) && is_ok;
-    if (v.is_full) {
+        if (!add(list, &c->networks[i]))
+            is_ok = false;
+    if (visitor.is_full) {
         log_event(LOG_LEVEL_WARN, "too_many_networks", "reason",
                   "this host has too many networks for an access list; the keyword local does not cover all of them",
                   NULL);
@@ -301,14 +373,14 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
 static void update_options(struct forwarding *f)
 {
     const struct config_forward *c = forward_config(f->config);
-    struct route_builder g = {.forwarding = f, .sockets = f->deps.sockets, .o = &f->options};
+    struct route_builder builder = {.forwarding = f, .sockets = f->deps.sockets, .options = &f->options};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)
-        add_route(&g, c, 0);
+        add_route(&builder, c, 0);
     for (size_t i = 0; i < c->n_domains; i++)
-        add_route(&g, &c->domains[i], (uint32_t)i + 1);
-    build_resolver_routes(&g, c, &resolver);
+        add_route(&builder, &c->domains[i], (uint32_t)i + 1);
+    build_resolver_routes(&builder, c, &resolver);
     f->options.timeout_ms = c->timeout_ms;
     f->options.tries = c->tries;
     f->options.has_random_case = c->has_random_case;
@@ -385,11 +457,11 @@ static void watch_host(struct forwarding *f, const char *name)
 static void watch_section(struct forwarding *f, const struct config_forward *section)
 {
     for (size_t i = 0; i < section->n_upstreams; i++) {
-        const struct config_upstream *u = &section->upstreams[i];
-        if (u->file[0] != '\0')
-            watch_file(f, u->file);
-        else if (u->host[0] != '\0')
-            watch_host(f, u->host);
+        const struct config_upstream *upstream = &section->upstreams[i];
+        if (upstream->file[0] != '\0')
+            watch_file(f, upstream->file);
+        else if (upstream->host[0] != '\0')
+            watch_host(f, upstream->host);
     }
 }
 

@@ -15,17 +15,33 @@
 #define ERRORS_MIN   5 /* Consecutive errors that mark an upstream as failing. Some names fail on any server. */
 #define TIMEOUTS_MIN 2 /* Consecutive timeouts that mark an upstream as failing. One may be packet loss. */
 
+static bool is_observed(const struct forward_health *h)
+{
+    return h->rtt_us != 0 || h->timeouts != 0;
+}
+
+/* Returns true if `a` has fewer consecutive failures than `b`, or as many and a lower round-trip time. */
+static bool is_healthier(const struct forward_health *a, const struct forward_health *b)
+{
+    uint32_t a_failures = a->timeouts + a->errors;
+    uint32_t b_failures = b->timeouts + b->errors;
+    if (a_failures != b_failures)
+        return a_failures < b_failures;
+    return a->rtt_us < b->rtt_us;
+}
+
+/* Returns the best observation that any worker has of the upstream. */
 static struct forward_health health(const struct forwarding *f, size_t server)
 {
     struct forward_health best = {.rtt_us = 0};
     bool is_loop = false;
     for (unsigned i = 0; i < f->n_workers; i++) {
         struct forward_health h = forward_health(f->workers[i], server);
-        bool is_known = h.rtt_us != 0 || h.timeouts != 0, is_first = best.rtt_us == 0 && best.timeouts == 0;
-        uint64_t failures = (uint64_t)h.timeouts + h.errors, fewest = (uint64_t)best.timeouts + best.errors;
-        if (is_known && (is_first || failures < fewest || (failures == fewest && h.rtt_us < best.rtt_us)))
-            best = h;
         is_loop |= h.is_loop;
+        if (!is_observed(&h))
+            continue;
+        if (!is_observed(&best) || is_healthier(&h, &best))
+            best = h;
     }
     best.is_loop = is_loop;
     return best;
@@ -58,7 +74,8 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
         counters_accumulate(&v.sum, forward_counters(f->workers[i]), sizeof(v.sum));
     for (size_t i = 0; i < v.n_upstreams; i++) {
         struct forward_health h = health(f, i);
-        v.upstreams[i] = (struct upstream_values){text_of(&f->options.table.servers[i], addresses[i]), state_of(&h), h};
+        text_of(&f->options.table.servers[i], addresses[i]);
+        v.upstreams[i] = (struct upstream_values){.address = addresses[i], .state = state_of(&h), .health = h};
     }
     const struct config_forward *c = forward_config(f->config);
     struct buf files;
@@ -89,20 +106,27 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
     buf_fini(&reason);
 }
 
-/* Combines all workers' observations of an upstream. Returns 1 if it is healthy, -1 if failing, and 0 if unknown. */
-static int classify(const struct forwarding *f, size_t server)
+enum upstream_verdict { UPSTREAM_UNKNOWN, UPSTREAM_HEALTHY, UPSTREAM_FAILING };
+
+/* Judges an upstream. It is healthy if it works for any worker. The failures of all workers add up. */
+static enum upstream_verdict classify(const struct forwarding *f, size_t server)
 {
-    uint64_t errors = 0, timeouts = 0;
+    uint64_t errors = 0;
+    uint64_t timeouts = 0;
     bool is_healthy = false;
     for (unsigned i = 0; i < f->n_workers; i++) {
         struct forward_health h = forward_health(f->workers[i], server);
         if (h.is_loop)
-            return -1;
+            return UPSTREAM_FAILING;
         is_healthy |= h.rtt_us > 0 && h.timeouts == 0 && h.errors == 0;
         errors += h.errors;
         timeouts += h.timeouts;
     }
-    return is_healthy ? 1 : errors >= ERRORS_MIN || timeouts >= TIMEOUTS_MIN ? -1 : 0;
+    if (is_healthy)
+        return UPSTREAM_HEALTHY;
+    if (errors >= ERRORS_MIN || timeouts >= TIMEOUTS_MIN)
+        return UPSTREAM_FAILING;
+    return UPSTREAM_UNKNOWN;
 }
 
 /* Logs once when all default upstreams are failing, and once when one of them recovers. */
@@ -111,17 +135,21 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     struct forwarding *f = timer->data;
     const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
     uint32_t servers = root != NULL ? root->servers : 0;
-    bool is_failing = servers != 0, is_healthy = false;
+    bool are_all_failing = servers != 0;
+    bool is_any_healthy = false;
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
-        int state = classify(f, (size_t)__builtin_ctz(rest));
-        is_failing &= state < 0;
-        is_healthy |= state > 0;
+        enum upstream_verdict verdict = classify(f, (size_t)__builtin_ctz(rest));
+        are_all_failing &= verdict == UPSTREAM_FAILING;
+        is_any_healthy |= verdict == UPSTREAM_HEALTHY;
     }
-    if (f->is_failing && is_healthy) {
+    if (f->is_failing && is_any_healthy) {
         log_event(LOG_LEVEL_INFO, "upstreams_recovered", NULL);
         f->is_failing = false;
     }
-    f->failed_polls = is_failing ? f->failed_polls + 1 : 0;
+    if (are_all_failing)
+        f->failed_polls++;
+    else
+        f->failed_polls = 0;
     if (!f->is_failing && f->failed_polls >= POLLS) {
         f->is_failing = true;
         log_failing(f, servers);

@@ -21,21 +21,23 @@
 #include "answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "dns/wire.h"
 #include "forward/wire.h"
 #include "net/acl.h"
 #include "net/sockopt.h"
 
+#define PREFIX_LEN    2 /* Bytes of the length that precedes a message over TCP. */
 #define RANDOM_WORDS  512
 #define RECEIVE_BATCH 32 /* Maximum datagrams read from one socket per callback, so that others do not starve. */
 
 struct upstream_stream { /* Buffers of a TCP connection to an upstream. */
-    uint8_t out[2 + FORWARD_QUERY_MAX];
+    uint8_t out[PREFIX_LEN + FORWARD_QUERY_MAX];
     uint16_t out_at, out_len;
-    uint8_t head[2]; /* Length prefix of the response. */
-    size_t in_at;    /* Bytes received, including the length prefix. */
-    uint8_t *in;
+    uint8_t head[PREFIX_LEN]; /* Length prefix of the response. */
+    size_t in_at;             /* Bytes received, including the length prefix. */
+    uint8_t *in;              /* The response; allocated once its length is known. */
 };
 
 struct upstream_socket {
@@ -77,12 +79,13 @@ static void arm_timer(struct forwarder *f)
         return;
     f->armed_ms = next_ms;
     ev_timer_stop(f->loop, &f->timer);
-    if (next_ms != UINT64_MAX) {
-        uint64_t now_ms = clock_mono_ms();
-        ev_now_update(f->loop);
-        ev_timer_set(&f->timer, next_ms > now_ms ? (double)(next_ms - now_ms) / 1e3 : 0, 0);
-        ev_timer_start(f->loop, &f->timer);
-    }
+    if (next_ms == UINT64_MAX)
+        return;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t delay_ms = MAX(next_ms, now_ms) - now_ms;
+    ev_now_update(f->loop);
+    ev_timer_set(&f->timer, (double)delay_ms / 1e3, 0);
+    ev_timer_start(f->loop, &f->timer);
 }
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
@@ -115,13 +118,15 @@ static socklen_t server_address(const struct forward_server *s, struct sockaddr_
 
 static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
 {
-    struct upstream_socket *p = CONTAINER_OF(io, struct upstream_socket, io);
-    struct forwarder *f = p->forwarder;
-    uint32_t sock = (uint32_t)(p - f->sockets), serial = p->serial;
-    if ((events & EV_ERROR) != 0)
+    struct upstream_socket *slot = CONTAINER_OF(io, struct upstream_socket, io);
+    struct forwarder *f = slot->forwarder;
+    uint32_t sock = (uint32_t)(slot - f->sockets);
+    uint32_t serial = slot->serial;
+    if ((events & EV_ERROR) != 0) /* on_send has failed. */
         forward_socket_failed(f->state, sock, clock_mono_ms());
-    for (int i = 0; i < RECEIVE_BATCH && p->serial == serial;
-         i++) { /* Stop if handling a response has closed the socket or reused its slot. */
+    for (int i = 0; i < RECEIVE_BATCH; i++) {
+        if (slot->serial != serial) /* The forwarder has closed the socket, and may have reused its slot. */
+            break;
         ssize_t n = recv(io->fd, f->packet, sizeof(f->packet), MSG_DONTWAIT);
         if (n >= 0)
             forward_receive(f->state, sock, f->packet, (size_t)n, clock_mono_ms());
@@ -133,96 +138,143 @@ static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
     arm_timer(f);
 }
 
-/* Writes the rest of the query. Returns false if the connection has failed. */
-static bool stream_write(struct upstream_socket *p)
+/* ── TCP: each step continues where the last one has stopped ── */
+
+enum stream_status { STREAM_PENDING, STREAM_COMPLETE, STREAM_FAILED };
+
+/* Returns the status after a send or recv that has transferred nothing and returned `n`. */
+static enum stream_status status_after(ssize_t n)
 {
-    struct upstream_stream *s = p->stream;
-    ssize_t n = send(p->io.fd, s->out + s->out_at, (size_t)(s->out_len - s->out_at), MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (n < 0)
-        return errno == EAGAIN || errno == EINTR;
-    s->out_at = (uint16_t)(s->out_at + n);
-    if (s->out_at == s->out_len) {
-        ev_io_stop(p->forwarder->loop, &p->io);
-        ev_io_set(&p->io, p->io.fd, EV_READ);
-        ev_io_start(p->forwarder->loop, &p->io);
-    }
-    return true;
+    bool is_temporary = n < 0 && (errno == EAGAIN || errno == EINTR);
+    return is_temporary ? STREAM_PENDING : STREAM_FAILED;
 }
 
-/* Reads the length prefix, then the response, and sets `*len` once it is complete. Returns false on failure. */
-static bool stream_read(struct upstream_socket *p, size_t *len)
+static enum stream_status write_query(struct upstream_socket *slot)
 {
-    struct upstream_stream *s = p->stream;
-    size_t needed = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
-    uint8_t *to = s->in_at < 2 ? s->head + s->in_at : s->in + s->in_at - 2;
-    ssize_t n = recv(p->io.fd, to, needed - s->in_at, MSG_DONTWAIT);
-    if (n <= 0)
-        return n < 0 && (errno == EAGAIN || errno == EINTR);
-    s->in_at += (size_t)n;
-    if (s->in_at == 2) {
-        s->in = malloc(wire_get16(s->head));
-        return s->in != NULL && wire_get16(s->head) > 0;
+    struct upstream_stream *stream = slot->stream;
+    ssize_t n = send(slot->io.fd, stream->out + stream->out_at, (size_t)(stream->out_len - stream->out_at),
+                     MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (n < 0)
+        return status_after(n);
+    stream->out_at = (uint16_t)(stream->out_at + n);
+    if (stream->out_at == stream->out_len) {
+        ev_io_stop(slot->forwarder->loop, &slot->io);
+        ev_io_set(&slot->io, slot->io.fd, EV_READ);
+        ev_io_start(slot->forwarder->loop, &slot->io);
     }
-    *len = s->in_at > 2 && s->in_at == needed ? needed - 2 : 0;
-    return true;
+    return STREAM_PENDING;
+}
+
+/* Reads the length of the response, and allocates its buffer. */
+static enum stream_status read_prefix(struct upstream_socket *slot)
+{
+    struct upstream_stream *stream = slot->stream;
+    ssize_t n = recv(slot->io.fd, stream->head + stream->in_at, PREFIX_LEN - stream->in_at, MSG_DONTWAIT);
+    if (n <= 0)
+        return status_after(n);
+    stream->in_at += (size_t)n;
+    if (stream->in_at < PREFIX_LEN)
+        return STREAM_PENDING;
+    size_t len = wire_get16(stream->head);
+    if (len == 0)
+        return STREAM_FAILED;
+    stream->in = malloc(len);
+    return stream->in != NULL ? STREAM_PENDING : STREAM_FAILED;
+}
+
+static enum stream_status read_response(struct upstream_socket *slot)
+{
+    struct upstream_stream *stream = slot->stream;
+    size_t received = stream->in_at - PREFIX_LEN;
+    size_t missing = wire_get16(stream->head) - received;
+    ssize_t n = recv(slot->io.fd, stream->in + received, missing, MSG_DONTWAIT);
+    if (n <= 0)
+        return status_after(n);
+    stream->in_at += (size_t)n;
+    return (size_t)n == missing ? STREAM_COMPLETE : STREAM_PENDING;
+}
+
+static enum stream_status continue_stream(struct upstream_socket *slot)
+{
+    if (slot->stream->out_at < slot->stream->out_len)
+        return write_query(slot);
+    if (slot->stream->in_at < PREFIX_LEN)
+        return read_prefix(slot);
+    return read_response(slot);
 }
 
 static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
 {
-    struct upstream_socket *p = CONTAINER_OF(io, struct upstream_socket, io);
-    struct forwarder *f = p->forwarder;
-    uint32_t sock = (uint32_t)(p - f->sockets);
-    size_t len = 0;
-    bool is_ok = p->stream->out_at < p->stream->out_len ? stream_write(p) : stream_read(p, &len);
-    if (len > 0) {
-        uint32_t serial = p->serial;
-        memcpy(f->packet, p->stream->in, len); /* forward_receive may close the socket and free its buffer. */
+    struct upstream_socket *slot = CONTAINER_OF(io, struct upstream_socket, io);
+    struct forwarder *f = slot->forwarder;
+    uint32_t sock = (uint32_t)(slot - f->sockets);
+    enum stream_status status = continue_stream(slot);
+    if (status == STREAM_COMPLETE) {
+        uint32_t serial = slot->serial;
+        size_t len = wire_get16(slot->stream->head);
+        memcpy(f->packet, slot->stream->in, len); /* forward_receive may close the socket and free its buffer. */
         forward_receive(f->state, sock, f->packet, len, clock_mono_ms());
-        is_ok = p->serial != serial; /* If the socket is still open, the response did not match the query. */
+        if (slot->serial == serial) /* The socket is still open, so the response did not match the query. */
+            status = STREAM_FAILED;
     }
-    if (!is_ok)
+    if (status == STREAM_FAILED)
         forward_socket_failed(f->state, sock, clock_mono_ms());
     arm_timer(f);
 }
 
 /* ── forward_callbacks ── */
 
+/* Returns a non-blocking socket that is connected or connecting to the upstream, or -1. */
+static int connect_to(const struct forward_server *server, int type)
+{
+    struct sockaddr_storage address;
+    socklen_t len = server_address(server, &address);
+    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return -1;
+    int rc = connect(fd, (struct sockaddr *)&address, len);
+    if (rc != 0 && errno != EINPROGRESS) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct forwarder *f = arg;
-    struct upstream_socket *p = &f->sockets[sock];
-    struct sockaddr_storage address;
-    socklen_t len = server_address(to, &address);
-    int type = (is_tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_NONBLOCK | SOCK_CLOEXEC;
-    int fd = socket(to->is_v6 ? AF_INET6 : AF_INET, type, 0);
-    p->stream = is_tcp ? calloc(1, sizeof(*p->stream)) : NULL;
-    if (fd < 0 || (is_tcp && p->stream == NULL) ||
-        (connect(fd, (struct sockaddr *)&address, len) != 0 && errno != EINPROGRESS)) {
-        if (fd >= 0)
-            close(fd);
-        free(p->stream);
-        p->stream = NULL;
+    struct upstream_socket *slot = &f->sockets[sock];
+    int fd = connect_to(to, is_tcp ? SOCK_STREAM : SOCK_DGRAM);
+    if (fd < 0)
         return false;
+    if (is_tcp) {
+        slot->stream = calloc(1, sizeof(*slot->stream));
+        if (slot->stream == NULL) {
+            close(fd);
+            return false;
+        }
+        ev_io_init(&slot->io, on_stream, fd, EV_WRITE);
+    } else {
+        ev_io_init(&slot->io, on_datagram, fd, EV_READ);
     }
-    ev_io_init(&p->io, is_tcp ? on_stream : on_datagram, fd, is_tcp ? EV_WRITE : EV_READ);
-    ev_set_priority(&p->io, EV_MINPRI); /* Queries for local names take priority. */
-    if (!is_tcp)
-        ev_io_start(f->loop, &p->io);
+    ev_set_priority(&slot->io, EV_MINPRI); /* Queries for local names take priority. */
+    if (!is_tcp)                           /* on_send starts the watcher of a TCP socket. */
+        ev_io_start(f->loop, &slot->io);
     return true;
 }
 
 static void on_close(void *arg, uint32_t sock)
 {
     struct forwarder *f = arg;
-    struct upstream_socket *p = &f->sockets[sock];
-    ev_io_stop(f->loop, &p->io);
-    close(p->io.fd);
-    p->io.fd = -1;
-    p->serial++;
-    if (p->stream != NULL) {
-        free(p->stream->in);
-        free(p->stream);
-        p->stream = NULL;
+    struct upstream_socket *slot = &f->sockets[sock];
+    ev_io_stop(f->loop, &slot->io);
+    close(slot->io.fd);
+    slot->io.fd = -1;
+    slot->serial++;
+    if (slot->stream != NULL) {
+        free(slot->stream->in);
+        free(slot->stream);
+        slot->stream = NULL;
     }
 }
 
@@ -230,15 +282,19 @@ static void on_close(void *arg, uint32_t sock)
 static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
 {
     struct forwarder *f = arg;
-    struct upstream_socket *p = &f->sockets[sock];
-    if (p->stream != NULL) { /* TCP: the query is sent once the connection is established. */
-        wire_put16(p->stream->out, (uint16_t)len);
-        memcpy(p->stream->out + 2, query, len);
-        p->stream->out_len = (uint16_t)(2 + len);
-        ev_io_start(f->loop, &p->io);
-    } else if (send(p->io.fd, query, len, MSG_DONTWAIT) < 0 && errno != EAGAIN && errno != ENOBUFS) {
-        ev_feed_event(f->loop, &p->io, EV_ERROR);
+    struct upstream_socket *slot = &f->sockets[sock];
+    if (slot->stream != NULL) { /* TCP: the query is sent once the connection is established. */
+        wire_put16(slot->stream->out, (uint16_t)len);
+        memcpy(slot->stream->out + PREFIX_LEN, query, len);
+        slot->stream->out_len = (uint16_t)(PREFIX_LEN + len);
+        ev_io_start(f->loop, &slot->io);
+        return;
     }
+    if (send(slot->io.fd, query, len, MSG_DONTWAIT) >= 0)
+        return;
+    bool is_congested = errno == EAGAIN || errno == ENOBUFS; /* The query is lost, and will be retried. */
+    if (!is_congested)
+        ev_feed_event(f->loop, &slot->io, EV_ERROR);
 }
 
 static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
@@ -295,7 +351,8 @@ static uint64_t on_random(void *arg)
         while (at < sizeof(f->random)) { /* getrandom blocks only at boot, until the kernel has entropy. */
             ssize_t n = getrandom((uint8_t *)f->random + at, sizeof(f->random) - at, 0);
             must(n >= 0 || errno == EINTR);
-            at += n > 0 ? (size_t)n : 0;
+            if (n > 0)
+                at += (size_t)n;
         }
         f->n_random = RANDOM_WORDS;
     }
@@ -311,6 +368,7 @@ static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, b
     return hash_bytes(address, is_v6 ? 16 : 4, f->key);
 }
 
+/* Returns the waiter that needs a destination, or NULL if the response is already in `item`. */
 static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp,
                              uint64_t now_ms)
 {
@@ -328,7 +386,9 @@ static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint
     uint32_t waiter;
     item->len = forward_submit(f->state, &q, now_ms, &waiter);
     arm_timer(f);
-    return item->len == 0 ? &f->waiters[waiter] : NULL;
+    if (item->len > 0)
+        return NULL;
+    return &f->waiters[waiter];
 }
 
 void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item,
@@ -343,9 +403,11 @@ void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, s
     w->fd = fd;
     w->peer_len = (uint8_t)h->msg_namelen;
     memcpy(&w->peer, h->msg_name, h->msg_namelen);
-    w->control_len = (uint8_t)(h->msg_control != NULL ? h->msg_controllen : 0);
-    if (w->control_len > 0)
+    w->control_len = 0;
+    if (h->msg_control != NULL) {
+        w->control_len = (uint8_t)h->msg_controllen;
         memcpy(w->control, h->msg_control, w->control_len);
+    }
 }
 
 void forwarder_submit_tcp(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
@@ -401,9 +463,12 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct que
         f->sockets[i].io.fd = -1;
     }
     f->waiters = calloc(outstanding, sizeof(*f->waiters));
-    if (f->waiters == NULL || forward_new(&callbacks, outstanding, clock_mono_ms(), &f->state) != 0) {
+    int rc = ERR_NOMEM;
+    if (f->waiters != NULL)
+        rc = forward_new(&callbacks, outstanding, clock_mono_ms(), &f->state);
+    if (rc != 0) {
         forwarder_free(f);
-        return ERR_NOMEM;
+        return rc;
     }
     *out = f;
     return 0;
