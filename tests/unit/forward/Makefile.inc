@@ -1,20 +1,38 @@
 unit_tests += \
 	tests/unit/forward/test_cache \
+	tests/unit/forward/test_cache_entries \
+	tests/unit/forward/test_chain \
 	tests/unit/forward/test_chase \
+	tests/unit/forward/test_delegation \
 	tests/unit/forward/test_failover \
 	tests/unit/forward/test_forward \
 	tests/unit/forward/test_loop \
 	tests/unit/forward/test_options \
-	tests/unit/forward/test_spoofing
+	tests/unit/forward/test_order \
+	tests/unit/forward/test_rename \
+	tests/unit/forward/test_spoofing \
+	tests/unit/forward/test_submit \
+	tests/unit/forward/test_upstream \
+	tests/unit/forward/test_wire
 
-upstreams = tests/unit/forward/upstreams.c tests/unit/forward/upstreams.h
+packets = tests/unit/forward/packets.c tests/unit/forward/packets.h
+upstreams = tests/unit/forward/upstreams.c tests/unit/forward/upstreams.h $(packets)
 
 tests_unit_forward_test_cache_SOURCES = tests/unit/forward/test_cache.c $(heap) $(upstreams)
 tests_unit_forward_test_cache_LDFLAGS = $(WRAP_HEAP)
+tests_unit_forward_test_cache_entries_SOURCES = tests/unit/forward/test_cache_entries.c $(heap) $(packets)
+tests_unit_forward_test_cache_entries_LDFLAGS = $(WRAP_HEAP)
+tests_unit_forward_test_chain_SOURCES = tests/unit/forward/test_chain.c $(upstreams)
 tests_unit_forward_test_chase_SOURCES = tests/unit/forward/test_chase.c $(upstreams)
+tests_unit_forward_test_delegation_SOURCES = tests/unit/forward/test_delegation.c $(upstreams)
 tests_unit_forward_test_failover_SOURCES = tests/unit/forward/test_failover.c $(upstreams)
 tests_unit_forward_test_forward_SOURCES = tests/unit/forward/test_forward.c $(heap) $(upstreams)
 tests_unit_forward_test_forward_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstreams)
-tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(upstreams)
 tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_fixture)
+tests_unit_forward_test_order_SOURCES = tests/unit/forward/test_order.c $(upstreams)
+tests_unit_forward_test_rename_SOURCES = tests/unit/forward/test_rename.c $(packets)
+tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(upstreams)
+tests_unit_forward_test_submit_SOURCES = tests/unit/forward/test_submit.c $(upstreams)
+tests_unit_forward_test_upstream_SOURCES = tests/unit/forward/test_upstream.c $(upstreams)
+tests_unit_forward_test_wire_SOURCES = tests/unit/forward/test_wire.c $(packets)

@@ -20,15 +20,53 @@ static void record_event(struct upstreams *u, const char *text, const char *suff
         buf_printf(&u->log, "%u %s%s\n", (unsigned)(u->now_ms - u->start_ms), text, suffix);
 }
 
+static void record_query(struct upstreams *u, const char *source, const uint8_t *query, size_t len)
+{
+    char text[400] = "";
+    if (u->is_verbose)
+        snprintf(text, sizeof(text), " %s", packet_query_text(query, len));
+    record_event(u, source, text);
+}
+
+void upstreams_script(struct upstreams *u, char source, const char *question, const char *response)
+{
+    assert_true(u->n_scripts < UPSTREAM_SCRIPTS);
+    struct upstream_script *script = &u->scripts[u->n_scripts++];
+    script->source = source;
+    snprintf(script->question, sizeof(script->question), "%s ", question);
+    script->response = strdup(response);
+}
+
+/* Returns the response from the latest script whose question begins the text of the query, or NULL. */
+static const struct packet *scripted_response(const struct upstreams *u, char source, const uint8_t *query, size_t len)
+{
+    char text[400];
+    if (u->n_scripts == 0)
+        return NULL;
+    snprintf(text, sizeof(text), "%s ", packet_query_text(query, len));
+    for (size_t i = u->n_scripts; i > 0; i--) {
+        const struct upstream_script *script = &u->scripts[i - 1];
+        if (script->source != source || strncmp(text, script->question, strlen(script->question)) != 0)
+            continue;
+        struct packet *response = packet_respond(query, script->response);
+        dns_set_flags(response->bytes, dns_flags(query) & (DNS_RD | DNS_CD));
+        return response;
+    }
+    return NULL;
+}
+
 /* ── forwarder callbacks ── */
 
 static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct upstreams *u = arg;
-    assert_false(u->sockets[sock].is_open);
+    assert_true(sock < FORWARD_SOCKETS_MAX && !u->sockets[sock].is_open);
+    assert_int_equal(to->port, 53);
+    if (u->cannot_open)
+        return false;
     u->sockets[sock].is_open = true;
     u->sockets[sock].is_tcp = is_tcp;
-    u->sockets[sock].server = (uint8_t)(to->address[3] - 1);
+    u->sockets[sock].server = (uint8_t)(to->address[to->is_v6 ? 15 : 3] - 1);
     u->n_opened++;
     u->n_open++;
     return true;
@@ -48,9 +86,10 @@ static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
     struct upstreams *u = arg;
     uint8_t server = u->sockets[sock].server;
     const struct upstream *s = &u->servers[server];
-    char name[2] = {(char)('a' + server)};
+    char name[8];
+    snprintf(name, sizeof(name), "%c%s", 'a' + server, u->sockets[sock].is_tcp ? "+tcp" : "");
     assert_true(u->sockets[sock].is_open && u->n_queries < UPSTREAM_SENDS && len <= sizeof(u->queries[0].bytes));
-    record_event(u, name, u->sockets[sock].is_tcp ? "+tcp" : "");
+    record_query(u, name, query, len);
     struct upstream_query *q = &u->queries[u->n_queries++];
     *q = (struct upstream_query){.at_ms = s->is_unresponsive ? UINT64_MAX : u->now_ms + s->delay_ms,
                                  .sock = sock,
@@ -80,17 +119,43 @@ static void on_response(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 
 static size_t on_local_answer(void *arg, struct forward_local *q)
 {
-    const struct upstreams *u = arg;
-    record_event(arg, "own", "");
-    assert_true(u->may_recurse || (wire_get16(q->packet + 2) & DNS_RD) == 0);
-    wire_put16(q->packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
+    struct upstreams *u = arg;
+    record_query(u, "own", q->packet, q->len);
+    u->local_query = *q;
+    if (q->client.len > 0)
+        memcpy(u->local_client, q->client.address, q->client.len);
+    const struct packet *scripted = scripted_response(u, UPSTREAM_LOCAL, q->packet, q->len);
+    if (scripted != NULL) {
+        memcpy(q->packet, scripted->bytes, scripted->len);
+        return scripted->len;
+    }
+    assert_true(u->may_recurse || !dns_has_flag(q->packet, DNS_RD));
+    if (u->fails_over_locally && dns_has_flag(q->packet, DNS_RD)) {
+        q->failover = (struct failover_list){.clusters = {1}, .ttl_s = 5, .apex_len = packet_name(u->local_domain).len};
+        return 0;
+    }
+    wire_put16(q->packet + DNS_FLAGS_AT, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
     return u->has_no_local_response ? 0 : q->len;
 }
 
-static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
+static enum forward_place on_locate(void *arg, const uint8_t *wire, size_t len)
 {
     const struct upstreams *u = arg;
-    return u->local_name != NULL && strcmp((const char *)name, u->local_name) == 0 ? PLACE_LOCAL : PLACE_OUTSIDE;
+    const struct forward_route *route = forward_route_find(&u->o.table, wire, len);
+    if (u->local_domain == NULL || (route != NULL && route->is_cluster))
+        return PLACE_OUTSIDE;
+    const struct dns_name domain = packet_name(u->local_domain);
+    struct dns_name name = {.len = (uint8_t)len};
+    memcpy(name.wire, wire, len);
+    if (dns_name_is_under(&name, &domain))
+        return PLACE_LOCAL;
+    return dns_name_is_under(&domain, &name) ? PLACE_ANCESTOR : PLACE_OUTSIDE;
+}
+
+static size_t on_nsid(void *arg, uint8_t *out, size_t cap)
+{
+    memcpy(out, "\0\3\0\4node", 8);
+    return 8;
 }
 
 static uint64_t on_random(void *arg)
@@ -119,6 +184,7 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
                                                 .reply = on_response,
                                                 .answer_locally = on_local_answer,
                                                 .locate = on_locate,
+                                                .nsid = on_nsid,
                                                 .random = on_random};
     assert_int_equal(forward_new(&callbacks, outstanding, u->now_ms, &u->forward), 0);
     forward_configure(u->forward, &u->o, u->now_ms);
@@ -128,6 +194,28 @@ void upstreams_fini(struct upstreams *u)
 {
     forward_free(u->forward);
     buf_fini(&u->log);
+    for (size_t i = 0; i < u->n_scripts; i++)
+        free(u->scripts[i].response);
+}
+
+void upstreams_configure(struct upstreams *u)
+{
+    forward_configure(u->forward, &u->o, u->now_ms);
+}
+
+struct forward_route *upstreams_route(struct upstreams *u, const char *domain, const char *servers)
+{
+    struct forward_table *table = &u->o.table;
+    struct forward_route *route = &table->routes[table->n_routes];
+    *route = (struct forward_route){.domain = packet_name(domain), .number = (uint32_t)table->n_routes};
+    table->n_routes++;
+    for (const char *letter = servers; *letter != '\0'; letter++)
+        route->servers |= UINT32_C(1) << (*letter - 'a');
+    for (; route->servers >> table->n_servers != 0; table->n_servers++)
+        table->servers[table->n_servers] =
+            (struct forward_server){.address = {192, 0, 2, (uint8_t)(table->n_servers + 1)}, .port = 53};
+    upstreams_configure(u);
+    return route;
 }
 
 size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512])
@@ -153,16 +241,17 @@ size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8
     return (size_t)(w.at - out);
 }
 
-size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
-                               uint64_t client)
+static size_t submit(struct upstreams *u, const char *name, uint8_t *packet, size_t len, size_t cap, bool is_tcp,
+                     uint64_t client)
 {
     uint32_t waiter = UINT32_MAX;
     struct forward_request q = {.packet = packet,
                                 .len = len,
-                                .cap = DNS_UDP_MAX,
+                                .cap = cap,
                                 .client = client,
                                 .is_tcp = is_tcp,
                                 .address = u->client,
+                                .has_no_ra = u->has_no_ra,
                                 .may_recurse = u->may_recurse,
                                 .is_partial = u->is_partial,
                                 .failover = u->failover};
@@ -170,6 +259,40 @@ size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *p
     if (len == 0 && waiter < 64)
         snprintf(u->qnames[waiter], sizeof(u->qnames[0]), "%s", name);
     return len;
+}
+
+size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
+                               uint64_t client)
+{
+    return submit(u, name, packet, len, DNS_UDP_MAX, is_tcp, client);
+}
+
+bool upstreams_resolve(struct upstreams *u, const char *query, uint64_t ms)
+{
+    const struct packet *p = packet_query(query);
+    uint8_t question[FORWARD_QUERY_MAX];
+    size_t question_end = p->question_end;
+    memcpy(question, p->bytes, question_end);
+    char name[sizeof(u->qnames[0])] = "";
+    if (strcspn(query, " ") < sizeof(name))
+        memcpy(name, query, strcspn(query, " "));
+    bool is_tcp = strstr(query, " tcp") != NULL;
+    memcpy(u->response, p->bytes, p->len);
+    u->response_len = submit(u, name, u->response, p->len, is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX, is_tcp, 1);
+    bool is_immediate = u->response_len > 0;
+    upstreams_run(u, ms);
+    if (u->response_len > 0) {
+        assert_memory_equal(u->response, question, sizeof(uint16_t));
+        assert_memory_equal(u->response + DNS_HEADER_LEN, question + DNS_HEADER_LEN, question_end - DNS_HEADER_LEN);
+    }
+    return is_immediate;
+}
+
+const char *upstreams_response_text(const struct upstreams *u)
+{
+    if (u->response_len == 0)
+        return "none";
+    return packet_text(u->response, u->response_len);
 }
 
 size_t upstreams_submit(struct upstreams *u, const char *name, uint64_t client)
@@ -230,6 +353,11 @@ static void respond(struct upstreams *u, struct upstream_query *q)
             forward_socket_failed(u->forward, q->sock, u->now_ms);
         return;
     }
+    const struct packet *scripted = scripted_response(u, (char)('a' + q->server), q->bytes, q->len);
+    if (scripted != NULL) {
+        upstreams_inject(u, q, scripted->bytes, scripted->len + s->padding);
+        return;
+    }
     memset(packet, 0, sizeof(packet));
     memcpy(packet, q->bytes, q->len);
     wire_put16(packet + 2, (uint16_t)(DNS_QR | wire_get16(packet + 2) | s->rcode));
@@ -257,12 +385,6 @@ void upstreams_run(struct upstreams *u, uint64_t ms)
         while (forward_next_ms(u->forward) <= u->now_ms)
             forward_tick(u->forward, u->now_ms);
     }
-}
-
-void upstreams_expect(struct upstreams *u, const char *lines)
-{
-    assert_string_equal(buf_cstr(&u->log), lines);
-    buf_reset(&u->log);
 }
 
 uint64_t upstreams_count(_Atomic const uint64_t *counter)

@@ -3,7 +3,10 @@
  *
  *     0 a              a query was sent to upstream a ("a+tcp" if over TCP)
  *     20 www NOERROR   the client that queried www received this RCODE
- *     0 own            failover used the local response, which contains no instances */
+ *     0 own            failover used the local response, which contains no instances
+ *
+ * Upstream a has the address 192.0.2.1 or 2001:db8::1, b the next one, and so on. Those that no route lists can serve
+ * as the servers of delegated zones. upstreams_script sets the response of a source to one question. */
 #ifndef TESTS_UNIT_FORWARD_UPSTREAMS_H
 #define TESTS_UNIT_FORWARD_UPSTREAMS_H
 
@@ -12,9 +15,12 @@
 #include "base/rng.h"
 #include "dns/query.h"
 #include "forward/forward.h"
+#include "tests/unit/forward/packets.h"
 
-#define UPSTREAMS      3
-#define UPSTREAM_SENDS 8192 /* Maximum number of upstream queries per test. */
+#define UPSTREAMS        40
+#define UPSTREAM_SCRIPTS 64
+#define UPSTREAM_LOCAL   'L'  /* The source that stands for local data. */
+#define UPSTREAM_SENDS   8192 /* Maximum number of upstream queries per test. */
 
 struct upstream {
     bool is_unresponsive, is_closed; /* The upstream drops queries; its port is closed. */
@@ -41,6 +47,12 @@ struct upstream_query {
     uint8_t bytes[300];
 };
 
+struct upstream_script {
+    char source;
+    char question[300];
+    char *response; /* Allocated. */
+};
+
 struct upstreams {
     struct forward *forward;
     struct forward_options o;
@@ -58,12 +70,20 @@ struct upstreams {
     struct buf log;
     uint8_t response[DNS_TCP_MAX]; /* The last response sent to a client. */
     size_t response_len;
-    char qnames[64][32];                  /* Query names of the first 64 waiter slots. */
-    bool is_quiet;                        /* Disables the event log. */
-    uint16_t local_rcode;                 /* RCODE of the local response during failover. */
-    bool has_no_local_response;           /* Simulates a name that a reload has just made remote. */
-    bool may_recurse, is_partial;         /* Copied to subsequent requests. */
-    const char *local_name;               /* The only local name, in wire format, or NULL. */
+    char qnames[64][32];              /* Query names of the first 64 waiter slots. */
+    bool is_quiet;                    /* Disables the event log. */
+    uint16_t local_rcode;             /* RCODE of the local response during failover. */
+    bool has_no_local_response;       /* Simulates a name that a reload has just made remote. */
+    bool may_recurse, is_partial;     /* Copied to subsequent requests. */
+    bool has_no_ra;                   /* Copied to subsequent requests. */
+    bool is_verbose;                  /* Logs the text of each query. */
+    bool cannot_open;                 /* Opening a socket fails. */
+    bool fails_over_locally;          /* Local data sends unscripted queries with RD to the cluster with number 1. */
+    const char *local_domain;         /* The only local domain, or NULL. */
+    struct forward_local local_query; /* The latest query for local data; its pointers may be invalid. */
+    uint8_t local_client[16];         /* The client address of that query. */
+    struct upstream_script scripts[UPSTREAM_SCRIPTS];
+    size_t n_scripts;
     struct cookie_client client;          /* Cookie secrets and client address for subsequent queries. */
     const struct failover_list *failover; /* If set, subsequent queries fail over to these clusters. */
 };
@@ -75,14 +95,26 @@ void upstreams_fini(struct upstreams *u);
 size_t upstreams_submit(struct upstreams *u, const char *name, uint64_t client);
 size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
                                uint64_t client);
+/* Sets the response of a source, 'a' to 'z' or UPSTREAM_LOCAL, to a question such as "www.example A". */
+void upstreams_script(struct upstreams *u, char source, const char *question, const char *response);
+/* Adds a route, and applies the options. `servers` is a string such as "bc". Returns the route. */
+struct forward_route *upstreams_route(struct upstreams *u, const char *domain, const char *servers);
+void upstreams_configure(struct upstreams *u); /* Applies u->o. */
+/* Submits a query in the text of packets.h, over TCP if it has the word tcp, and then advances time by `ms`. Returns
+ * true if the response was immediate. */
+bool upstreams_resolve(struct upstreams *u, const char *query, uint64_t ms);
+/* Asserts that the latest query of upstreams_resolve has been answered with this response. */
+#define upstreams_expect_response(u, text) assert_string_equal(upstreams_response_text(u), text)
+const char *upstreams_response_text(const struct upstreams *u); /* Returns "none" if there is no response. */
 /* Builds a query and returns its length. Adds an OPT record unless `udp_size` is 0. */
 size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512]);
 /* Advances virtual time by `ms`, delivering responses and running timers. */
 void upstreams_run(struct upstreams *u, uint64_t ms);
 /* Asserts that the event log equals `lines`, then clears the log. */
-void upstreams_expect(struct upstreams *u, const char *lines);
+#define upstreams_expect(u, lines) (assert_string_equal(buf_cstr(&(u)->log), lines), buf_reset(&(u)->log))
 /* Delivers `packet` to the socket from which the query `to` was sent. */
 void upstreams_inject(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len);
 uint64_t upstreams_count(_Atomic const uint64_t *counter);
+#define upstreams_counter(u, name) upstreams_count(&forward_counters((u)->forward)->name)
 
 #endif
