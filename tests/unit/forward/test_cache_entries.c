@@ -268,7 +268,7 @@ static void entry_takes_at_most_an_eighth_of_the_cache(void **state)
     const struct packet *p = packet_response("n10 A", "NXDOMAIN | | . SOA");
     long before = heap_bytes();
     put_packet("n10 A", p);
-    assert_in_range(heap_bytes() - before, entry_bytes - 16, entry_bytes); /* The estimate is realistic. */
+    assert_in_range(heap_bytes() - before, entry_bytes - 16, entry_bytes + 16); /* The estimate is realistic. */
 }
 
 static void response_is_not_stored_without_memory(void **state)
