@@ -3,6 +3,7 @@ sim_tests = \
 	tests/sim/test_cluster \
 	tests/sim/test_cluster_checks \
 	tests/sim/test_cluster_failover \
+	tests/sim/test_cluster_node \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
 	tests/sim/test_failover \
@@ -12,7 +13,7 @@ sim_tests = \
 	tests/sim/test_registry_shared
 check_PROGRAMS += $(sim_tests)
 TESTS += $(sim_tests)
-EXTRA_DIST += tests/sim/cluster tests/sim/registry
+EXTRA_DIST += tests/sim/cluster tests/sim/cluster_node tests/sim/registry
 
 tests_sim_test_registry_SOURCES = tests/sim/test_registry.c $(heap) tests/sim/transcript.c \
 	tests/sim/transcript.h $(registry_fixture)
@@ -31,6 +32,13 @@ tests_sim_test_region_loss_LDADD = $(PURE_LIBS)
 
 tests_sim_test_etcd_model_SOURCES = tests/sim/test_etcd_model.c $(etcd_model_sources)
 tests_sim_test_etcd_model_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
+
+# One node with a scripted etcd and scripted peers; see tests/sim/lone_node.h
+tests_sim_test_cluster_node_SOURCES = tests/sim/test_cluster_node.c tests/sim/lone_node.c tests/sim/lone_node.h \
+	tests/sim/scripted_etcd.c tests/sim/scripted_etcd.h tests/sim/trace.c tests/sim/trace.h tests/sim/transcript.c \
+	tests/sim/transcript.h tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h $(heap)
+tests_sim_test_cluster_node_LDADD = $(PURE_LIBS)
+tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP)
 
 # Cluster simulations; see tests/sim/simulation.h
 simulation_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \
