@@ -159,7 +159,7 @@ static void enqueue(struct confirmer *c, struct instance *i, const struct event 
     x->is_early = is_early;
     x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
     x->may_move = may_move(c, i);
-    if (c->batch_ms <= c->ctx->now_ms)
+    if (context_is_due(c->ctx, c->batch_ms))
         c->batch_ms = context_due_in(c->ctx, BATCH_MS);
     map_insert(&c->confirmations, &x->by_check, check_fingerprint);
     fair_push(x->share, &x->link);
