@@ -128,6 +128,8 @@ int server_store_select(struct server *s) MUST_CHECK; /* selects the store and c
 /* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
+/* Returns the path of the file that holds the registry, or "" for a memory store and a shared store. */
+const char *server_store_file(const struct server *s);
 void server_restore_health(struct server *s); /* restores the health of static instances once they are all loaded */
 void server_store_close(struct server *s);    /* waits for pending writes */
 void server_store_free(struct server *s);

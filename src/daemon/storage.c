@@ -72,6 +72,13 @@ int server_store_open(struct server *s, struct err *e)
     return s->store_vtable->open(s->store_path, main_loop_wake, s->main_loop, &s->store, e);
 }
 
+const char *server_store_file(const struct server *s)
+{
+    if (!s->store_vtable->is_durable || s->store_path == NULL)
+        return "";
+    return s->store_path;
+}
+
 void server_store_close(struct server *s)
 {
     if (s->store != NULL && !s->store_vtable->is_shared)

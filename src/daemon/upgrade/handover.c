@@ -18,6 +18,7 @@
 #define RECEIVE_TIMEOUT_S 60 /* long enough for the old process to save a million instances */
 #define CONNECT_TIMEOUT_S 5  /* time to wait for room in the listen backlog */
 
+/* Builds the abstract address, whose path starts with a NUL byte. Returns its length. */
 static socklen_t socket_name(const char *at, struct sockaddr_un *out)
 {
     *out = (struct sockaddr_un){.sun_family = AF_UNIX};
@@ -25,10 +26,13 @@ static socklen_t socket_name(const char *at, struct sockaddr_un *out)
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)n);
 }
 
+/* Returns true if the peer runs as root or as `self`. Stores its credentials in `peer`. */
 static bool is_peer_trusted(int fd, uid_t self, struct ucred *peer)
 {
     socklen_t len = sizeof(*peer);
-    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) == 0 && (peer->uid == 0 || peer->uid == self);
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) != 0)
+        return false;
+    return peer->uid == 0 || peer->uid == self;
 }
 
 int handover_listen(const char *at)
@@ -36,7 +40,9 @@ int handover_listen(const char *at)
     struct sockaddr_un name;
     socklen_t len = socket_name(at, &name);
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && (bind(fd, (struct sockaddr *)&name, len) != 0 || listen(fd, 1) != 0)) {
+    if (fd < 0)
+        return -1;
+    if (bind(fd, (struct sockaddr *)&name, len) != 0 || listen(fd, 1) != 0) {
         int error = errno;
         close(fd);
         errno = error;
@@ -49,32 +55,47 @@ int handover_accept(int listener, pid_t *pid)
 {
     struct ucred peer;
     int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (fd >= 0 && !is_peer_trusted(fd, geteuid(), &peer)) {
+    if (fd < 0)
+        return -1;
+    if (!is_peer_trusted(fd, geteuid(), &peer)) {
         close(fd);
         return -1;
     }
-    *pid = fd >= 0 ? peer.pid : 0;
+    *pid = peer.pid;
     return fd;
+}
+
+/* Sets the timeouts of `fd` and connects it. Returns 0, or -1 with errno set. */
+static int connect_with_timeouts(int fd, const char *at)
+{
+    const struct timeval receive_timeout = {.tv_sec = RECEIVE_TIMEOUT_S};
+    const struct timeval connect_timeout = {.tv_sec = CONNECT_TIMEOUT_S};
+    struct sockaddr_un name;
+    socklen_t len = socket_name(at, &name);
+    if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &receive_timeout, sizeof(receive_timeout)) != 0)
+        return -1;
+    if (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &connect_timeout, sizeof(connect_timeout)) != 0)
+        return -1;
+    return connect(fd, (struct sockaddr *)&name, len);
 }
 
 int handover_connect(const char *at, uid_t self, int *fd, struct err *e)
 {
-    struct sockaddr_un name;
-    struct ucred peer;
-    const struct timeval receive_timeout = {.tv_sec = RECEIVE_TIMEOUT_S},
-                         connect_timeout = {.tv_sec = CONNECT_TIMEOUT_S};
-    socklen_t len = socket_name(at, &name);
     *fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_RCVTIMEO, &receive_timeout, sizeof(receive_timeout)) == 0 &&
-        setsockopt(*fd, SOL_SOCKET, SO_SNDTIMEO, &connect_timeout, sizeof(connect_timeout)) == 0 &&
-        connect(*fd, (struct sockaddr *)&name, len) == 0) {
-        bool is_allowed = is_peer_trusted(*fd, self, &peer) && (geteuid() == 0 || geteuid() == peer.uid);
-        return is_allowed ? 0
-                          : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user", at,
-                                    (unsigned)peer.uid);
+    if (*fd < 0 || connect_with_timeouts(*fd, at) != 0) {
+        int rc = errno == ECONNREFUSED ? ERR_NOTFOUND : ERR_IO;
+        const char *reason = strerror(errno);
+        if (errno == EAGAIN)
+            reason = "connection timed out";
+        return err_set(e, rc, "cannot connect to the running server on %s: %s", at, reason);
     }
-    return err_set(e, errno == ECONNREFUSED ? ERR_NOTFOUND : ERR_IO, "cannot connect to the running server on %s: %s",
-                   at, errno == EAGAIN ? "connection timed out" : strerror(errno));
+    struct ucred server = {.uid = (uid_t)-1};
+    bool trusts_server = is_peer_trusted(*fd, self, &server);
+    bool is_trusted_by_server = geteuid() == 0 || geteuid() == server.uid;
+    if (!trusts_server || !is_trusted_by_server)
+        return err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user", at,
+                       (unsigned)server.uid);
+    return 0;
 }
 
 /* ── messages ── */
@@ -93,12 +114,16 @@ int handover_send(int fd, const struct handover_message *m)
         c->cmsg_len = CMSG_LEN(m->n_fds * sizeof(int));
         memcpy(CMSG_DATA(c), m->fds, m->n_fds * sizeof(int));
     }
-    return sendmsg(fd, &h, MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
+    if (sendmsg(fd, &h, MSG_NOSIGNAL) < 0)
+        return ERR_IO;
+    return 0;
 }
 
 int handover_send_text(int fd, const char *text)
 {
-    return send(fd, text, strlen(text), MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
+    if (send(fd, text, strlen(text), MSG_NOSIGNAL) < 0)
+        return ERR_IO;
+    return 0;
 }
 
 int handover_receive(int fd, struct handover_message *m)
@@ -108,8 +133,10 @@ int handover_receive(int fd, struct handover_message *m)
     struct msghdr h = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof(control)};
     ssize_t n = recvmsg(fd, &h, MSG_CMSG_CLOEXEC);
     m->n_fds = 0;
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return ERR_MORE;
     if (n <= 0)
-        return n < 0 && (errno == EAGAIN || errno == EINTR) ? ERR_MORE : ERR_IO;
+        return ERR_IO;
     m->text[n] = '\0';
     struct cmsghdr *c = CMSG_FIRSTHDR(&h);
     if (c != NULL && c->cmsg_level == SOL_SOCKET && c->cmsg_type == SCM_RIGHTS) {
@@ -117,4 +144,12 @@ int handover_receive(int fd, struct handover_message *m)
         memcpy(m->fds, CMSG_DATA(c), m->n_fds * sizeof(int));
     }
     return 0;
+}
+
+const char *handover_arguments(const struct handover_message *m, const char *word)
+{
+    size_t len = strlen(word);
+    if (strncmp(m->text, word, len) != 0 || m->text[len] != ' ')
+        return NULL;
+    return m->text + len + 1;
 }

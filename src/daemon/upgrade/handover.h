@@ -12,8 +12,20 @@
 #define HANDOVER_TEXT_MAX 4352 /* room for a path and a few short fields */
 #define HANDOVER_FDS_MAX  64
 
-/* Version of the handover protocol. A server with a different version must be restarted instead of upgraded. */
-#define HANDOVER_VERSION 2
+/* Version of the handover protocol, including the formats of its two memfds. A server with a different version must be
+ * restarted instead of upgraded. */
+#define HANDOVER_VERSION 1
+
+/* A message is one of these words, followed by its arguments with a space before each. old_process.h shows the order. */
+#define HANDOVER_GREETING   "rollcalld"         /* HANDOVER_VERSION PACKAGE_VERSION; the same in all versions */
+#define HANDOVER_SUPERVISOR "supervisor"        /* the address of systemd's notification socket */
+#define HANDOVER_SOCKETS    "sockets"           /* one letter per attached descriptor: s if systemd opened it, else r */
+#define HANDOVER_STORE      "store"             /* TYPE PATH */
+#define HANDOVER_RELEASE    "release_registry"  /* no arguments */
+#define HANDOVER_RELEASED   "registry_released" /* REGISTRY_ID REVISION PATH, with the resolver cache and the leases */
+#define HANDOVER_SERVING    "serving"           /* no arguments */
+#define HANDOVER_STOPPED    "stopped_serving"   /* no arguments */
+#define HANDOVER_ERROR      "error"             /* the reason why the old process refuses the upgrade */
 
 struct handover_message {
     char text[HANDOVER_TEXT_MAX];
@@ -21,7 +33,7 @@ struct handover_message {
     size_t n_fds;
 };
 
-/* Returns a non-blocking listening socket, or -1 with errno set. */
+/* `at` names the socket. Returns a non-blocking listening socket, or -1 with errno set. */
 int handover_listen(const char *at) MUST_CHECK;
 /* Accepts a peer that runs as root or as the same user, and rejects all others. Returns a non-blocking socket, or -1.
  * Sets *pid to the peer's PID, or to 0 if the peer is in another container. */
@@ -36,5 +48,7 @@ int handover_send(int fd, const struct handover_message *m) MUST_CHECK;
 int handover_send_text(int fd, const char *text);
 /* Receives a message. Returns 0, ERR_MORE if none has arrived yet, or ERR_IO if the peer has disconnected. */
 int handover_receive(int fd, struct handover_message *m) MUST_CHECK;
+/* Returns the arguments of `m` if it starts with `word` and a space, and NULL otherwise. */
+const char *handover_arguments(const struct handover_message *m, const char *word);
 
 #endif

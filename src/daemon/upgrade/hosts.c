@@ -1,8 +1,12 @@
 /* Transfers the resolver cache to the new process. Without it, instances registered by host name would be missing from
- * DNS until their names were resolved again. The format is one line of text per address, in a memfd for an upgrade
- * or in the state directory for a restart.
+ * DNS until their names were resolved again. The file is a memfd for an upgrade, and is in the state directory for a
+ * restart. It has a header with the version of the format, and then one line per address:
  *
- * If the file cannot be written or a line cannot be parsed, the affected names have no addresses until resolved. */
+ *     rollcall-resolver-cache 1
+ *     db.example 10.0.0.1
+ *
+ * If the file cannot be written or a line cannot be parsed, the affected names have no addresses until resolved. A file
+ * with an unknown version is neither used nor overwritten. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -15,28 +19,46 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/log.h"
 #include "daemon/server.h"
 #include "forward/io/module.h"
 
+#define FORMAT_NAME     "rollcall-resolver-cache"
+#define FORMAT_VERSION  1
 #define FIRST_LOOKUPS_S 1. /* limits the delay that an unreachable upstream adds to the startup */
 
-static FILE *write_hosts(const struct server *s, int fd)
+/* Like fdopen, but accepts -1, and closes `fd` on failure. */
+static FILE *open_stream(int fd, const char *mode)
+{
+    if (fd < 0)
+        return NULL;
+    FILE *f = fdopen(fd, mode);
+    if (f == NULL)
+        close(fd);
+    return f;
+}
+
+/* ── writing ── */
+
+static void write_hosts(const struct server *s, FILE *f)
 {
     char text[IP_ADDRESS_TEXT_MAX];
-    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
-    if (f == NULL)
-        return NULL;
+    fprintf(f, FORMAT_NAME " %d\n", FORMAT_VERSION);
     for (const struct host *h = host_cache_each(s->host_cache, NULL); h != NULL; h = host_cache_each(s->host_cache, h))
         for (unsigned i = 0; host_addresses_text(host_cache_known(h), i, text) != NULL; i++)
             fprintf(f, "%s %s\n", host_cache_name(h), text);
     (void)fflush(f);
-    return f;
 }
 
 FILE *server_hosts_write(const struct server *s)
 {
-    return write_hosts(s, memfd_create("hosts", MFD_CLOEXEC));
+    FILE *f = open_stream(memfd_create("hosts", MFD_CLOEXEC), "w");
+    if (f != NULL)
+        write_hosts(s, f);
+    return f;
 }
+
+/* ── reading ── */
 
 /* Runs the core until the transferred addresses are published, so that the first query already sees them. */
 static void publish(struct server *s)
@@ -47,61 +69,128 @@ static void publish(struct server *s)
     } while (host_instances_peek(s->host_instances, &ev) && core_next_ms(s->core) == 0);
 }
 
-void server_hosts_read(struct server *s, int fd)
+/* Reads the header. Returns the version of the format, or 0 if there is no header, as after an interrupted write. */
+static unsigned read_version(FILE *f)
 {
-    char name[HOST_NAME_LEN_MAX + 1], last[HOST_NAME_LEN_MAX + 1] = "", text[IP_ADDRESS_TEXT_MAX];
-    struct host_addresses all = {.n_v4 = 0};
-    uint8_t address[16];
-    FILE *f = fd >= 0 ? fdopen(fd, "r") : NULL;
-    if (f == NULL)
-        return;
+    unsigned version;
     rewind(f);
-    while (fscanf(f, "%253s %45s", name, text) == 2 && !feof(f) /* a truncated line */) {
-        bool is_v6 = strchr(text, ':') != NULL;
-        if (strcmp(name, last) != 0) {
-            host_cache_restore(s->host_cache, last, &all, s->time->mono_ms);
-            memset(&all, 0, sizeof(all));
-            strcpy(last, name);
+    if (fscanf(f, FORMAT_NAME " %9u", &version) != 1)
+        return 0;
+    return version;
+}
+
+/* Puts the lines after the header into the resolver cache, and publishes the result. The lines of a host are adjacent. */
+static void read_hosts(struct server *s, FILE *f)
+{
+    char name[HOST_NAME_LEN_MAX + 1], text[IP_ADDRESS_TEXT_MAX];
+    char current[HOST_NAME_LEN_MAX + 1] = ""; /* the host that `addresses` belongs to */
+    struct host_addresses addresses = {.n_v4 = 0};
+    while (fscanf(f, "%253s %45s", name, text) == 2) {
+        if (feof(f))
+            break; /* The line has no newline, so it may be truncated. */
+        if (strcmp(name, current) != 0) {
+            host_cache_restore(s->host_cache, current, &addresses, s->time->mono_ms);
+            memset(&addresses, 0, sizeof(addresses));
+            strcpy(current, name);
         }
+        uint8_t address[16];
+        bool is_v6 = strchr(text, ':') != NULL;
         if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
-            host_addresses_add(&all, is_v6, address);
+            host_addresses_add(&addresses, is_v6, address);
     }
-    host_cache_restore(s->host_cache, last, &all, s->time->mono_ms);
-    fclose(f);
+    host_cache_restore(s->host_cache, current, &addresses, s->time->mono_ms);
     publish(s);
 }
 
-static int open_saved(const struct server *s, int flags)
+void server_hosts_read(struct server *s, int fd)
+{
+    FILE *f = open_stream(fd, "r");
+    if (f == NULL)
+        return;
+    if (read_version(f) == FORMAT_VERSION)
+        read_hosts(s, f);
+    fclose(f);
+}
+
+/* ── the file in the state directory ── */
+
+static const char *saved_path(const struct server *s, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%s/resolver-cache", s->initial->config->server.state_dir);
+    return out;
+}
+
+/* Returns NULL if the file cannot be opened, and with --dev, which keeps no state. */
+static FILE *open_saved(const struct server *s, int flags, const char *mode)
 {
     char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s/resolver-cache", s->initial->config->server.state_dir);
-    return s->source.is_dev ? -1 : open(path, flags | O_CLOEXEC | O_NOFOLLOW, 0640);
+    if (s->source.is_dev)
+        return NULL;
+    return open_stream(open(saved_path(s, path), flags | O_CLOEXEC | O_NOFOLLOW, 0640), mode);
+}
+
+static bool is_unknown(unsigned version)
+{
+    return version != 0 && version != FORMAT_VERSION;
+}
+
+static bool saved_version_is_unknown(const struct server *s)
+{
+    FILE *f = open_saved(s, O_RDONLY, "r");
+    if (f == NULL)
+        return false;
+    unsigned version = read_version(f);
+    fclose(f);
+    return is_unknown(version);
 }
 
 void server_hosts_save(const struct server *s)
 {
-    int create = host_cache_each(s->host_cache, NULL) != NULL ? O_CREAT : 0;
-    FILE *f = write_hosts(s, open_saved(s, O_WRONLY | O_TRUNC | create));
-    if (f != NULL)
-        fclose(f);
+    if (saved_version_is_unknown(s))
+        return;
+    int flags = O_WRONLY | O_TRUNC;
+    if (host_cache_each(s->host_cache, NULL) != NULL)
+        flags |= O_CREAT; /* An empty cache only clears an existing file. */
+    FILE *f = open_saved(s, flags, "w");
+    if (f == NULL)
+        return;
+    write_hosts(s, f);
+    fclose(f);
+}
+
+static bool is_recent(FILE *f)
+{
+    struct stat st;
+    if (fstat(fileno(f), &st) != 0)
+        return false;
+    return time(NULL) - st.st_mtime < (time_t)(HOST_CACHE_STALE_MS / 1000);
+}
+
+static void read_saved(struct server *s)
+{
+    char path[PATH_MAX];
+    FILE *f = open_saved(s, O_RDONLY, "r");
+    if (f == NULL)
+        return;
+    unsigned version = read_version(f);
+    if (is_unknown(version))
+        log_event(LOG_LEVEL_WARN, "resolver_cache_ignored", "file", saved_path(s, path), "version", LOG_NUM(version),
+                  "reason", "this server does not know that version of the format", "remedy",
+                  "delete the file, so that resolved host names survive a restart", NULL);
+    else if (version == FORMAT_VERSION && is_recent(f))
+        read_hosts(s, f);
+    fclose(f);
 }
 
 static void on_timeout(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
+    /* The timer only interrupts the poll in wait_for_lookups. */
 }
 
-void server_hosts_restore(struct server *s)
+/* Runs the event loop until the pending lookups end, for at most FIRST_LOOKUPS_S. Queries wait in the sockets. */
+static void wait_for_lookups(struct server *s)
 {
-    struct stat st;
     struct ev_timer limit;
-    int fd = open_saved(s, O_RDONLY);
-    if (fd >= 0 && fstat(fd, &st) == 0 && time(NULL) - st.st_mtime < (time_t)(HOST_CACHE_STALE_MS / 1000))
-        server_hosts_read(s, fd);
-    else if (fd >= 0)
-        close(fd);
-    if (s->local_node != NULL || !host_cache_is_busy(s->host_cache))
-        return;
-    /* After a crash the file is missing or outdated. Queries wait in the sockets until the first lookups end. */
     forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
     server_pause(s, true);
     ev_now_update(s->loop);
@@ -112,4 +201,12 @@ void server_hosts_restore(struct server *s)
     ev_timer_stop(s->loop, &limit);
     server_pause(s, false);
     publish(s);
+}
+
+void server_hosts_restore(struct server *s)
+{
+    read_saved(s);
+    bool is_standalone = s->local_node == NULL;
+    if (is_standalone && host_cache_is_busy(s->host_cache)) /* After a crash the file is missing or outdated. */
+        wait_for_lookups(s);
 }

@@ -12,21 +12,29 @@
 
 #include "daemon/server.h"
 
+static void write_service(const struct server *s, struct service *service, FILE *f)
+{
+    LIST_FOR_EACH (struct instance, i, &service->ordered, link) {
+        uint64_t remaining_ms = registry_remaining_ms(s->registry, i, s->time->now_ms);
+        if (remaining_ms != UINT64_MAX)
+            fprintf(f, "%" PRIu64 " %s %s\n", remaining_ms, service->name, i->spec->id);
+    }
+}
+
 FILE *server_leases_write(const struct server *s)
 {
     int fd = memfd_create("leases", MFD_CLOEXEC);
-    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
-    if (f == NULL)
+    if (fd < 0)
         return NULL;
-    bool is_shared = s->store_vtable->is_shared; /* A cluster tracks its leases itself, so write none. */
-    for (struct service *v = is_shared ? NULL : registry_each(s->registry, NULL); v != NULL;
-         v = registry_each(s->registry, v)) {
-        LIST_FOR_EACH (struct instance, i, &v->ordered, link) {
-            uint64_t left_ms = registry_remaining_ms(s->registry, i, s->time->now_ms);
-            if (left_ms != UINT64_MAX)
-                fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->spec->id);
-        }
+    FILE *f = fdopen(fd, "w");
+    if (f == NULL) {
+        close(fd);
+        return NULL;
     }
+    if (s->store_vtable->is_shared)
+        return f; /* A cluster tracks its leases itself, so write none. */
+    for (struct service *v = registry_each(s->registry, NULL); v != NULL; v = registry_each(s->registry, v))
+        write_service(s, v, f);
     (void)fflush(f);
     return f;
 }
@@ -35,7 +43,7 @@ void server_leases_read(struct server *s, int fd)
 {
     const struct loop_time *t = s->time;
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
-    uint64_t left_ms;
+    uint64_t remaining_ms;
     struct effects x;
     FILE *f = fdopen(fd, "r");
     if (f == NULL) {
@@ -44,9 +52,11 @@ void server_leases_read(struct server *s, int fd)
     }
     rewind(f);
     effects_init(&x);
-    while (fscanf(f, "%" SCNu64 " %62s %63s", &left_ms, service, id) == 3 &&
-           registry_shorten(s->registry, service, id, left_ms, t->now_ms, &x) == 0)
+    while (fscanf(f, "%" SCNu64 " %62s %63s", &remaining_ms, service, id) == 3) {
+        if (registry_shorten(s->registry, service, id, remaining_ms, t->now_ms, &x) != 0)
+            break;
         core_effects(s->core, &x, t);
+    }
     effects_fini(&x);
     fclose(f);
 }

@@ -19,130 +19,175 @@
 #include "sys/privileges.h"
 #include "sys/sd_notify.h"
 
-static int receive_reply(struct incoming_upgrade *p, struct handover_message *m, struct err *e)
+/* Waits for the next message. A refusal of the old process becomes an error with its reason. */
+static int receive_reply(struct incoming_upgrade *u, struct handover_message *m, struct err *e)
 {
-    int rc = handover_receive(p->fd, m);
+    int rc = handover_receive(u->fd, m);
+    if (rc == ERR_MORE)
+        return err_set(e, rc, "the running server is not responding");
     if (rc != 0)
-        return err_set(e, rc, "the running server %s",
-                       rc == ERR_MORE ? "is not responding" : "exited during the upgrade");
-    return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
+        return err_set(e, rc, "the running server exited during the upgrade");
+    const char *refusal = handover_arguments(m, HANDOVER_ERROR);
+    if (refusal != NULL)
+        return err_set(e, ERR_UNAVAILABLE, "%s", refusal);
+    return 0;
 }
 
-/* Checks the old process's greeting, "rollcalld HANDOVER_VERSION PACKAGE_VERSION". */
-static int check_version(const char *text, struct err *e)
+/* Receives the old process's greeting, and checks that both processes speak the same protocol. */
+static int receive_greeting(struct incoming_upgrade *u, struct err *e)
 {
-    int version = 0, at = 0;
-    if (sscanf(text, "rollcalld %d %n", &version, &at) != 1 || at == 0)
+    struct handover_message m;
+    int rc = receive_reply(u, &m, e);
+    if (rc != 0)
+        return rc;
+    int version = 0;
+    int release_at = 0; /* offset of the old process's PACKAGE_VERSION */
+    if (sscanf(m.text, HANDOVER_GREETING " %d %n", &version, &release_at) != 1 || release_at == 0)
         return err_set(e, ERR_FORMAT, "the process on the upgrade socket is not rollcalld");
-    return version == HANDOVER_VERSION
-               ? 0
-               : err_set(
-                     e, ERR_FORMAT,
-                     "the running server is rollcalld %s, which does not support a graceful upgrade to " PACKAGE_VERSION
-                     "; restart it",
-                     text + at);
+    if (version != HANDOVER_VERSION)
+        return err_set(
+            e, ERR_FORMAT,
+            "the running server is rollcalld %.40s, which does not support a graceful upgrade to " PACKAGE_VERSION
+            " (handover protocol %d instead of %d); restart it",
+            m.text + release_at, version, HANDOVER_VERSION);
+    return 0;
 }
 
-/* Adds the message's descriptors to the inherited sockets. On error, closes those that were not added. */
-static int take_sockets(const struct handover_message *m, const char *owners, struct inherited *inherited)
+/* Adds the descriptors of a HANDOVER_SOCKETS message to `inherited`. On error, closes those that were not added. */
+static int take_sockets(const struct handover_message *m, struct inherited *inherited)
 {
-    int rc = strlen(owners) == m->n_fds ? 0 : ERR_FORMAT;
+    const char *owners = handover_arguments(m, HANDOVER_SOCKETS);
+    int rc = 0;
+    if (owners == NULL || strlen(owners) != m->n_fds)
+        rc = ERR_FORMAT;
     for (size_t i = 0; i < m->n_fds; i++)
         if (rc == 0)
-            rc = inherited_add(inherited, m->fds[i], owners[i] == 'l' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
+            rc = inherited_add(inherited, m->fds[i], owners[i] == 's' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
         else
             close(m->fds[i]);
     return rc;
 }
 
+/* Receives the messages that follow the greeting, up to HANDOVER_STORE. */
+static int receive_sockets(struct incoming_upgrade *u, struct inherited *inherited, struct err *e)
+{
+    for (;;) {
+        struct handover_message m;
+        int rc = receive_reply(u, &m, e);
+        if (rc != 0)
+            return rc;
+        const char *store = handover_arguments(&m, HANDOVER_STORE);
+        if (store != NULL) {
+            strcpy(u->store, store); /* as large as a whole message */
+            return 0;
+        }
+        const char *supervisor = handover_arguments(&m, HANDOVER_SUPERVISOR);
+        if (supervisor != NULL) {
+            sd_notify_set_socket(supervisor);
+            continue;
+        }
+        rc = take_sockets(&m, inherited);
+        if (rc != 0)
+            return err_set(e, rc, "cannot take over the sockets of the running server: %s", err_string(rc));
+    }
+}
+
 /* Connects to the old process and receives its listening sockets. */
-static int connect_to_old_process(struct incoming_upgrade *p, const struct config *c, struct inherited *inherited,
+static int connect_to_old_process(struct incoming_upgrade *u, const struct config *c, struct inherited *inherited,
                                   struct err *e)
 {
-    struct handover_message m;
     char name[LISTEN_TEXT_MAX];
     if (c->dns.n_listen == 0)
         return err_set(e, ERR_BADARG, "--replace requires an address in [dns] listen to locate the running server");
-    int rc = handover_connect(listen_text(&c->dns.listen[0], name), privileges_uid(c->server.user), &p->fd, e);
+    int rc = handover_connect(listen_text(&c->dns.listen[0], name), privileges_uid(c->server.user), &u->fd, e);
     if (rc == ERR_NOTFOUND)
         return err_set(e, rc, "there is no server on %s to replace; start without --replace", name);
-    if (rc == 0 && (rc = receive_reply(p, &m, e)) == 0)
-        rc = check_version(m.text, e);
-    while (rc == 0 && (rc = receive_reply(p, &m, e)) == 0) {
-        if (strncmp(m.text, "store ", 6) == 0) {
-            snprintf(p->store, sizeof(p->store), "%.*s", (int)sizeof(p->store) - 1, m.text + 6);
-            return 0;
-        }
-        if (strncmp(m.text, "supervisor ", 11) == 0) {
-            sd_notify_set_socket(m.text + 11);
-            continue;
-        }
-        rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, inherited) : ERR_FORMAT;
-        if (rc != 0)
-            err_set(e, rc, "cannot take over the sockets of the running server: %s", err_string(rc));
+    if (rc != 0)
+        return rc;
+    rc = receive_greeting(u, e);
+    if (rc != 0)
+        return rc;
+    return receive_sockets(u, inherited, e);
+}
+
+/* Stores the contents of a HANDOVER_RELEASED message in `u`. */
+static int parse_released(const struct handover_message *m, struct incoming_upgrade *u, struct err *e)
+{
+    int path_at = 0;
+    int n = sscanf(m->text, HANDOVER_RELEASED " %" SCNu64 " %" SCNu64 " %n", &u->registry_id, &u->revision, &path_at);
+    if (n != 2 || path_at == 0)
+        return err_set(e, ERR_FORMAT, "unexpected upgrade message from the running server: %s", m->text);
+    strcpy(u->saved_path, m->text + path_at); /* as large as a whole message */
+    u->hosts_fd = -1;
+    u->leases_fd = -1;
+    if (m->n_fds == 2) {
+        u->hosts_fd = m->fds[0];
+        u->leases_fd = m->fds[1];
     }
-    return rc;
+    return 0;
 }
 
 int new_process_take_registry(struct server *s, struct err *e)
 {
-    struct incoming_upgrade *p = &s->upgrade_in;
-    struct handover_message m;
-    char store[sizeof(p->store)];
-    int at = 0;
-    snprintf(store, sizeof(store), "%s %s", s->store_vtable->name,
-             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
-    if (strcmp(store, p->store) != 0) {
+    struct incoming_upgrade *u = &s->upgrade_in;
+    char store[sizeof(u->store)];
+    snprintf(store, sizeof(store), "%s %s", s->store_vtable->name, server_store_file(s));
+    if (strcmp(store, u->store) != 0) {
         return err_set(e, ERR_BADARG,
                        "[store] differs from that of the running server (%s); stop the server to change its store",
-                       p->store);
+                       u->store);
     }
-    int rc = handover_send_text(p->fd, "give");
-    rc = rc == 0 ? receive_reply(p, &m, e) : err_set(e, rc, "the running server exited during the upgrade");
+    int rc = handover_send_text(u->fd, HANDOVER_RELEASE);
+    if (rc != 0)
+        return err_set(e, rc, "the running server exited during the upgrade");
+    struct handover_message m;
+    rc = receive_reply(u, &m, e);
     if (rc != 0)
         return rc;
-    if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0)
-        return err_set(e, ERR_FORMAT, "unexpected upgrade message from the running server: %s", m.text);
-    bool has_memfds = m.n_fds == 2;
-    p->hosts_fd = has_memfds ? m.fds[0] : -1;
-    p->leases_fd = has_memfds ? m.fds[1] : -1;
-    snprintf(p->saved_path, sizeof(p->saved_path), "%.*s", (int)sizeof(p->saved_path) - 1, m.text + at);
-    return 0;
+    return parse_released(&m, u, e);
 }
 
 /* Announces that this process serves DNS, and waits until the old process has stopped serving it. */
-static void retire_old_process(struct incoming_upgrade *p)
+static void retire_old_process(struct incoming_upgrade *u)
 {
     struct handover_message m;
-    int rc = handover_send_text(p->fd, "serving");
-    do {
-        rc = rc == 0 || rc == ERR_MORE ? handover_receive(p->fd, &m) : rc;
-    } while (rc == ERR_MORE); /* No timeout: both processes may serve DNS, but only one may accept writes. */
+    int rc = handover_send_text(u->fd, HANDOVER_SERVING);
+    if (rc == 0)
+        do {
+            rc = handover_receive(u->fd, &m);
+        } while (rc == ERR_MORE); /* No timeout: both processes may serve DNS, but only one may accept writes. */
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "old_process_died", "reason",
                   "the old process exited unexpectedly during the upgrade; the new process continues", NULL);
     }
-    close(p->fd);
-    p->fd = -1;
+    close(u->fd);
+    u->fd = -1;
 }
 
 /* ── server startup ── */
 
-int server_open_sockets(struct server *s, bool replaces, struct err *e)
+/* Opens the sockets that the configuration lists, and prefers those in `inherited`. */
+static int open_listeners(struct server *s, struct inherited *inherited, struct err *e)
 {
     const struct config *c = s->inputs->config;
     const struct config_http *http = http_config(c);
+    int rc = sockets_open(c, s->n_workers, inherited, &s->sockets, e);
+    if (rc != 0)
+        return rc;
+    rc = sockets_open_list(http->listen, http->n_listen, c->server.user, inherited, &s->sockets.http, e);
+    if (rc != 0)
+        return rc;
+    return sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, inherited, &s->sockets.http_tls, e);
+}
+
+int server_open_sockets(struct server *s, bool replaces, struct err *e)
+{
     struct inherited inherited = {.n = 0};
     int rc = inherited_from_systemd(&inherited);
     if (rc == 0 && replaces)
         rc = connect_to_old_process(&s->upgrade_in, s->inputs->config, &inherited, e);
     if (rc == 0)
-        rc = sockets_open(c, s->n_workers, &inherited, &s->sockets, e);
-    if (rc == 0)
-        rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &inherited, &s->sockets.http, e);
-    if (rc == 0)
-        rc = sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, &inherited, &s->sockets.http_tls,
-                               e);
+        rc = open_listeners(s, &inherited, e);
     if (rc != 0)
         sockets_close(&s->sockets);
     inherited_close(&inherited);

@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
 #include "nameserver/module.h"
@@ -37,8 +38,10 @@ static void set_stage(struct server *s, enum handover_stage stage)
     s->upgrade_out.stage = stage;
     if (stage >= HANDOVER_REGISTRY_SENT)
         s->lifecycle.upgrade = UPGRADE_HANDED_OVER;
+    else if (stage == HANDOVER_SETTLING)
+        s->lifecycle.upgrade = UPGRADE_SETTLING;
     else
-        s->lifecycle.upgrade = stage == HANDOVER_SETTLING ? UPGRADE_SETTLING : UPGRADE_NONE;
+        s->lifecycle.upgrade = UPGRADE_NONE;
 }
 
 static void disconnect(struct server *s)
@@ -54,8 +57,8 @@ static void disconnect(struct server *s)
 /* Rejects the upgrade, sends the reason to the new process, and listens for the next request. */
 static void refuse(struct server *s, const char *reason)
 {
-    char text[ERR_TEXT_MAX + 4];
-    snprintf(text, sizeof(text), "no %s", reason);
+    char text[sizeof(HANDOVER_ERROR) + ERR_TEXT_MAX];
+    snprintf(text, sizeof(text), HANDOVER_ERROR " %s", reason);
     log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(s->upgrade_out.pid), "reason", reason, NULL);
     handover_send_text(s->upgrade_out.fd, text); /* If this fails, the peer still sees the disconnect. */
     disconnect(s);
@@ -65,59 +68,84 @@ static void refuse(struct server *s, const char *reason)
 
 /* ── sockets ── */
 
-/* Sends the batched descriptors as "sockets OWNERS", with one owner letter per descriptor, and starts a new batch. */
-static int flush_sockets(struct server *s, struct handover_message *m)
-{
-    int rc = m->n_fds > 0 ? handover_send(s->upgrade_out.fd, m) : 0;
-    m->n_fds = 0;
-    snprintf(m->text, sizeof(m->text), "sockets ");
-    return rc;
-}
-
+/* The next HANDOVER_SOCKETS message. */
 struct socket_batch {
-    struct server *server;
+    int connection;
     struct handover_message message;
 };
 
-static int send_socket(void *arg, int fd, enum socket_owner owner)
+static void batch_reset(struct socket_batch *batch)
+{
+    batch->message.n_fds = 0;
+    strcpy(batch->message.text, HANDOVER_SOCKETS " ");
+}
+
+/* Sends the batch, unless it is empty, and starts a new one. */
+static int batch_flush(struct socket_batch *batch)
+{
+    if (batch->message.n_fds == 0)
+        return 0;
+    int rc = handover_send(batch->connection, &batch->message);
+    batch_reset(batch);
+    return rc;
+}
+
+static int batch_add(void *arg, int fd, enum socket_owner owner)
 {
     struct socket_batch *batch = arg;
     struct handover_message *m = &batch->message;
     m->fds[m->n_fds++] = fd;
-    strcat(m->text, owner == SOCKET_IS_SYSTEMD ? "l" : "o");
-    return m->n_fds == HANDOVER_FDS_MAX ? flush_sockets(batch->server, m) : 0;
+    strcat(m->text, owner == SOCKET_IS_SYSTEMD ? "s" : "r");
+    if (m->n_fds == HANDOVER_FDS_MAX)
+        return batch_flush(batch);
+    return 0;
 }
 
+static int send_sockets(struct server *s)
+{
+    struct socket_batch batch = {.connection = s->upgrade_out.fd};
+    batch_reset(&batch);
+    int rc = sockets_each(&s->sockets, batch_add, &batch);
+    if (rc != 0)
+        return rc;
+    return batch_flush(&batch);
+}
+
+/* Sends everything that the new process needs before it asks for the registry. The store comes last. */
 static int send_greeting(struct server *s)
 {
-    struct socket_batch batch = {.server = s};
-    const char *supervisor = sd_notify_socket();
-    snprintf(batch.message.text, sizeof(batch.message.text), "rollcalld %d " PACKAGE_VERSION, HANDOVER_VERSION);
-    int rc = handover_send_text(s->upgrade_out.fd, batch.message.text);
-    if (rc == 0 && supervisor != NULL) {
-        snprintf(batch.message.text, sizeof(batch.message.text), "supervisor %s", supervisor);
-        rc = handover_send_text(s->upgrade_out.fd, batch.message.text);
+    char text[HANDOVER_TEXT_MAX];
+    int fd = s->upgrade_out.fd;
+    snprintf(text, sizeof(text), HANDOVER_GREETING " %d " PACKAGE_VERSION, HANDOVER_VERSION);
+    int rc = handover_send_text(fd, text);
+    if (rc != 0)
+        return rc;
+    if (sd_notify_socket() != NULL) {
+        snprintf(text, sizeof(text), HANDOVER_SUPERVISOR " %s", sd_notify_socket());
+        rc = handover_send_text(fd, text);
+        if (rc != 0)
+            return rc;
     }
-    if (rc == 0)
-        rc = flush_sockets(s, &batch.message);
-    if (rc == 0)
-        rc = sockets_each(&s->sockets, send_socket, &batch);
-    if (rc == 0)
-        rc = flush_sockets(s, &batch.message);
-    snprintf(batch.message.text, sizeof(batch.message.text), "store %s %s", s->store_vtable->name,
-             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
-    return rc == 0 ? handover_send_text(s->upgrade_out.fd, batch.message.text) : rc;
+    rc = send_sockets(s);
+    if (rc != 0)
+        return rc;
+    snprintf(text, sizeof(text), HANDOVER_STORE " %s %s", s->store_vtable->name, server_store_file(s));
+    return handover_send_text(fd, text);
 }
 
 /* ── upgrade preconditions ── */
 
+/* Reads the start of a file. Returns the number of bytes, which is 0 after an error. */
 static size_t read_cgroups(const char *path, char *out, size_t cap)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd >= 0 ? read(fd, out, cap) : 0;
-    if (fd >= 0)
-        close(fd);
-    return n > 0 ? (size_t)n : 0;
+    if (fd < 0)
+        return 0;
+    ssize_t n = read(fd, out, cap);
+    close(fd);
+    if (n < 0)
+        return 0;
+    return (size_t)n;
 }
 
 /* Returns true if `pid` is in our cgroup. Otherwise systemd would not accept it as the service's main process, and
@@ -126,8 +154,9 @@ static bool is_in_same_cgroup(pid_t pid)
 {
     char path[64], ours[4096], theirs[4096];
     snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
-    size_t n = read_cgroups("/proc/self/cgroup", ours, sizeof(ours));
-    return read_cgroups(path, theirs, sizeof(theirs)) == n && memcmp(ours, theirs, n) == 0;
+    size_t our_len = read_cgroups("/proc/self/cgroup", ours, sizeof(ours));
+    size_t their_len = read_cgroups(path, theirs, sizeof(theirs));
+    return their_len == our_len && memcmp(ours, theirs, our_len) == 0;
 }
 
 /* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */
@@ -143,31 +172,32 @@ static const char *refusal_reason(const struct server *s, pid_t pid)
 
 /* ── registry handover ── */
 
+/* Returns true if no request, store operation or due timer could still change the registry. */
 static bool is_settled(const struct server *s)
 {
-    return core_is_idle(s->core) && registry_next_ms(s->registry) > s->time->now_ms &&
-           !modules_status(&s->modules).has_pending;
+    if (!core_is_idle(s->core))
+        return false;
+    bool has_due_timer = registry_next_ms(s->registry) <= s->time->now_ms;
+    return !has_due_timer && !modules_status(&s->modules).has_pending;
 }
 
-/* Switches the core to another store backend. A NULL `vtable` switches back to the original one. */
-static int change_store(struct server *s, const struct store_vtable *vtable, struct err *e)
+/* Switches the core to a store of another backend, which inherits the key-value state, and closes the current one. */
+static int change_store(struct server *s, const struct store_vtable *next, struct err *e)
 {
     struct store *store;
-    const struct store_vtable *next = vtable != NULL ? vtable : s->upgrade_out.released_store;
     int rc = next->open(s->store_path, main_loop_wake, s->main_loop, &store, e);
-    if (rc == 0) {
-        rc = server_store_copy_kv(s->store, store, e);
-        if (rc != 0)
-            next->close(store);
+    if (rc != 0)
+        return rc;
+    rc = server_store_copy_kv(s->store, store, e);
+    if (rc != 0) {
+        next->close(store);
+        return rc;
     }
-    if (rc == 0) {
-        s->store_vtable->close(s->store);
-        s->upgrade_out.released_store = vtable != NULL ? s->store_vtable : NULL;
-        s->store_vtable = next;
-        s->store = store;
-        core_set_store(s->core, next, store);
-    }
-    return rc;
+    s->store_vtable->close(s->store);
+    s->store_vtable = next;
+    s->store = store;
+    core_set_store(s->core, next, store);
+    return 0;
 }
 
 /* Makes the registry available to the new process: closes a durable store, or saves a memory store to a temporary file.
@@ -177,44 +207,71 @@ static int release_registry(struct server *s, struct err *e)
     modules_emit(&s->modules, MODULE_SAVE);
     if (s->store_vtable->is_shared)
         return 0;
-    return s->store_vtable->is_durable ? change_store(s, &store_memory, e)
-                                       : server_store_save(s, &s->upgrade_out.saved_path, e);
+    if (!s->store_vtable->is_durable)
+        return server_store_save(s, &s->upgrade_out.saved_path, e);
+    const struct store_vtable *durable = s->store_vtable;
+    int rc = change_store(s, &store_memory, e);
+    if (rc == 0)
+        s->upgrade_out.released_store = durable;
+    return rc;
+}
+
+/* Sends HANDOVER_RELEASED. The two memfds are attached together or not at all. */
+static void send_released(struct server *s)
+{
+    const struct outgoing_upgrade *u = &s->upgrade_out;
+    struct handover_message m = {.n_fds = 0};
+    FILE *hosts = server_hosts_write(s);
+    FILE *leases = server_leases_write(s);
+    if (hosts != NULL && leases != NULL) {
+        m.fds[m.n_fds++] = fileno(hosts);
+        m.fds[m.n_fds++] = fileno(leases);
+    }
+    snprintf(m.text, sizeof(m.text), HANDOVER_RELEASED " %" PRIu64 " %" PRIu64 " %s", s->registry_id,
+             registry_revision(s->registry), u->saved_path != NULL ? u->saved_path : "");
+    (void)!handover_send(u->fd, &m); /* on_message detects it if the new process has exited. */
+    if (hosts != NULL)
+        fclose(hosts);
+    if (leases != NULL)
+        fclose(leases);
 }
 
 static void send_registry(struct server *s)
 {
     struct err e;
-    struct handover_message m = {.n_fds = 0};
     if (release_registry(s, &e) != 0) {
         server_pause(s, false);
         refuse(s, e.text);
         return;
     }
     set_stage(s, HANDOVER_REGISTRY_SENT);
-    FILE *const memfds[] = {server_hosts_write(s), server_leases_write(s)};
-    const size_t n = sizeof(memfds) / sizeof(memfds[0]);
-    for (size_t i = 0; i < n && memfds[0] != NULL && memfds[1] != NULL; i++)
-        m.fds[m.n_fds++] = fileno(memfds[i]);
-    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id, registry_revision(s->registry),
-             s->upgrade_out.saved_path != NULL ? s->upgrade_out.saved_path : "");
-    (void)!handover_send(s->upgrade_out.fd, &m); /* on_message detects it if the new process has exited. */
-    for (size_t i = 0; i < n; i++)
-        if (memfds[i] != NULL)
-            fclose(memfds[i]);
+    send_released(s);
 }
 
+/* Returns to the durable store that release_registry closed, and undoes what the new process wrote to it. */
+static int reopen_store(struct server *s, struct err *e)
+{
+    const struct timespec delay = {.tv_nsec = REOPEN_MS * 1000000L};
+    for (int attempt = 0; attempt < REOPEN_ATTEMPTS; attempt++) {
+        int rc = change_store(s, s->upgrade_out.released_store, e);
+        if (rc == 0) {
+            s->upgrade_out.released_store = NULL;
+            server_store_repair(s);
+        }
+        if (rc != ERR_UNAVAILABLE)
+            return rc;
+        (void)nanosleep(&delay, NULL);
+    }
+    return ERR_UNAVAILABLE;
+}
+
+/* Resumes normal operation after the new process has failed with the registry in its hands. */
 static void reclaim_registry(struct server *s)
 {
     struct err e;
-    const struct timespec delay = {.tv_nsec = REOPEN_MS * 1000000L};
-    int rc = s->upgrade_out.released_store != NULL ? ERR_UNAVAILABLE : 0;
-    for (int i = 0; i < REOPEN_ATTEMPTS && rc == ERR_UNAVAILABLE; i++) {
-        rc = change_store(s, NULL, &e);
-        if (rc == ERR_UNAVAILABLE)
-            (void)nanosleep(&delay, NULL);
-        else if (rc == 0)
-            server_store_repair(s);
-    }
+    int rc = 0;
+    if (s->upgrade_out.released_store != NULL)
+        rc = reopen_store(s, &e);
     set_stage(s, HANDOVER_IDLE);
     modules_emit(&s->modules, MODULE_RETAKE);
     if (rc != 0) {
@@ -249,23 +306,29 @@ static enum worker_stage workers_stage(const struct server *s)
     enum worker_stage least = WORKER_DONE;
     for (unsigned i = 0; i < s->n_workers; i++) {
         enum worker_stage stage = worker_stage(s->nameserver->workers[i]);
-        least = stage < least ? stage : least;
+        least = MIN(least, stage);
     }
     return least;
 }
 
-static void exit_when_drained(struct server *s)
+/* Lets the new process accept requests once no worker of this one reads queries. Gives up at the deadline. */
+static void finish_when_workers_stop(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
-    if (!u->is_final_sent && workers_stage(s) >= WORKER_DRAINING) {
-        u->is_final_sent = true;
-        handover_send_text(u->fd, "over");
+    if (workers_stage(s) >= WORKER_DRAINING) {
+        set_stage(s, HANDOVER_FINISHING);
+        handover_send_text(u->fd, HANDOVER_STOPPED);
         modules_emit(&s->modules, MODULE_FINISH);
-        return;
+    } else if (s->time->mono_ms >= u->deadline_ms) {
+        server_shut_down(s, STOP_REPLACED);
     }
+}
+
+static void exit_when_finished(struct server *s)
+{
     struct module_status status = modules_status(&s->modules);
-    bool is_done = u->is_final_sent && workers_stage(s) == WORKER_DONE && !status.has_connections && !status.is_leaving;
-    if (is_done || s->time->mono_ms >= u->deadline_ms)
+    bool is_done = workers_stage(s) == WORKER_DONE && !status.has_connections && !status.is_leaving;
+    if (is_done || s->time->mono_ms >= s->upgrade_out.deadline_ms)
         server_shut_down(s, STOP_REPLACED);
 }
 
@@ -275,7 +338,7 @@ static void on_disconnect(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
     disconnect(s);
-    if (u->stage == HANDOVER_DRAINING)
+    if (u->stage == HANDOVER_DRAINING || u->stage == HANDOVER_FINISHING)
         return; /* The handover is complete and cannot be rolled back. */
     log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(u->pid), "reason",
               "the new process exited before it was ready to serve", NULL);
@@ -298,10 +361,10 @@ static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
         return;
     if (rc != 0) {
         on_disconnect(s);
-    } else if (s->upgrade_out.stage == HANDOVER_SOCKETS_SENT && strcmp(m.text, "give") == 0) {
+    } else if (s->upgrade_out.stage == HANDOVER_SOCKETS_SENT && strcmp(m.text, HANDOVER_RELEASE) == 0) {
         server_pause(s, true);
         set_stage(s, HANDOVER_SETTLING);
-    } else if (s->upgrade_out.stage == HANDOVER_REGISTRY_SENT && strcmp(m.text, "serving") == 0) {
+    } else if (s->upgrade_out.stage == HANDOVER_REGISTRY_SENT && strcmp(m.text, HANDOVER_SERVING) == 0) {
         start_draining(s);
     }
 }
@@ -353,7 +416,10 @@ void old_process_tick(struct server *s)
             reclaim_registry(s);
         break;
     case HANDOVER_DRAINING:
-        exit_when_drained(s);
+        finish_when_workers_stop(s);
+        break;
+    case HANDOVER_FINISHING:
+        exit_when_finished(s);
         break;
     case HANDOVER_IDLE:
     case HANDOVER_SOCKETS_SENT:
@@ -366,24 +432,28 @@ void old_process_listen(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
     char name[LISTEN_TEXT_MAX];
-    int fd = s->sockets.n_dns > 0 ? handover_listen(listen_text(&s->sockets.dns[0], name)) : -1;
     u->fd = -1;
     ev_io_init(&u->on_message, on_message, -1, EV_READ);
-    ev_io_init(&u->on_connect, on_connect, fd, EV_READ);
+    ev_io_init(&u->on_connect, on_connect, -1, EV_READ);
     u->on_message.data = u->on_connect.data = s;
-    if (fd >= 0) {
-        ev_io_start(s->loop, &u->on_connect);
-    } else {
-        log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason",
-                  s->sockets.n_dns > 0 ? strerror(errno) : "the server has no DNS listener", NULL);
+    if (s->sockets.n_dns == 0) {
+        log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason", "the server has no DNS listener", NULL);
+        return;
     }
+    int fd = handover_listen(listen_text(&s->sockets.dns[0], name));
+    if (fd < 0) {
+        log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason", strerror(errno), NULL);
+        return;
+    }
+    ev_io_set(&u->on_connect, fd, EV_READ);
+    ev_io_start(s->loop, &u->on_connect);
 }
 
 void old_process_stop(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
     if (u->on_connect.data == NULL)
-        return;
+        return; /* old_process_listen was never called. */
     ev_io_stop(s->loop, &u->on_connect);
     if (u->on_connect.fd >= 0)
         close(u->on_connect.fd);

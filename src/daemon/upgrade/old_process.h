@@ -1,13 +1,13 @@
 /* The part of a graceful upgrade (`rollcalld --replace`) that runs in the old process. The other part is in
  * daemon/upgrade/new_process.h.
  *
- *     new process                                  old process
- *     connects                       ──►
- *     opens any missing sockets      ◄──           sends version, systemd socket, listeners and store name
- *     requests the registry          ──► "give"    pauses new requests, completes pending ones, closes the store
- *     loads it, starts its workers   ◄── "given"   serves DNS from the published snapshot
- *     serves DNS                     ──► "serving" its workers stop reading from the listening sockets
- *     accepts client requests        ◄── "over"    sends the remaining replies and exits
+ *     new process                                           old process
+ *     connects                    ──►
+ *     opens any missing sockets   ◄──                       sends version, systemd socket, listeners and store
+ *                                 ──► "release_registry"    pauses new requests, completes others, closes the store
+ *     loads it, starts workers    ◄── "registry_released"   serves DNS from the published snapshot
+ *     serves DNS                  ──► "serving"             its workers stop reading from the listening sockets
+ *     accepts client requests     ◄── "stopped_serving"     sends the remaining replies and exits
  *
  * If the new process exits before "serving", the old process resumes normal operation. Control thread only. */
 #ifndef DAEMON_UPGRADE_OLD_PROCESS_H
@@ -29,7 +29,8 @@ enum handover_stage {
     HANDOVER_SETTLING,      /* The new process waits for the registry while pending requests complete. */
     HANDOVER_REGISTRY_SENT, /* The new process has the registry and is loading it. */
     HANDOVER_FAILED,        /* The new process exited after receiving the registry, which must be reclaimed. */
-    HANDOVER_DRAINING,
+    HANDOVER_DRAINING,      /* The new process serves, and the workers of this one are told to stop. */
+    HANDOVER_FINISHING,     /* The workers have stopped reading. The last replies are being sent. */
 };
 
 /* The old process's state while it hands over to a new process. */
@@ -40,7 +41,6 @@ struct outgoing_upgrade {
     pid_t pid;
     char *saved_path;                          /* temporary registry file written for the new process, or NULL */
     const struct store_vtable *released_store; /* original backend while a memory store replaces it, or NULL */
-    bool is_final_sent;                        /* The final message, "over", has been sent. */
     /* Monotonic time by which the new process must serve. Once it serves, the time by which this process exits, even if
      * clients are still connected. */
     uint64_t deadline_ms;

@@ -31,14 +31,14 @@ def after_sockets(x):
 
 def during_handover(x):
     x.receive_until("store ")
-    x.send("give")
+    x.send("release_registry")
 
 
 def invalid_messages(x):
     x.send("serving")
     x.send("x" * 5000)
     after_handover(x)
-    x.send("give")
+    x.send("release_registry")
 
 
 STEPS = (before_handshake, after_sockets, during_handover, after_handover, invalid_messages)
@@ -143,8 +143,9 @@ def test_replace_without_a_running_server_fails(server):
 
 
 def test_incompatible_handshake_version_is_rejected(server):
-    """The test acts as the old process."""
+    """The test relays the greeting of a real old process, with another version number."""
     s = server(**addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0)
     other = f"127.0.0.1:{free_port()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(f"\0rollcalld/{other}")
@@ -152,11 +153,18 @@ def test_incompatible_handshake_version_is_rejected(server):
         listener.settimeout(TIMEOUT_S)
         done = subprocess.Popen([*s.command, "--replace", "-o", f"dns.listen={other}"], stderr=subprocess.PIPE,
                                 text=True)
-        with listener.accept()[0] as old:
-            old.send(b"rollcalld 99 7.0.0")
+        relay = FakeNewProcess(s)
+        assert relay.receive().startswith("rollcalld 1 ")
+        with listener.accept()[0] as new:
+            new.send(b"rollcalld 99 7.0.0")
             stderr = done.communicate(timeout=TIMEOUT_S)[1]
-            assert "is rollcalld 7.0.0, which does not support a graceful upgrade to" in stderr
+            assert new.recv(100) == b"", "the new process asks for nothing"
+        relay.end()
+    assert "is rollcalld 7.0.0, which does not support a graceful upgrade to" in stderr
+    assert "(handover protocol 99 instead of 1); restart it" in stderr
     assert done.returncode == 1
+    s.wait_log("event=upgrade_failed")
+    assert_serving(s, {"a"}, 0)
 
 
 def test_full_listen_backlog_times_out(server):

@@ -45,5 +45,5 @@ class FakeNewProcess:
 
 def after_handover(x):
     x.receive_until("store ")
-    x.send("give")
-    x.receive_until("given ")
+    x.send("release_registry")
+    x.receive_until("registry_released ")

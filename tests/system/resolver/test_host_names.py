@@ -188,6 +188,23 @@ def test_host_name_is_resolved_again_after_a_restart(server):
         wait_for(s, "db", "10.1.0.2")
 
 
+@pytest.mark.parametrize("header, is_kept", [("rollcall-resolver-cache 2\n", True), ("", False)])
+def test_saved_addresses_in_an_unknown_format_are_not_used(server, header, is_kept):
+    """A file of another version is left as it is. One without a header is damaged, and is replaced."""
+    with Upstream(Zone(db=["10.1.0.1"])) as u:
+        s = server(dev=False, options={"forward.upstreams": u.address})
+        s.call("REGISTER", "db", "db.example", 5432)
+        s.stop()
+        text = header + "db.example 10.9.9.9\n"
+        path = s.write("resolver-cache", text)
+        assert s.restart().ask(s.name("db")) in (["10.1.0.1"], [])
+        wait_for(s, "db", "10.1.0.1")
+        assert ("event=resolver_cache_ignored" in s.log()) == is_kept
+        s.stop()
+        with open(path) as saved:
+            assert saved.read() == (text if is_kept else "rollcall-resolver-cache 1\ndb.example 10.1.0.1\n")
+
+
 def test_each_node_of_a_cluster_resolves(cluster):
     with Upstream(Zone(db=["10.1.0.1"])) as one, Upstream(Zone(db=["10.1.0.2"])) as other:
         c = cluster(nodes=1, options={"forward.upstreams": one.address})
