@@ -7,11 +7,14 @@ unit_tests += \
 	tests/unit/forward/test_failover \
 	tests/unit/forward/test_forward \
 	tests/unit/forward/test_loop \
+	tests/unit/forward/test_module \
 	tests/unit/forward/test_options \
 	tests/unit/forward/test_order \
 	tests/unit/forward/test_rename \
+	tests/unit/forward/test_retry \
 	tests/unit/forward/test_spoofing \
 	tests/unit/forward/test_submit \
+	tests/unit/forward/test_transport \
 	tests/unit/forward/test_upstream \
 	tests/unit/forward/test_wire
 
@@ -29,10 +32,19 @@ tests_unit_forward_test_failover_SOURCES = tests/unit/forward/test_failover.c $(
 tests_unit_forward_test_forward_SOURCES = tests/unit/forward/test_forward.c $(heap) $(upstreams)
 tests_unit_forward_test_forward_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstreams)
+tests_unit_forward_test_module_SOURCES = tests/unit/forward/test_module.c $(config_fixture) $(upstreams)
+tests_unit_forward_test_module_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_forward_test_module_LDFLAGS = -Wl,--wrap=log_event,--wrap=resolver_configure \
+	-Wl,--wrap=netconf_name_servers,--wrap=netconf_name_servers_digest,--wrap=netconf_save_name_servers \
+	-Wl,--wrap=netconf_networks,--wrap=netconf_networks_digest
 tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_fixture)
 tests_unit_forward_test_order_SOURCES = tests/unit/forward/test_order.c $(upstreams)
 tests_unit_forward_test_rename_SOURCES = tests/unit/forward/test_rename.c $(packets)
+tests_unit_forward_test_retry_SOURCES = tests/unit/forward/test_retry.c $(upstreams)
 tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(upstreams)
 tests_unit_forward_test_submit_SOURCES = tests/unit/forward/test_submit.c $(upstreams)
+tests_unit_forward_test_transport_SOURCES = tests/unit/forward/test_transport.c $(dns_fixture) $(heap) $(packets)
+tests_unit_forward_test_transport_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_forward_test_transport_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_upstream_SOURCES = tests/unit/forward/test_upstream.c $(upstreams)
 tests_unit_forward_test_wire_SOURCES = tests/unit/forward/test_wire.c $(packets)

@@ -512,6 +512,186 @@ static void malformed_response_is_a_failure(void **state)
     assert_int_equal(u.n_responses, 1);
 }
 
+/* ── what a cluster's response means ── */
+
+#define WEB      "web.service.local"
+#define FROM_DC3 "NOERROR aa rd ra opt ede=0 (no local instance: failover to dc3.service.local) | " WEB " 5 A 10.3.0.1"
+#define TO_DC2   "opt ede=0 (no local instance: failover to dc2.service.local)"
+
+/* Returns the client's response if dc2 sends this response, and dc3 has an instance. */
+static const char *result_of(const char *query, const char *response)
+{
+    upstreams_script(&u, 'a', WEB " A", response);
+    upstreams_script(&u, 'b', WEB " A", "NOERROR opt | " WEB " A 10.3.0.1");
+    u.o.timeout_ms++; /* Flushes the cache. */
+    upstreams_configure(&u);
+    upstreams_resolve(&u, query, 100);
+    return upstreams_response_text(&u);
+}
+
+static void response_decides_whether_the_next_cluster_is_tried(void **state)
+{
+    static const char *const cases[][2] = {
+        {"REFUSED opt", FROM_DC3},
+        {"NOERROR ede=0", FROM_DC3},
+        {"NOERROR ede=14 | " WEB " CNAME x", FROM_DC3},
+        {"NOERROR ede=29", FROM_DC3},
+        {"NOERROR ede=29 | " WEB " A 10.2.0.1", FROM_DC3},
+        {"NOERROR ede=3", "NOERROR aa rd ra " TO_DC2},
+        {"NOERROR ede=0 | " WEB " A 10.2.0.1",
+         "NOERROR aa rd ra opt ede=0 ede=0 (no local instance: failover to dc2.service.local) | " WEB " 5 A 10.2.0.1"},
+        {"NOERROR tc opt", "NOERROR tc rd ra opt"},
+        {"NOERROR tc opt | " WEB " A 10.2.0.1", "NOERROR aa tc rd ra " TO_DC2 " | " WEB " 5 A 10.2.0.1"},
+    };
+    const size_t n = sizeof(cases) / sizeof(cases[0]);
+    setup();
+    for (size_t i = 0; i < n; i++)
+        assert_string_equal(result_of(WEB " A opt", cases[i][0]), cases[i][1]);
+    assert_int_equal(upstreams_counter(&u, failovers), n);
+    assert_int_equal(upstreams_counter(&u, failover_succeeded), n - 1);
+    assert_string_equal(result_of(WEB " A opt tcp", "NOERROR tc opt"), "SERVFAIL rd ra opt ede=14");
+}
+
+static void only_the_query_name_is_renamed_to_the_local_domain(void **state)
+{
+    setup();
+    assert_string_equal(result_of(WEB " A", "NOERROR opt | " WEB " CNAME a." WEB),
+                        "NOERROR aa rd ra | " WEB " 5 CNAME a.web.dc2.service.local");
+}
+
+static void cluster_with_a_malformed_response_is_skipped(void **state)
+{
+    setup();
+    u.o.table.routes[1].remote_domain.len = 0; /* The response is not rebuilt when it arrives. */
+    u.servers[0].padding = (size_t)-1;         /* The last byte is missing. */
+    upstreams_script(&u, 'a', "web.dc2.service.local A", "NOERROR | web.dc2.service.local A 10.2.0.1");
+    assert_string_equal(result_of(WEB " A opt", "NOERROR"), FROM_DC3);
+    assert_int_equal(upstreams_counter(&u, failover_succeeded), 1);
+}
+
+static void wildcard_counts_if_it_applies_locally_too(void **state)
+{
+    setup();
+    upstreams_script(&u, UPSTREAM_LOCAL, WEB " A nord opt", "NOERROR ede=29 | " WEB " CNAME ingress");
+    assert_string_equal(result_of(WEB " A", "NOERROR ede=29 | " WEB " A 10.2.0.1"),
+                        "NOERROR aa rd ra | " WEB " 5 A 10.2.0.1");
+    assert_string_equal(result_of(WEB " A opt", "NOERROR ede=29"), FROM_DC3);
+}
+
+static void wildcard_is_skipped_without_a_local_response(void **state)
+{
+    setup();
+    u.has_no_local_response = true;
+    assert_string_equal(result_of(WEB " A opt", "NOERROR ede=29 | " WEB " A 10.2.0.1"), FROM_DC3);
+}
+
+static void local_response_explains_the_failover_unless_it_has_instances(void **state)
+{
+    static const char *const cases[][2] = {
+        {"NOERROR opt | " WEB " A 10.1.0.1", "NOERROR rd ra opt | " WEB " A 10.1.0.1"},
+        {"NOERROR ede=3 | " WEB " A 10.1.0.1",
+         "NOERROR rd ra opt ede=3 ede=0 (no local instance: failover to dc2.service.local) | " WEB " A 10.1.0.1"},
+        {"SERVFAIL opt", "SERVFAIL rd ra " TO_DC2},
+    };
+    setup();
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        upstreams_script(&u, UPSTREAM_LOCAL, WEB " A", cases[i][0]);
+        assert_string_equal(result_of(WEB " A opt", "NOERROR opt"), cases[i][1]);
+    }
+    upstreams_script(&u, UPSTREAM_LOCAL, WEB " A", packet_repeat("NOERROR ede=3 |", WEB " A 10.1.0.#", 40));
+    assert_string_equal(result_of(WEB " A size=512", "NOERROR opt"), "NOERROR tc rd ra opt");
+}
+
+static void answers_take_precedence_over_the_ede_and_the_ede_over_additional_records(void **state)
+{
+    setup();
+    result_of(WEB " A size=512", packet_repeat("NOERROR opt | " WEB " A 10.2.0.1 | |", WEB " A 10.2.1.#", 30));
+    assert_non_null(strstr(upstreams_response_text(&u), TO_DC2));
+    assert_int_equal(dns_additional_count(u.response), 1 + (512 - 35 - 16 - 64 - 54) / 16);
+    result_of(WEB " A size=512", packet_repeat("NOERROR opt |", WEB " A 10.2.0.#", 25));
+    assert_true(dns_answer_count(u.response) == 25 && !forward_is_truncated(u.response));
+}
+
+static void each_client_gets_a_random_first_record(void **state)
+{
+    setup();
+    result_of(WEB " A", "NOERROR");
+    upstreams_script(&u, 'a', WEB " SRV", "NOERROR opt | " WEB " SRV 0 1 1 a, " WEB " SRV 0 1 2 b");
+    unsigned n_rotated = 0;
+    for (int i = 0; i < 40; i++) {
+        upstreams_resolve(&u, WEB " SRV", 20);
+        n_rotated += strstr(upstreams_response_text(&u), "| " WEB " 5 SRV 0 1 2 b") != NULL;
+    }
+    assert_in_range(n_rotated, 10, 30);
+}
+
+/* ── the list of clusters ── */
+
+static void unusable_targets_are_skipped(void **state)
+{
+    setup();
+    upstreams_route(&u, "corp", "c")->number = 7;
+    struct forward_route *empty = upstreams_route(&u, "dc4.service.local", "");
+    empty->is_cluster = true;
+    u.failover = &(struct failover_list){.clusters = {7, (uint8_t)empty->number, 9, 2}, .ttl_s = 5, .apex_len = 15};
+    assert_string_equal(result_of(WEB " A opt", "NXDOMAIN opt"),
+                        "NXDOMAIN aa rd ra opt ede=0 (failover found no instance in: dc4.service.local (no response) "
+                        "dc2.service.local)");
+    upstreams_expect(&u, "0 a\n20 own\n20 " WEB " NXDOMAIN\n");
+}
+
+static void long_names_are_left_out_of_queries_and_of_the_ede(void **state)
+{
+    char label[64] = "", text[300];
+    memset(label, 'x', 63);
+    setup();
+    snprintf(text, sizeof(text), "%s.%s.%s.%.47s.service.local", label, label, label, label);
+    u.o.table.routes[1].domain = u.o.table.routes[2].domain = packet_name(text);
+    upstreams_configure(&u);
+    assert_true(upstreams_resolve(&u, WEB " A opt", 0));
+    upstreams_expect(&u, "0 own\n");
+    upstreams_expect_response(&u, "NXDOMAIN aa rd ra opt ede=0 (failover found no instance in:)");
+}
+
+static void popular_remote_response_is_prefetched(void **state)
+{
+    setup();
+    result_of(WEB " A", "NOERROR opt | " WEB " A 10.2.0.1");
+    upstreams_run(&u, 55000);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(u.n_queries, 1);
+        assert_true(upstreams_resolve(&u, WEB " A", 0));
+    }
+    assert_int_equal(u.n_queries, 2);
+}
+
+static void recent_error_of_a_cluster_is_not_repeated(void **state)
+{
+    setup();
+    result_of(WEB " A", "REFUSED opt");
+    assert_true(upstreams_resolve(&u, WEB " A", 0));
+    assert_int_equal(u.n_queries, 2);
+}
+
+static void skipped_cluster_is_probed_each_second_and_awaited_after_thirty(void **state)
+{
+    static const struct {
+        uint64_t idle_ms;
+        const char *log;
+    } cases[] = {{999, "0 b\n"}, {1000, "0 a\n0 b\n"}, {29999, "0 a\n0 b\n"}, {30000, "0 a\n"}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        if (i > 0)
+            upstreams_fini(&u);
+        setup();
+        u.servers[0].is_unresponsive = true;
+        upstreams_resolve(&u, "one.service.local A", 400 + cases[i].idle_ms); /* The last attempt is at 400 ms. */
+        buf_reset(&u.log);
+        u.start_ms = u.now_ms;
+        upstreams_resolve(&u, "two.service.local A", 0);
+        upstreams_expect(&u, cases[i].log);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
@@ -538,6 +718,19 @@ int main(void)
         TEST(invalid_pointers_are_rejected),
         TEST(long_pointer_chain_is_rejected),
         TEST(malformed_response_is_a_failure),
+        TEST(response_decides_whether_the_next_cluster_is_tried),
+        TEST(only_the_query_name_is_renamed_to_the_local_domain),
+        TEST(cluster_with_a_malformed_response_is_skipped),
+        TEST(wildcard_counts_if_it_applies_locally_too),
+        TEST(wildcard_is_skipped_without_a_local_response),
+        TEST(local_response_explains_the_failover_unless_it_has_instances),
+        TEST(answers_take_precedence_over_the_ede_and_the_ede_over_additional_records),
+        TEST(each_client_gets_a_random_first_record),
+        TEST(unusable_targets_are_skipped),
+        TEST(long_names_are_left_out_of_queries_and_of_the_ede),
+        TEST(popular_remote_response_is_prefetched),
+        TEST(recent_error_of_a_cluster_is_not_repeated),
+        TEST(skipped_cluster_is_probed_each_second_and_awaited_after_thirty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

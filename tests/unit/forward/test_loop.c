@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "dns/wire.h"
+#include "forward/loop.h"
 #include "tests/unit/forward/upstreams.h"
 
 static struct upstreams u;
@@ -114,6 +114,139 @@ static void per_domain_upstream_is_not_checked(void **state)
     assert_false(forward_health(u.forward, 0).is_loop);
 }
 
+static uint64_t n_probes(void)
+{
+    return upstreams_counter(&u, prefetched);
+}
+
+/* Submits `n` identical queries, which upstream a answers after one millisecond. */
+static void resolve_together(const char *query, int n)
+{
+    for (int i = 0; i < n; i++)
+        upstreams_resolve(&u, query, 0);
+    upstreams_run(&u, 2);
+}
+
+static void setup_single_upstream(uint16_t rcode)
+{
+    setup();
+    u.o.table.routes[0].servers = 1;
+    upstreams_configure(&u);
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = rcode};
+}
+
+static void only_a_coalesced_failure_starts_a_probe(void **state)
+{
+    setup_single_upstream(DNS_REFUSED);
+    resolve_together("one A", 2);
+    u.servers[0].rcode = DNS_SERVFAIL;
+    resolve_together("two A", 1);
+    assert_int_equal(n_probes(), 0);
+    resolve_together("three A", 2);
+    assert_int_equal(n_probes(), 1);
+    const struct upstream_query *probe = &u.queries[u.n_queries - 1];
+    assert_string_equal(packet_query_text(probe->bytes, probe->len) + 16, ".1234567890abcdef.rollcall-loop AAAA");
+    assert_false(forward_health(u.forward, 0).is_loop);
+}
+
+static void upstream_is_probed_at_most_every_30_seconds(void **state)
+{
+    setup_single_upstream(DNS_SERVFAIL);
+    resolve_together("one A", 2);
+    upstreams_run(&u, 30000 - 3);
+    resolve_together("two A", 2);
+    assert_int_equal(n_probes(), 1);
+    upstreams_fini(&u);
+    setup_single_upstream(DNS_SERVFAIL);
+    resolve_together("one A", 2);
+    upstreams_run(&u, 30000 - 2);
+    resolve_together("two A", 2);
+    assert_int_equal(n_probes(), 2);
+}
+
+static void recently_probed_upstream_does_not_delay_the_probe_of_another(void **state)
+{
+    setup();
+    forward_loop_probe(u.forward, 1, 1); /* The monotonic clock may be close to 0. */
+    forward_loop_probe(u.forward, 3, 2);
+    assert_true(u.n_queries == 2 && u.queries[0].server == 0 && u.queries[1].server == 1);
+    assert_memory_not_equal(u.queries[0].bytes + 13, u.queries[1].bytes + 13, 16);
+}
+
+static void stale_response_to_a_coalesced_query_starts_a_probe(void **state)
+{
+    setup_single_upstream(DNS_NOERROR);
+    u.o.cache_bytes = u.o.stale_ms = 1 << 20;
+    upstreams_configure(&u);
+    u.servers[0].ttl_s = 1;
+    upstreams_resolve(&u, "www A", 2000);
+    u.servers[0].rcode = DNS_REFUSED;
+    resolve_together("www A", 2);
+    assert_int_equal(n_probes(), 1);
+}
+
+static void token_of_zero_disables_the_detection(void **state)
+{
+    setup_single_upstream(DNS_SERVFAIL);
+    u.o.loop_token = 0;
+    upstreams_configure(&u);
+    resolve_together("www A", 2);
+    assert_int_equal(n_probes(), 0);
+    assert_false(upstreams_resolve(&u, "0123456789abcdef.0000000000000000.rollcall-loop AAAA", 0));
+}
+
+#define OWN_PROBE   "0123456789abcdef.1234567890abcdef.rollcall-loop"
+#define OTHER_PROBE "0123456789abcdef.1234567890abcdee.rollcall-loop"
+
+static void only_the_own_probe_is_answered(void **state)
+{
+    setup();
+    assert_true(upstreams_resolve(&u, OWN_PROBE " AAAA opt", 0));
+    assert_non_null(strstr(upstreams_response_text(&u), "NOERROR rd ra | " OWN_PROBE " 0 AAAA 726f:6c6c:6361:6c6c:"));
+    assert_false(upstreams_resolve(&u, OTHER_PROBE " AAAA", 0));
+    assert_false(upstreams_resolve(&u, "0123456789abcdef.1234567890abcdef.rollcall-look AAAA", 0));
+}
+
+static uint32_t servers_for(const char *query)
+{
+    const struct forward_query q = packet_upstream_query(query);
+    return forward_servers_of(u.forward, &q, &u.o.table.routes[0]);
+}
+
+static void looping_upstream_gets_only_probes_unless_it_is_the_last_resort(void **state)
+{
+    const struct forward_query probe = packet_upstream_query(OTHER_PROBE " AAAA"), www = packet_upstream_query("www A");
+    setup();
+    u.forward->loops = 1;
+    assert_int_equal(servers_for(OTHER_PROBE " AAAA"), 3);
+    assert_int_equal(servers_for("0123456789abcdef.1234567890abcdee.rollcall-look AAAA"), 2);
+    forward_loop_mark_usable(u.forward, &probe, 0);
+    assert_true(forward_health(u.forward, 0).is_loop);
+    u.forward->upstreams[1].timeouts = 2;
+    assert_int_equal(servers_for("www A"), 2);
+    forward_loop_mark_usable(u.forward, &www, 0);
+    forward_loop_mark_usable(u.forward, &www, 1);
+    assert_false(forward_health(u.forward, 0).is_loop);
+    assert_int_equal(servers_for("www A"), 3);
+    u.forward->upstreams[1].timeouts = 0;
+    assert_int_equal(servers_for("www A"), 2);
+    u.o.tries++;
+    upstreams_configure(&u);
+    assert_true(forward_loops(u.forward) == 0 && forward_usable(u.forward) == 0);
+}
+
+static void result_of_a_probe_concerns_only_its_upstream(void **state)
+{
+    setup();
+    upstreams_resolve(&u, OWN_PROBE " AAAA", 0);
+    forward_loop_result(u.forward, 1, u.response, u.response_len);
+    forward_loop_result(u.forward, 2, u.response, u.response_len);
+    assert_int_equal(forward_loops(u.forward), 3);
+    u.response[u.response_len - 1] ^= 1; /* The address must contain the token. */
+    forward_loop_result(u.forward, 1, u.response, u.response_len);
+    assert_int_equal(forward_loops(u.forward), 2);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -123,6 +256,14 @@ int main(void)
         TEST(partly_looping_upstream_is_last_resort),
         TEST(upstream_is_enabled_when_loop_ends),
         TEST(per_domain_upstream_is_not_checked),
+        TEST(only_a_coalesced_failure_starts_a_probe),
+        TEST(upstream_is_probed_at_most_every_30_seconds),
+        TEST(recently_probed_upstream_does_not_delay_the_probe_of_another),
+        TEST(stale_response_to_a_coalesced_query_starts_a_probe),
+        TEST(token_of_zero_disables_the_detection),
+        TEST(only_the_own_probe_is_answered),
+        TEST(looping_upstream_gets_only_probes_unless_it_is_the_last_resort),
+        TEST(result_of_a_probe_concerns_only_its_upstream),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

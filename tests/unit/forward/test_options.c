@@ -110,6 +110,48 @@ static void failover_refers_to_cluster_sections(void **state)
 #undef DC
 }
 
+static void expect_upstream(const char *upstream, bool is_valid)
+{
+    char text[512];
+    snprintf(text, sizeof(text), "[forward]\nupstreams = %s\n", upstream);
+    config_expect(text, is_valid);
+}
+
+static void upstream_needs_a_port_and_a_limited_length(void **state)
+{
+    static const char *const invalid[] = {"yes", "dns.example:0", "dns.example:x", "192.0.2.1:0", "unix:/run/dns"};
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
+        expect_upstream(invalid[i], false);
+    char path[129] = "/";
+    memset(path + 1, 'x', 126);
+    expect_upstream(path, true);
+    path[127] = 'x';
+    expect_upstream(path, false);
+}
+
+static void address_with_a_port_is_no_host_name(void **state)
+{
+    struct config *c = config_accept("[forward]\nupstreams = 192.0.2.7:54, [2001:db8::8]:55\n");
+    const struct config_upstream *u = forward_config(c)->upstreams;
+    assert_true(u[0].host[0] == '\0' && u[0].address[3] == 7);
+    assert_true(u[1].host[0] == '\0' && u[1].address[15] == 8);
+    assert_int_equal(forward_config(c)->domain.len, 1);
+    config_free(c);
+}
+
+static void only_subdomains_of_served_domains_are_clusters(void **state)
+{
+    struct config *c = config_accept("[dns]\ndomain = One.example, two.example\n"
+                                     "[forward corp.example]\nupstreams = 10.0.0.1\n"
+                                     "[forward dc2.one.example]\nupstreams = 10.0.0.1\n");
+    const struct config_forward *domains = forward_config(c)->domains;
+    assert_true(!domains[0].is_cluster && domains[1].is_cluster);
+    assert_int_equal(c->n_clusters, 1);
+    assert_ptr_equal(c->clusters[0], &domains[1].domain);
+    config_free(c);
+    config_expect("[forward corp.example]\nupstreams = 10.0.0.1\nremote_domain = a..b\n", false);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -117,6 +159,9 @@ int main(void)
         cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
         cmocka_unit_test(domain_sections_are_validated),
         cmocka_unit_test(failover_refers_to_cluster_sections),
+        cmocka_unit_test(upstream_needs_a_port_and_a_limited_length),
+        cmocka_unit_test(address_with_a_port_is_no_host_name),
+        cmocka_unit_test(only_subdomains_of_served_domains_are_clusters),
     };
     return cmocka_run_group_tests_name("forward options", tests, NULL, NULL);
 }

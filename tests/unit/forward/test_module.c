@@ -1,0 +1,624 @@
+/* Tests how the module derives the forwarding options and reports the upstreams' health. The linker replaces the log,
+ * the resolver, and the host's files and networks. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/log.h"
+#include "forward/io/module.h"
+#include "forward/options.h"
+#include "forward/state.h"
+#include "tests/unit/config/config_fixture.h"
+#include "tests/unit/forward/upstreams.h"
+
+#define SAVED   "/state/resolv.conf"
+#define FILES   3
+#define WORKERS 2
+
+static struct fixture {
+    struct forwarding module;
+    struct ev_loop *loop;
+    struct sockets sockets;
+    struct host_cache *hosts;
+    struct config *config;
+    struct buf log; /* The names of the events, each with its reason or domain if `logs_reasons` is set. */
+    bool logs_reasons;
+    struct forward_table resolver;
+    unsigned n_changes; /* Emitted MODULE_UPSTREAMS_CHANGED events. */
+    struct fake_file {
+        const char *path;
+        char servers[64]; /* A digit N is 192.0.2.N, and P is a public resolver. "-" makes the file unreadable. */
+    } files[FILES];
+    bool cannot_save;
+    struct config_network networks[4]; /* Their addresses are those of the host. */
+    size_t n_networks;
+    bool cannot_list_networks;
+    uint64_t networks_digest;
+} t;
+
+/* ── replacements ── */
+
+void __wrap_log_event(enum log_level level, const char *event, ...);
+void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table);
+int __wrap_netconf_name_servers(const char *path, struct forward_server *out, size_t cap);
+int __wrap_netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n);
+uint64_t __wrap_netconf_name_servers_digest(const char *path);
+int __wrap_netconf_networks(void (*each)(void *, const struct config_network *, const uint8_t *), void *arg);
+uint64_t __wrap_netconf_networks_digest(void);
+
+void __wrap_log_event(enum log_level level, const char *event, ...)
+{
+    va_list args;
+    va_start(args, event);
+    buf_puts(&t.log, event);
+    if (t.logs_reasons && va_arg(args, const char *) != NULL)
+        buf_printf(&t.log, " (%s)", va_arg(args, const char *));
+    buf_putc(&t.log, '\n');
+    va_end(args);
+}
+
+void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table)
+{
+    t.resolver = *table;
+}
+
+static char *file(const char *path)
+{
+    size_t i = 0;
+    while (strcmp(t.files[i].path, path) != 0)
+        assert_true(++i < FILES);
+    return t.files[i].servers;
+}
+
+int __wrap_netconf_name_servers(const char *path, struct forward_server *out, size_t cap)
+{
+    const char *servers = file(path);
+    if (servers[0] == '-')
+        return ERR_IO;
+    for (size_t i = 0; servers[i] != '\0'; i++) {
+        out[i].port = 53;
+        memcpy(out[i].address, servers[i] == 'P' ? "\10\10\10" : "\300\0\2", 3);
+        out[i].address[3] = (uint8_t)(servers[i] - '0');
+    }
+    return (int)strlen(servers);
+}
+
+int __wrap_netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n)
+{
+    if (t.cannot_save)
+        return ERR_IO;
+    for (size_t i = 0; i < n; i++)
+        file(path)[i] = (char)('0' + servers[i].address[3]);
+    file(path)[n] = '\0';
+    return 0;
+}
+
+uint64_t __wrap_netconf_name_servers_digest(const char *path)
+{
+    return strtoull(file(path), NULL, 36);
+}
+
+int __wrap_netconf_networks(void (*each)(void *, const struct config_network *, const uint8_t *), void *arg)
+{
+    for (size_t i = 0; i < t.n_networks; i++)
+        each(arg, &t.networks[i], t.networks[i].address);
+    return t.cannot_list_networks ? ERR_IO : 0;
+}
+
+uint64_t __wrap_netconf_networks_digest(void)
+{
+    return t.networks_digest;
+}
+
+/* ── fixture ── */
+
+static void on_emit(void *arg, enum module_event event)
+{
+    assert_int_equal(event, MODULE_UPSTREAMS_CHANGED);
+    t.n_changes++;
+}
+
+/* The host has the address 192.0.2.9, on which this server listens. */
+static int setup(void **state)
+{
+    memset(&t, 0, sizeof(t));
+    t.files[0] = (struct fake_file){"/etc/resolv.conf", "12"};
+    t.files[1] = (struct fake_file){SAVED, "-"};
+    t.files[2] = (struct fake_file){"/other", "3"};
+    t.networks[t.n_networks++] = (struct config_network){.prefix_len = 24, .address = {192, 0, 2, 9}};
+    t.networks_digest = 1;
+    t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 9}, .port = 53};
+    t.loop = ev_loop_new(0);
+    buf_init(&t.log, 0);
+    return host_cache_new(1, 0, &t.hosts);
+}
+
+static void stop(void)
+{
+    if (t.config == NULL)
+        return;
+    forward_module.stop(&t.module);
+    assert_false(ev_is_active(&t.module.poll) || ev_is_active(&t.module.monitor));
+    struct host_cache_counts counts;
+    host_cache_counts(t.hosts, &counts);
+    assert_int_equal(counts.names, 0);
+    memset(&t.module, 0, sizeof(t.module));
+    config_free(t.config);
+    t.config = NULL;
+}
+
+static int teardown(void **state)
+{
+    stop();
+    host_cache_free(t.hosts);
+    ev_loop_destroy(t.loop);
+    buf_fini(&t.log);
+    return 0;
+}
+
+static struct config *parse(const char *text)
+{
+    char all[8192];
+    snprintf(all, sizeof(all), "[server]\nstate_dir = /state\n[forward]\n%s\n", text);
+    return config_accept(all);
+}
+
+/* Starts the module, or reloads it if it is running. */
+static void apply(struct config *config)
+{
+    const struct module_settings settings = {.config = config};
+    const struct forward_module_deps deps = {
+        .loop = t.loop, .daemon.emit = on_emit, .sockets = &t.sockets, .host_cache = t.hosts, .n_workers = WORKERS};
+    if (t.config == NULL) {
+        assert_int_equal(forward_module_start(&t.module, &deps, &settings, NULL), 0);
+    } else {
+        forward_module.reloaded(&t.module, &settings);
+        config_free(t.config);
+    }
+    t.config = config;
+}
+
+static void configure(const char *text) /* `text` continues the [forward] section. */
+{
+    apply(parse(text));
+}
+
+static void fire(struct ev_timer *timer)
+{
+    assert_true(ev_is_active(timer));
+    ev_invoke(t.loop, timer, EV_TIMER);
+}
+
+/* Formats each route as its domain, its properties and the last byte of each upstream's address. */
+static const char *text_of(const struct forward_table *table)
+{
+    static char text[8192];
+    char name[DNS_NAME_TEXT_MAX];
+    char *at = text;
+    *at = '\0';
+    for (const struct forward_route *route = table->routes; route < table->routes + table->n_routes; route++) {
+        at += sprintf(at, "%s%s", at > text ? "; " : "", dns_name_text(route->domain.wire, name));
+        assert_int_equal(route->domain.len, dns_name_len(route->domain.wire, DNS_NAME_MAX));
+        if (route->remote_domain.len != 0)
+            at += sprintf(at, "=%s", dns_name_text(route->remote_domain.wire, name));
+        if (route->is_cluster)
+            at += sprintf(at, " cluster#%u", route->number);
+        if (route->is_ordered)
+            at += sprintf(at, " ordered");
+        for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
+            const struct forward_server *server = &table->servers[i];
+            if ((route->servers & forward_server_bit(i)) == 0)
+                continue;
+            assert_true(i < table->n_servers);
+            at += sprintf(at, server->is_v6 ? " ::%u" : " %u", server->address[server->is_v6 ? 15 : 3]);
+            if (server->port != 53)
+                at += sprintf(at, ":%u", server->port);
+        }
+    }
+    return text;
+}
+
+#define expect_routes(text)   assert_string_equal(text_of(&t.module.options.table), text)
+#define expect_resolver(text) assert_string_equal(text_of(&t.resolver), text)
+#define expect_log(text)      (assert_string_equal(buf_cstr(&t.log), text), buf_reset(&t.log))
+
+/* ── routes ── */
+
+static void options_reach_the_workers(void **state)
+{
+    configure("timeout = 2s\ntries = 3\nrandom_case = yes\ncache = 1m\nserve_stale = 1s\nallow = 10.0.0.0/8");
+    const struct forward_options *o = &t.module.options;
+    assert_true(o->timeout_ms == 2000 && o->tries == 3 && o->has_random_case);
+    assert_true(o->cache_bytes == 1 << 20 && o->stale_ms == 1000 && o->loop_token != 0);
+    struct sockaddr_storage peer = {.ss_family = AF_INET};
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_PROHIBITED);
+    memcpy(&((struct sockaddr_in *)&peer)->sin_addr, "\12\0\0\1", 4);
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_FORWARDED);
+    configure("allow = 11.0.0.0/8");
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_PROHIBITED);
+    configure("upstreams = no");
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_REFUSED);
+    expect_log("");
+}
+
+static void sections_share_their_upstreams(void **state)
+{
+    configure("upstreams = 192.0.2.1, [2001:db8::2]:54\n[forward corp]\nupstreams = /other, 192.0.2.1\n"
+              "[forward dc2.service.local]\nupstreams = 192.0.2.1:54\nremote_domain = service.local\n[forward "
+              "x]\nupstreams = no");
+    expect_routes(". 1 ::2:54; corp. 1 3; dc2.service.local.=service.local. cluster#2 1:54; x.");
+    assert_int_equal(t.module.options.table.n_servers, 4);
+    assert_memory_equal(&t.resolver, &t.module.options.table, sizeof(t.resolver));
+    expect_log("");
+    assert_string_equal(file(SAVED), "-");
+}
+
+static void default_upstreams_are_ordered_if_they_may_know_different_names(void **state)
+{
+    configure("");
+    expect_routes(". ordered 1 2");
+    configure("upstreams = 192.0.2.1, 8.8.8.8\n[forward corp]\nupstreams = /other");
+    expect_routes(". ordered 1 8; corp. 3");
+    strcpy(file("/other"), "P");
+    configure("upstreams = /other, 8.8.8.8");
+    expect_routes(". 32 8");
+}
+
+static void this_server_is_never_an_upstream(void **state)
+{
+    const char *all = "upstreams = 192.0.2.9, 192.0.2.9:54, 192.0.2.8, 2001:db8::7, c000:209::";
+    t.networks[t.n_networks++] =
+        (struct config_network){.is_v6 = true, .prefix_len = 64, .address = {0x20, 1, 0xd, 0xb8, [15] = 7}};
+    configure(all);
+    expect_routes(". 9:54 8 ::7 ::0");
+    t.sockets.dns[0] = (struct config_listen){.port = 53};
+    configure(all);
+    expect_routes(". 9:54 8 ::7 ::0");
+    t.sockets.dns[0].is_v6 = true;
+    configure(all);
+    expect_routes(". 9:54 8 ::0");
+    t.sockets.dns[0].port = 55;
+    t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 8}, .port = 53};
+    configure(all);
+    expect_routes(". 9 9:54 ::7 ::0");
+    expect_log("");
+    configure("upstreams = 192.0.2.8");
+    expect_routes(".");
+    expect_log("no_upstreams\n");
+}
+
+static void excess_upstreams_and_sections_are_logged(void **state)
+{
+    char text[4096] = "upstreams = no\n";
+    for (int i = 1; i <= 65; i++)
+        sprintf(text + strlen(text), "[forward d%d]\nupstreams = 10.0.0.%d%s\n", i, i <= 32 ? i : 1,
+                i == 33 ? ", 10.0.0.33" : "");
+    configure(text);
+    expect_log("forward_limit_exceeded\nforward_limit_exceeded\n");
+    assert_true(t.module.options.table.n_servers == 32 && t.module.options.table.n_routes == 64);
+    assert_memory_equal(&t.resolver, &t.module.options.table, sizeof(t.resolver));
+}
+
+/* ── files ── */
+
+static void changes_of_files_and_networks_are_followed(void **state)
+{
+    configure("[forward corp]\nupstreams = /other");
+    fire(&t.module.poll);
+    assert_int_equal(t.n_changes, 0);
+    strcpy(file("/other"), "4");
+    fire(&t.module.poll);
+    fire(&t.module.poll);
+    expect_routes(". ordered 1 2; corp. 4");
+    t.networks_digest++;
+    fire(&t.module.poll);
+    fire(&t.module.poll);
+    assert_int_equal(t.n_changes, 2);
+    expect_log("forward_file_changed\nnetworks_changed\n");
+    strcpy(file("/other"), "-");
+    fire(&t.module.poll);
+    expect_log("forward_file_changed\nforward_file_unreadable\nno_upstreams\n");
+    configure("");
+    strcpy(file("/other"), "5");
+    fire(&t.module.poll);
+    expect_log("");
+}
+
+static void replaced_upstreams_stay_in_use(void **state)
+{
+    static const struct {
+        const char *before, *now, *routes, *saved;
+    } cases[] = {
+        {"12", "9", ". ordered 1 2", "12"},     {"12", "", ". ordered 1 2", "12"},
+        {"12", "932", ". ordered 1 2 3", "12"}, {"12", "912", ". ordered 1 2", "912"},
+        {"12", "3", ". ordered 3", "3"},        {"912", "93", ". ordered 3", "93"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        strcpy(file(SAVED), cases[i].before);
+        strcpy(file("/etc/resolv.conf"), cases[i].now);
+        configure("");
+        expect_routes(cases[i].routes);
+        expect_log(strcmp(cases[i].saved, cases[i].before) == 0 ? "upstreams_kept\n" : "");
+        assert_string_equal(file(SAVED), cases[i].saved);
+        stop();
+    }
+    strcpy(file(SAVED), "-");
+    strcpy(file("/etc/resolv.conf"), "9");
+    configure("");
+    expect_log("no_upstreams\n");
+}
+
+static void copy_is_kept_in_memory_if_it_cannot_be_saved(void **state)
+{
+    t.cannot_save = true;
+    configure("");
+    configure("");
+    expect_log("upstreams_not_saved\n");
+    strcpy(file("/etc/resolv.conf"), "9");
+    configure("");
+    expect_routes(". ordered 1 2");
+}
+
+static void copy_is_only_for_a_sole_default_file_of_a_running_server(void **state)
+{
+    struct config *config = parse("");
+    forwarding_configure_resolver(NULL, config, &t.sockets);
+    config_free(config);
+    expect_resolver(". ordered 1 2");
+    configure("upstreams = /etc/resolv.conf, /other");
+    configure("upstreams = 192.0.2.1\n[forward corp]\nupstreams = /other");
+    assert_string_equal(file(SAVED), "-");
+    stop();
+    strcpy(file(SAVED), "4");
+    strcpy(file("/etc/resolv.conf"), "91");
+    config = parse("");
+    config->is_dev = true;
+    apply(config);
+    expect_routes(". ordered 1");
+    assert_string_equal(file(SAVED), "4");
+}
+
+/* ── host names ── */
+
+/* Completes the one lookup that is due, with the addresses 192.0.2.N and ::N. */
+static void resolve_host(const char *name, uint8_t n)
+{
+    struct host *host;
+    struct host_answer answer = {.ttl_s = 3600};
+    assert_int_equal(host_cache_due(t.hosts, 0, &host, 1), 1);
+    assert_string_equal(host_cache_name(host), name);
+    host_addresses_add(&answer.addresses, false, (const uint8_t[]){192, 0, 2, n});
+    host_addresses_add(&answer.addresses, true, (const uint8_t[16]){[15] = n});
+    host_cache_done(t.hosts, host, &answer, 0);
+}
+
+static void named_upstream_is_not_used_to_resolve_names(void **state)
+{
+    configure("upstreams = 192.0.2.5, one.example, two.example:54, 192.0.2.6");
+    expect_routes(". 5 6");
+    resolve_host("one.example", 6);
+    resolve_host("two.example", 7);
+    expect_routes(". 5 6 ::6 7:54 ::7:54");
+    expect_resolver(". 5 6");
+    assert_int_equal(t.n_changes, 2);
+    strcpy(file("/etc/resolv.conf"), "4");
+    fire(&t.module.poll);
+    expect_log("");
+}
+
+static void resolver_falls_back_to_the_system_file(void **state)
+{
+    configure("upstreams = one.example");
+    expect_log("");
+    resolve_host("one.example", 6);
+    expect_resolver(". 1 2");
+    strcpy(file("/etc/resolv.conf"), "4");
+    fire(&t.module.poll);
+    expect_routes(". 6 ::6");
+    expect_resolver(". 4");
+    configure("upstreams = no\n[forward corp]\nupstreams = 192.0.2.1\n[forward lan]\nupstreams = 192.0.2.2");
+    expect_routes("corp. 1; lan. 2");
+    expect_resolver(". 4; corp. 1; lan. 2");
+    configure("upstreams = no");
+    expect_resolver(". 4");
+}
+
+/* ── access lists ── */
+
+struct network_list {
+    char text[64]; /* The prefix length of each network. */
+    int room;
+};
+
+static bool add_network(void *arg, const struct config_network *network)
+{
+    struct network_list *list = arg;
+    if (list->room == 0)
+        return false;
+    list->room--;
+    sprintf(list->text + strlen(list->text), "/%u", network->prefix_len);
+    return true;
+}
+
+static void expect_networks(bool has_local, size_t n_listed, int room, const char *text)
+{
+    const struct config_clients clients = {.has_local = has_local, .networks = {{.prefix_len = 16}}, .n = n_listed};
+    struct network_list list = {.room = room};
+    forwarding_networks(&clients, add_network, &list);
+    assert_string_equal(list.text, text);
+}
+
+static void keyword_local_covers_loopback_and_the_connected_networks(void **state)
+{
+    t.networks[t.n_networks++] = (struct config_network){.prefix_len = 0};
+    expect_networks(true, 1, 4, "/8/128/24/16");
+    expect_networks(false, 1, 4, "/16");
+    expect_log("");
+    expect_networks(true, 1, 3, "/8/128/24");
+    expect_log("networks_unknown\n");
+    expect_networks(true, 0, 2, "/8/128");
+    expect_log("too_many_networks\n");
+    expect_networks(true, 0, 1, "/8");
+    expect_log("networks_unknown\n");
+    t.cannot_list_networks = true;
+    expect_networks(true, 1, 4, "/8/128/24/16");
+    expect_log("networks_unknown\n");
+}
+
+/* ── health ── */
+
+static struct upstreams workers[WORKERS];
+
+static int setup_workers(void **state)
+{
+    setup(state);
+    configure("upstreams = /etc/resolv.conf, 192.0.2.1, /other\n[forward corp]\nupstreams = 192.0.2.4");
+    for (size_t i = 0; i < WORKERS; i++) {
+        upstreams_init(&workers[i], 4, 4);
+        forwarding_add_worker(&t.module, workers[i].forward);
+    }
+    return 0;
+}
+
+static int teardown_workers(void **state)
+{
+    for (size_t i = 0; i < WORKERS; i++)
+        upstreams_fini(&workers[i]);
+    return teardown(state);
+}
+
+static void observe(size_t worker, size_t server, struct forward_health health)
+{
+    struct forward *f = workers[worker].forward;
+    f->upstreams[server].rtt_us = health.rtt_us;
+    f->upstreams[server].timeouts = health.timeouts;
+    f->upstreams[server].errors = health.errors;
+    f->upstreams[server].rcode = health.rcode;
+    f->loops = (f->loops & ~forward_server_bit(server)) | (uint32_t)health.is_loop << server;
+}
+
+static void expect_metric(bool is_prometheus, const char *part)
+{
+    struct buf out[INFO_SECTIONS];
+    for (size_t i = 0; i < INFO_SECTIONS; i++)
+        buf_init(&out[i], 0);
+    struct metric_sink sink = {.sections = out};
+    if (is_prometheus)
+        sink = (struct metric_sink){.prometheus = &out[INFO_FORWARD]};
+    forward_module.collect(&t.module, &sink);
+    if (strstr(buf_cstr(&out[INFO_FORWARD]), part) == NULL)
+        fail_msg("\"%s\" is not in: %s", part, buf_cstr(&out[INFO_FORWARD]));
+    assert_null(strstr(buf_cstr(&out[INFO_FORWARD]), "upstream_4"));
+    buf_fini(&out[INFO_FORWARD]);
+}
+
+static void workers_are_combined_by_their_best_observation(void **state)
+{
+    static const struct {
+        struct forward_health a, b;
+        const char *text;
+    } cases[] = {
+        {{0}, {0}, "0.0,consecutive_timeouts=0,state=unknown"},
+        {{.rtt_us = 2000}, {0}, "2.0,consecutive_timeouts=0,state=up"},
+        {{.rtt_us = 2000}, {.rtt_us = 1000}, "1.0,consecutive_timeouts=0,state=up"},
+        {{.rtt_us = 2000}, {.rtt_us = 1000, .errors = 1}, "2.0,consecutive_timeouts=0,state=up"},
+        {{.timeouts = 1}, {0}, "0.0,consecutive_timeouts=1,state=unresponsive"},
+        {{.rtt_us = 2000, .errors = 3, .rcode = DNS_REFUSED},
+         {.timeouts = 2, .errors = 2},
+         "2.0,consecutive_timeouts=0,state=refusing"},
+        {{.rtt_us = 2000, .errors = 1, .rcode = DNS_SERVFAIL}, {0}, "2.0,consecutive_timeouts=0,state=failing"},
+        {{.is_loop = true}, {.rtt_us = 1000}, "1.0,consecutive_timeouts=0,state=forwarding_loop"},
+    };
+    char line[128];
+    for (size_t i = 0; i < 2 * sizeof(cases) / sizeof(cases[0]); i++) { /* Each case in both orders. */
+        observe(i % 2, 1, cases[i / 2].a);
+        observe(1 - i % 2, 1, cases[i / 2].b);
+        snprintf(line, sizeof(line), "upstream_1:address=192.0.2.2:53,rtt_ms=%s", cases[i / 2].text);
+        expect_metric(false, line);
+    }
+}
+
+static void workers_are_summed_in_the_metrics(void **state)
+{
+    upstreams_submit(&workers[0], "www", 1);
+    upstreams_submit(&workers[1], "www", 1);
+    observe(0, 3, (struct forward_health){.rtt_us = 1001, .timeouts = 7});
+    expect_metric(false, "forward_queries:2");
+    expect_metric(false, "upstream_files:/etc/resolv.conf,/other\r\n");
+    expect_metric(true, "rollcall_upstream_rtt_seconds{upstream=\"192.0.2.4:53\"} 0.002\n#");
+    expect_metric(true, "rollcall_upstream_consecutive_timeouts{upstream=\"192.0.2.4:53\"} 7\n#");
+}
+
+static void monitor(int polls)
+{
+    for (int i = 0; i < polls; i++)
+        fire(&t.module.monitor);
+}
+
+static void failure_of_all_upstreams_is_logged_once_after_three_polls(void **state)
+{
+    t.logs_reasons = true;
+    observe(0, 0, (struct forward_health){.timeouts = 1});
+    observe(1, 1, (struct forward_health){.rtt_us = 1, .is_loop = true});
+    observe(0, 2, (struct forward_health){.rtt_us = 1, .errors = 3, .rcode = DNS_REFUSED});
+    observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 2, .rcode = DNS_REFUSED});
+    observe(0, 3, (struct forward_health){.rtt_us = 1}); /* This one is not a default upstream. */
+    monitor(5);
+    observe(1, 0, (struct forward_health){.rtt_us = 1, .timeouts = 1});
+    monitor(2);
+    observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 1, .rcode = DNS_REFUSED});
+    monitor(1);
+    observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 2, .rcode = DNS_REFUSED});
+    monitor(2);
+    expect_log("");
+    monitor(1);
+    expect_log("upstreams_failing (192.0.2.1:53 unresponsive, 192.0.2.2:53 forwarding_loop, 192.0.2.3:53 refusing)\n");
+    expect_metric(true, "rollcall_upstreams_failing 1\n");
+    monitor(5);
+    observe(0, 0, (struct forward_health){0}); /* Neither failing nor known to work. */
+    monitor(5);
+    expect_log("");
+    observe(1, 0, (struct forward_health){.timeouts = 9});
+    observe(0, 0, (struct forward_health){.rtt_us = 1});
+    monitor(5);
+    expect_log("upstreams_recovered\n");
+    expect_metric(true, "rollcall_upstreams_failing 0\n");
+}
+
+static void nothing_fails_without_default_upstreams(void **state)
+{
+    configure("upstreams = no");
+    monitor(5);
+    expect_log("");
+}
+
+#define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(options_reach_the_workers),
+        TEST(sections_share_their_upstreams),
+        TEST(default_upstreams_are_ordered_if_they_may_know_different_names),
+        TEST(this_server_is_never_an_upstream),
+        TEST(excess_upstreams_and_sections_are_logged),
+        TEST(changes_of_files_and_networks_are_followed),
+        TEST(replaced_upstreams_stay_in_use),
+        TEST(copy_is_kept_in_memory_if_it_cannot_be_saved),
+        TEST(copy_is_only_for_a_sole_default_file_of_a_running_server),
+        TEST(named_upstream_is_not_used_to_resolve_names),
+        TEST(resolver_falls_back_to_the_system_file),
+        TEST(keyword_local_covers_loopback_and_the_connected_networks),
+        cmocka_unit_test_setup_teardown(workers_are_combined_by_their_best_observation, setup_workers,
+                                        teardown_workers),
+        cmocka_unit_test_setup_teardown(workers_are_summed_in_the_metrics, setup_workers, teardown_workers),
+        cmocka_unit_test_setup_teardown(failure_of_all_upstreams_is_logged_once_after_three_polls, setup_workers,
+                                        teardown_workers),
+        TEST(nothing_fails_without_default_upstreams),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
