@@ -315,7 +315,7 @@ static bool pattern_matches(const struct pattern *p, const char *folded)
 static bool has_service_right(const struct access_token *t, enum access_right right, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
-    if (service == NULL || strlen(service) > SERVICE_NAME_MAX || service_name_is_internal(service))
+    if (service == NULL || strlen(service) > SERVICE_NAME_MAX)
         service = "*"; /* Only the pattern * matches it. */
     label_fold(service, folded);
     for (size_t i = 0; i < t->n; i++) {

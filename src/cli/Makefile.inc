@@ -68,6 +68,8 @@ libcli_a_SOURCES = \
 	src/cli/json.h \
 	src/cli/keepalive.c \
 	src/cli/keepalive.h \
+	src/cli/overrides.c \
+	src/cli/overrides.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/registrar.c \

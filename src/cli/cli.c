@@ -200,6 +200,8 @@ static int check_reply(const char *request, struct reply *r)
     int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
     if (strncmp(r->text, "NOAUTH", 6) == 0)
         fputs("rollcall: specify a credential with --token-file, --password-file or ROLLCALL_TOKEN_FILE\n", stderr);
+    else if (reply_is_error(r, "NOLEASE no service"))
+        fputs("rollcall: run `rollcall ls` to list the services\n", stderr);
     else if (strncmp(r->text, "NOLEASE", 7) == 0)
         fputs("rollcall: run `rollcall ls SERVICE` to list the registered instance IDs\n", stderr);
     reply_fini(r);

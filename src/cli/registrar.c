@@ -11,6 +11,8 @@
 
 #include "base/buf.h"
 #include "base/duration.h"
+#include "base/minmax.h"
+#include "cli/overrides.h"
 #include "cli/screen.h"
 
 #define FILE_MAX         (UINT64_C(256) << 20)
@@ -62,7 +64,8 @@ static int parse(struct registrar *r, const char *path, const char *address)
                                                  .size_max = FILE_MAX,
                                                  .address = address,
                                                  .address_option = "--address",
-                                                 .allows_leases = true};
+                                                 .allows_leases = true,
+                                                 .allows_overrides = true};
     struct buf text, warnings;
     struct err e = {.code = 0};
     buf_init(&text, FILE_MAX);
@@ -194,12 +197,68 @@ static int read_replies(struct registrar *r, struct client *c, const struct serv
     return CLI_OK;
 }
 
+static void report_rejected_override(struct registrar *r, const struct override *o, const char *reason)
+{
+    r->n_refused++;
+    if (r->n_refused > REPORTED_MAX)
+        return;
+    struct buf target = {0};
+    override_print_target(o, &target);
+    (void)cli_fail(CLI_REFUSED, "%s: override of %s: %s", r->label, buf_cstr(&target), reason);
+    buf_fini(&target);
+}
+
+static int read_override_reply(struct registrar *r, struct client *c, const struct override *o)
+{
+    struct reply reply;
+    struct err e = {.code = 0};
+    if (client_receive(c, &reply, &e) != 0)
+        return cli_fail_err(&e);
+    int status = CLI_OK;
+    if (reply_is_error(&reply, "NOAUTH"))
+        status = cli_fail(CLI_REFUSED, "%s", reply.text);
+    else if (reply.type == REPLY_ERROR)
+        report_rejected_override(r, o, reply.text);
+    else
+        r->n_overrides_set++;
+    reply_fini(&reply);
+    return status;
+}
+
+/* Sends `n` overrides in one pipeline, and reads their replies. */
+static int set_override_batch(struct registrar *r, struct client *c, const struct override *overrides, size_t n)
+{
+    struct buf requests = {0};
+    struct err e = {.code = 0};
+    for (size_t i = 0; i < n; i++)
+        override_encode_request(&overrides[i], &requests);
+    int rc = client_send(c, &requests, &e);
+    buf_fini(&requests);
+    if (rc != 0)
+        return cli_fail_err(&e);
+    int status = CLI_OK;
+    for (size_t i = 0; i < n && status == CLI_OK; i++)
+        status = read_override_reply(r, c, &overrides[i]);
+    return status;
+}
+
+/* Overrides go first, so that no instance is served with the wrong weight or on a drained host. */
+static int set_overrides(struct registrar *r, struct client *c)
+{
+    int status = CLI_OK;
+    for (size_t at = 0; at < r->file.n_overrides && status == CLI_OK; at += CLIENT_PIPELINE) {
+        size_t n_left = r->file.n_overrides - at;
+        status = set_override_batch(r, c, &r->file.overrides[at], MIN(n_left, CLIENT_PIPELINE));
+    }
+    return status;
+}
+
 int registrar_run(struct registrar *r, struct client *c)
 {
     struct registrar_request w;
     struct buf requests;
     struct err e = {.code = 0};
-    int status = CLI_OK;
+    int status = set_overrides(r, c);
     const size_t batch_size = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
     buf_init(&requests, 0);
     for (size_t at = 0; at < r->file.n && status == CLI_OK;) {
@@ -225,6 +284,6 @@ int registrar_run(struct registrar *r, struct client *c)
 int registrar_end(const struct registrar *r)
 {
     if (r->n_refused > REPORTED_MAX)
-        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances", r->n_refused - REPORTED_MAX);
+        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances or overrides", r->n_refused - REPORTED_MAX);
     return r->n_refused > 0 ? CLI_REFUSED : CLI_OK;
 }

@@ -41,6 +41,8 @@ libcluster_a_SOURCES = \
 	src/cluster/store/record.h \
 	src/cluster/store/replica.c \
 	src/cluster/store/replica.h \
+	src/cluster/store/settings.c \
+	src/cluster/store/settings.h \
 	src/cluster/store/store.c \
 	src/cluster/store/store.h \
 	src/cluster/store/updates.c \

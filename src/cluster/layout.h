@@ -6,10 +6,12 @@
  * that a node with the previous version would misread. No version may move or rename that field. */
 #define ETCD_FORMAT 1
 
-#define KEY_MAX 384 /* Buffer size that fits any etcd key written by rollcall. */
+#define KEY_MAX 512 /* Buffer size that fits any etcd key written by rollcall. */
 
 /* + SERVICE/ID, folded: the owner, registration and state of an instance (store/record.h). */
 #define KEY_INSTANCES "instances/"
+/* + /KIND/KEY: the value of a setting, such as an override (store/settings.h). */
+#define KEY_SETTINGS "settings"
 /* Written by every instance transaction: the writer, and the reason for removals. */
 #define KEY_LAST "last"
 /* A line "SERVICE/ID ACTOR" for each write in one transaction that a client requested. */

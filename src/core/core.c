@@ -172,21 +172,35 @@ void core_delete_saved_health(struct core *c, const char *service, const char *i
     }
 }
 
+/* Passes a change of an instance, a service or a setting to the watchers and the log. */
+static void report_change(struct core *c, const struct effect *x, const struct loop_time *t)
+{
+    changelog_record(c->deps.changelog, x, t->wall_us);
+    c->has_changes = true;
+    if (c->callbacks.log != NULL)
+        c->callbacks.log(c->callbacks.arg, x);
+}
+
+static void apply_setting(struct core *c, const struct effect *x, const struct loop_time *t)
+{
+    if (c->callbacks.setting != NULL)
+        c->callbacks.setting(c->callbacks.arg, x->u.setting.setting);
+    if (!x->u.setting.is_quiet)
+        report_change(c, x, t);
+}
+
 static void apply_change(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     publish_effect(c->deps.publisher, x);
     if (x->type != EFFECT_CHANGE)
         return;
     update_monitoring(c, x, t);
-    if (c->callbacks.change != NULL && !x->u.change.service->is_internal)
+    if (c->callbacks.change != NULL)
         c->callbacks.change(c->callbacks.arg, x);
     if (x->u.change.is_quiet)
         return;
     save_static_health(c, x);
-    changelog_record(c->deps.changelog, x, t->wall_us);
-    c->has_changes = true;
-    if (c->callbacks.log != NULL)
-        c->callbacks.log(c->callbacks.arg, x);
+    report_change(c, x, t);
 }
 
 /* Executes the effects from index `from` on, in order, and leaves only replies and rejected store operations in the
@@ -212,6 +226,10 @@ static size_t execute_effects(struct core *c, struct effects *x, size_t from, co
         case EFFECT_CHANGE:
         case EFFECT_LEASE:
             apply_change(c, e, t);
+            break;
+        case EFFECT_SETTING:
+            c->n_writes++;
+            apply_setting(c, e, t);
             break;
         case EFFECT_GAP:
             changelog_reset(c->deps.changelog, e->u.gap.revision);

@@ -116,6 +116,15 @@ void modules_change(struct modules *m, const struct effect *change)
     }
 }
 
+void modules_setting(struct modules *m, const struct registry_setting *setting)
+{
+    for (size_t i = 0; i < n_modules; i++) {
+        const struct module *module = module_table[i].module;
+        if (m->is_running[i] && module->on_setting != NULL)
+            module->on_setting(m->state[i], setting);
+    }
+}
+
 uint64_t modules_next_ms(const struct modules *m)
 {
     uint64_t next_ms = UINT64_MAX;

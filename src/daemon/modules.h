@@ -48,6 +48,7 @@ int modules_configure(struct modules *m, const struct inputs *in, const struct c
 void modules_reloaded(struct modules *m, const struct inputs *in, const struct connection_limits *limits);
 void modules_emit(struct modules *m, enum module_event event);
 void modules_change(struct modules *m, const struct effect *change);
+void modules_setting(struct modules *m, const struct registry_setting *setting);
 uint64_t modules_next_ms(const struct modules *m);
 struct module_status modules_status(const struct modules *m);
 void modules_collect(const struct modules *m, struct metric_sink *sink);

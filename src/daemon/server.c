@@ -91,6 +91,11 @@ static void on_change(void *arg, const struct effect *change)
     modules_change(&((struct server *)arg)->modules, change);
 }
 
+static void on_setting(void *arg, const struct registry_setting *setting)
+{
+    modules_setting(&((struct server *)arg)->modules, setting);
+}
+
 static void on_history_changed(void *arg)
 {
     modules_emit(&((struct server *)arg)->modules, MODULE_HISTORY_CHANGED);
@@ -228,6 +233,7 @@ static int make_core(struct server *s)
                                        .changed = on_history_changed,
                                        .log = core_log_change,
                                        .change = on_change,
+                                       .setting = on_setting,
                                        .is_stalled = s->store_vtable->is_shared ? has_stalled : NULL};
     return core_new(&deps, &callbacks, &s->core);
 }

@@ -147,6 +147,8 @@ static int restore_one(const struct store_record *rec, void *arg)
     struct restore_ctx *r = arg;
     if (rec->is_saved_health)
         return push_saved_health(r->server, rec);
+    if (rec->setting != NULL)
+        return core_restore(r->server->core, rec, r->server->time);
     r->instances += rec->spec != NULL;
     r->blocked += rec->spec == NULL;
     r->downtime_ms = rec->downtime_ms;

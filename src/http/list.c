@@ -18,6 +18,7 @@ struct list_writer {
     struct registry_cursor walk;
     struct json json;
     uint64_t last_order; /* Instances that were registered after this one are omitted. */
+    uint64_t cursor;     /* for http_list_kind.other */
     unsigned pass;       /* becomes http_call.list_pass */
     bool is_done, is_one_service;
 };
@@ -47,6 +48,10 @@ static void writer_copy(struct list_writer *to, const struct list_writer *from)
 /* Writes the next instance of the current service, or advances to the next service. */
 static void write_next(struct list_writer *w, struct http_call *call)
 {
+    if (w->kind->other != NULL) {
+        w->is_done = !w->kind->other(call, &w->json, &w->cursor);
+        return;
+    }
     struct instance *i = w->kind->instance != NULL ? registry_walk_instance(&w->walk) : NULL;
     if (i != NULL && (!w->is_one_service || i->order <= w->last_order)) {
         w->kind->instance(call, &w->json, i);

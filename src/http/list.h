@@ -20,6 +20,9 @@ struct http_list_kind {
     void (*last)(struct http_call *call, struct json *j);  /* optional; called before the closing bracket */
     /* Optional, for http_list_service. Returns the service to list after the current one, or NULL at the end. */
     struct service *(*next)(struct http_call *call, struct json *j);
+    /* For a list of something other than services and instances. Writes at most one element, and advances *cursor,
+     * which starts at 0. Returns false at the end. */
+    bool (*other)(struct http_call *call, struct json *j, uint64_t *cursor);
 };
 
 /* These write a list as the body of call->response, which must exist, and return HTTP_RESPONDED or HTTP_STREAM.

@@ -37,7 +37,8 @@ static void record_protection(struct http_protection_log *g, const struct servic
 bool http_server_changed(struct http_server *s, const struct effect *x)
 {
     enum change_kind kind = x->u.change.kind;
-    bool has_new_spec = kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || kind == CHANGE_TAGS;
+    bool has_new_spec =
+        kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || kind == CHANGE_TAGS || kind == CHANGE_OVERRIDDEN;
     bool is_catalog = has_new_spec || x->u.change.is_removed;
     if (kind == CHANGE_PROTECTION_STARTED || kind == CHANGE_PROTECTION_ENDED)
         record_protection(&s->protection_log, x->u.change.service);

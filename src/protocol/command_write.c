@@ -80,7 +80,7 @@ static bool register_lease(struct command_call *call, struct register_args *w)
                            w->in.ttl);
         return false;
     }
-    if (ms == 0 && !o->allow_permanent && !service_name_is_internal(call->argv[1].text)) {
+    if (ms == 0 && !o->allow_permanent) {
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
         return false;
     }
@@ -160,12 +160,12 @@ enum command_outcome command_drain(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* An instance may have the ID "answer" or "reset", so the number of arguments must match too. */
-static bool is_service_override(const struct command_call *call)
+/* Examines the first `argc` arguments. An instance may have the ID "answer" or "reset", so their number must match. */
+static bool is_service_override(const struct command_call *call, size_t argc)
 {
-    if (call->argc == 3)
+    if (argc == 3)
         return command_is(&call->argv[2], "RESET");
-    return call->argc == 4 && command_is(&call->argv[2], "ANSWER") && !command_is(&call->argv[3], "RESET");
+    return argc == 4 && command_is(&call->argv[2], "ANSWER") && !command_is(&call->argv[3], "RESET");
 }
 
 /* Returns the member of the request that a keyword sets, or NULL. */
@@ -180,27 +180,38 @@ static const char **override_setting(struct override_request *q, const struct re
     return NULL;
 }
 
+/* OVERRIDE [<service>] */
 static enum command_outcome list_overrides(struct command_call *call)
 {
     const struct render_context context = command_context(call);
+    struct err e;
 
-    return command_start_listing(call, listing_of_overrides(&context));
+    if (call->argc == 1)
+        return command_start_listing(call, listing_of_overrides(&context, NULL));
+    const char *service = call->argv[1].text;
+    if (!command_authorize(call, RIGHT_READ, service))
+        return COMMAND_REPLIED;
+    if (service_name_check(service, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_overrides(&context, service));
 }
 
 enum command_outcome command_override(struct command_call *call)
 {
+    enum { FORCED_ARGS_MIN = 5 }; /* OVERRIDE <service> ANSWER mode FORCE */
     struct override_request q = {0};
 
-    if (call->argc == 1)
+    if (call->argc <= 2)
         return list_overrides(call);
-    if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
+    q.is_forced = call->argc >= FORCED_ARGS_MIN && command_is(&call->argv[call->argc - 1], "FORCE");
+    /* A forced override counts towards no token's share, so it needs the right to write all services. */
+    if (!command_authorize(call, RIGHT_WRITE, q.is_forced ? NULL : call->argv[1].text))
         return COMMAND_REPLIED;
-    if (call->argc == 2)
-        return command_bad_arg(call, 1, "followed by an instance id, ANSWER mode or RESET");
-    bool has_id = !is_service_override(call);
-    for (size_t i = 2U + has_id; i < call->argc; i++) {
+    size_t argc = q.is_forced ? call->argc - 1 : call->argc;
+    bool has_id = !is_service_override(call, argc);
+    for (size_t i = has_id ? 3 : 2; i < argc; i++) {
         const char **value = override_setting(&q, &call->argv[i]);
-        if (value != NULL && *value == NULL && i + 1 < call->argc)
+        if (value != NULL && *value == NULL && i + 1 < argc)
             *value = call->argv[++i].text;
         else if (command_is(&call->argv[i], "RESET"))
             q.is_off = true;

@@ -5,6 +5,7 @@
 #include "protocol/listing.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "protocol/resp_backend.h"
 
@@ -28,6 +29,8 @@ struct listing {
     bool has_header;    /* the array length has been written */
     struct override_host host;
     struct event_cursor events;
+    uint64_t override_cursor;
+    char service[SERVICE_NAME_MAX + 1]; /* folded name of the service whose overrides are listed, or "" for all */
 };
 
 static bool may_read(const struct listing *l, const char *service)
@@ -80,14 +83,15 @@ static enum step step_host(struct listing *l, struct writer *w)
 
 static enum step step_overrides(struct listing *l, struct writer *w)
 {
-    const struct instance *i = registry_walk_instance(&l->cursor);
+    const struct override *o = registry_next_override(l->context.registry, &l->override_cursor);
 
-    if (i == NULL)
+    if (o == NULL)
         return STEP_END;
-    if (!may_read(l, spec_meta(i->spec, "service")))
+    bool is_selected = l->service[0] == '\0' || strcmp(o->service, l->service) == 0;
+    if (!is_selected || !may_read(l, o->service))
         return STEP_SKIPPED;
     if (w != NULL)
-        render_override(w, i->spec);
+        render_override(w, o);
     return STEP_ITEM;
 }
 
@@ -161,12 +165,15 @@ struct listing *listing_of_host(const struct render_context *context, const stru
     return l;
 }
 
-struct listing *listing_of_overrides(const struct render_context *context)
+struct listing *listing_of_overrides(const struct render_context *context, const char *service)
 {
-    struct listing *l = listing_new(context, step_overrides, registry_service(context->registry, OVERRIDE_SERVICE));
+    struct listing *l = listing_new(context, step_overrides, NULL);
 
-    if (l != NULL)
-        l->remaining = count_items(l);
+    if (l == NULL)
+        return NULL;
+    if (service != NULL)
+        (void)label_fold(service, l->service);
+    l->remaining = count_items(l);
     return l;
 }
 

@@ -20,7 +20,8 @@ struct listing;
 struct listing *listing_of_services(const struct render_context *context);
 struct listing *listing_of_instances(const struct render_context *context, const char *service);
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
-struct listing *listing_of_overrides(const struct render_context *context);
+/* Lists the overrides of `service` and its instances, or all overrides and host drains if it is NULL. */
+struct listing *listing_of_overrides(const struct render_context *context, const char *service);
 /* Lists the latest `count` events of a new cursor. */
 struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
                                   uint64_t count);

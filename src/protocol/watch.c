@@ -178,6 +178,11 @@ static void write_change_frame(void *framer, const struct change *c)
     render_change(begin_frame(f, "change", c->revision), &f->context, c);
 }
 
+static void write_override_frame(void *framer, const struct change *c)
+{
+    render_override_change(begin_frame(framer, "override", c->revision), c);
+}
+
 static void write_live_frame(void *framer, uint64_t number)
 {
     struct framer *f = framer;
@@ -269,6 +274,7 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, co
     const struct change_sink sink = {.arg = &framer,
                                      .present = write_snapshot_frame,
                                      .change = w->kind == WATCH_SUBSCRIPTION ? write_messages : write_change_frame,
+                                     .override = w->kind == WATCH_SUBSCRIPTION ? NULL : write_override_frame,
                                      .live = write_live_frame,
                                      .out = out->out,
                                      .budget = budget,

@@ -20,7 +20,7 @@ static uint16_t srv_weight_of(const struct instance *i)
     const char *text = i->state == STATE_WARNING ? spec_meta(i->spec, META_WARNING_WEIGHT) : NULL;
     uint16_t weight = text != NULL ? (uint16_t)strtoul(text, NULL, 10) : i->spec->weight;
     weight = weight > 0 ? weight : 1; /* The rotation schedule needs positive weights. */
-    return i->has_override ? instance_override(i, "weight", weight) : weight;
+    return i->has_override ? instance_overridden_weight(i, weight) : weight;
 }
 
 /* Returns the instance's member if that is up to date, otherwise a new one, or NULL if out of memory. */
@@ -31,7 +31,7 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     memset(&extra, 0, sizeof(extra)); /* It is compared with memcmp. */
     extra.weight = instance_weight(i);
     extra.srv_weight = srv_weight_of(i);
-    extra.is_weight_overridden = i->has_override && instance_override(i, "weight", 0) != 0;
+    extra.is_weight_overridden = i->has_override && instance_overridden_weight(i, 0) != 0;
     if (resolved != NULL)
         extra.addresses = *resolved;
     bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;

@@ -103,8 +103,6 @@ static void effect_service(struct publisher *p, struct pub_name *head, const str
 static void effect_change(struct publisher *p, const struct effect *x)
 {
     struct service *service = x->u.change.service;
-    if (service->is_internal)
-        return;
     struct pub_name *head = pub_service_get(p, service);
     if (head == NULL) { /* Out of memory. No instance of this service has a member, so nothing needs undoing. */
         p->needs_sync = true;

@@ -43,9 +43,12 @@ libregistry_a_SOURCES = \
 	src/registry/metrics.c \
 	src/registry/names.c \
 	src/registry/names.h \
+	src/registry/override/apply.c \
 	src/registry/override/apply.h \
-	src/registry/override/override.c \
+	src/registry/override/format.c \
+	src/registry/override/host.c \
 	src/registry/override/override.h \
+	src/registry/override/request.c \
 	src/registry/policy.c \
 	src/registry/policy.h \
 	src/registry/port_set.c \
@@ -59,6 +62,12 @@ libregistry_a_SOURCES = \
 	src/registry/save.c \
 	src/registry/setting/setting.c \
 	src/registry/setting/setting.h \
+	src/registry/setting/table.c \
+	src/registry/setting/table.h \
+	src/registry/setting/value.c \
+	src/registry/setting/value.h \
+	src/registry/setting/write.c \
+	src/registry/setting/write.h \
 	src/registry/store.h \
 	src/registry/write/commit.c \
 	src/registry/write/commit.h \

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "registry/setting/value.h"
 #include "base/minmax.h"
 
 struct changelog {
@@ -41,6 +42,7 @@ static void drop_oldest(struct changelog *c)
 
     c->last_evicted = x->revision;
     free(x->service);
+    free(x->setting);
     spec_unref(x->spec);
     c->first = (c->first + 1) % c->cap;
     c->n--;
@@ -67,38 +69,54 @@ void changelog_free(struct changelog *c)
     free(c);
 }
 
-void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
+/* Appends a change that has only its revision, time, service and actor. Returns NULL if out of memory. */
+static struct change *append(struct changelog *c, uint64_t revision, uint64_t wall_us, const char *service,
+                             const char *actor)
 {
-    if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
-        return;
-    const char *actor = x->u.change.actor;
-    size_t name_size = strlen(x->u.change.service->name) + 1;
-    size_t actor_size = 0;
+    size_t service_size = strlen(service) + 1;
+    size_t actor_size = actor != NULL ? strlen(actor) + 1 : 0;
+    char *strings = malloc(service_size + actor_size);
+    if (strings == NULL)
+        return NULL;
+    if (c->n == c->cap)
+        drop_oldest(c);
+    struct change *change = &c->ring[(c->first + c->n) % c->cap];
+    c->n++;
+    *change = (struct change){.revision = revision, .wall_us = wall_us, .service = strcpy(strings, service)};
     if (actor != NULL)
-        actor_size = strlen(actor) + 1;
-    char *strings = malloc(name_size + actor_size);
-    if (strings == NULL) {
+        change->actor = strcpy(strings + service_size, actor);
+    return change;
+}
+
+static void record_instance(struct changelog *c, const struct effect *x, uint64_t wall_us)
+{
+    struct change *change = append(c, x->u.change.revision, wall_us, x->u.change.service->name, x->u.change.actor);
+    if (change == NULL) {
         changelog_reset(c, x->u.change.revision);
         return;
     }
-    struct instance_spec *spec = x->u.change.new_spec;
-    if (spec == NULL)
-        spec = x->u.change.old_spec;
-    if (c->n == c->cap)
-        drop_oldest(c);
-    struct change *added = &c->ring[(c->first + c->n) % c->cap];
-    c->n++;
-    *added = (struct change){
-        .revision = x->u.change.revision,
-        .wall_us = wall_us,
-        .kind = x->u.change.kind,
-        .old_state = x->u.change.old_state,
-        .new_state = x->u.change.new_state,
-        .service = strcpy(strings, x->u.change.service->name),
-        .spec = spec_ref(spec),
-    };
-    if (actor != NULL)
-        added->actor = strcpy(strings + name_size, actor);
+    change->kind = x->u.change.kind;
+    change->old_state = x->u.change.old_state;
+    change->new_state = x->u.change.new_state;
+    change->spec = spec_ref(x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec);
+}
+
+static void record_setting(struct changelog *c, const struct setting_change *x, uint64_t wall_us)
+{
+    char service[SERVICE_NAME_MAX + 1];
+    struct change *change = append(c, x->revision, wall_us, setting_service(x->setting, service), x->actor);
+    if (change != NULL)
+        change->setting = setting_copy(x->setting);
+    if (change == NULL || change->setting == NULL)
+        changelog_reset(c, x->revision);
+}
+
+void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
+{
+    if (x->type == EFFECT_SETTING)
+        record_setting(c, &x->u.setting, wall_us);
+    else if (x->type == EFFECT_CHANGE && x->u.change.instance != NULL)
+        record_instance(c, x, wall_us);
 }
 
 /* Returns the change at index `i`, counted from the oldest. */

@@ -10,12 +10,16 @@
 
 #include "registry/registry.h"
 
+/* A change of an instance or of a setting. */
 struct change {
     uint64_t revision, wall_us;
+    char *service;     /* An instance's service name in its original spelling, or the result of setting_service. */
+    const char *actor; /* See ACTOR_MAX. Shares the allocation of `service`. */
+    struct registry_setting *setting; /* The new value or the deletion. NULL for an instance. */
+
+    /* The remaining members describe an instance. */
     enum change_kind kind;
     enum instance_state old_state, new_state;
-    char *service;              /* Service name in its original spelling. */
-    const char *actor;          /* See ACTOR_MAX. Shares the allocation of `service`. */
     struct instance_spec *spec; /* Reference to the new spec, or to the last one if the instance was removed. */
 };
 
@@ -32,8 +36,8 @@ struct changelog;
 /* Creates a changelog for up to max(cap, 1) changes, starting after `first_revision`. Returns 0 or ERR_NOMEM. */
 int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out) MUST_CHECK;
 void changelog_free(struct changelog *c); /* Accepts NULL. */
-/* Records the EFFECT_CHANGE of an instance and ignores other effects. If memory runs out, the changelog is cleared, so
- * that readers resynchronize from a snapshot instead of silently missing a change. */
+/* Records an EFFECT_SETTING or the EFFECT_CHANGE of an instance, and ignores other effects. If memory runs out, the
+ * changelog is cleared, so that readers resynchronize from a snapshot instead of silently missing a change. */
 void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us);
 /* Clears the changelog. Readers that have not reached `revision` must resynchronize from a snapshot. */
 void changelog_reset(struct changelog *c, uint64_t revision);

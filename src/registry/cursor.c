@@ -42,7 +42,7 @@ struct service *registry_walk_service(struct registry_cursor *c)
 {
     c->instance = NULL;
     for (struct list *at = c->service->next; at != &c->registry->order; at = at->next) {
-        if (!service_exists(service_at(at)) || (service_at(at)->is_internal && !c->includes_internal))
+        if (!service_exists(service_at(at)))
             continue;
         c->service = at;
         c->instance = &service_at(at)->ordered;

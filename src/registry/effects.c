@@ -106,6 +106,8 @@ void effects_set_actor(struct effects *x, size_t from, const char *actor)
     for (size_t i = from; i < x->n; i++)
         if (x->items[i].type == EFFECT_CHANGE)
             x->items[i].u.change.actor = copy;
+        else if (x->items[i].type == EFFECT_SETTING)
+            x->items[i].u.setting.actor = copy;
 }
 
 /* Appends a reply. For request 0, which wants none, it returns scratch space, so that callers need not check. */

@@ -10,6 +10,7 @@ enum effect_type {
     EFFECT_PERSIST,
     EFFECT_CHANGE,
     EFFECT_LEASE,
+    EFFECT_SETTING, /* A setting has been written or deleted. Changes that it causes follow as EFFECT_CHANGE. */
     /* Cluster only: some changes were not reported individually, so watchers must resynchronize. */
     EFFECT_GAP,
 };
@@ -26,8 +27,17 @@ enum change_kind {
     CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */
     CHANGE_RESOLVED,           /* The host name has new addresses. Sets is_quiet and keeps the revision. */
     CHANGE_TAGS,               /* The check tags have changed, and possibly the state as well. */
+    CHANGE_OVERRIDDEN,         /* An override of the weight or priority has changed. The spec is the same. */
 };
 const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
+
+/* The pointers are valid until the next step. */
+struct setting_change {
+    const struct registry_setting *setting; /* The new value, or the deletion. */
+    const char *actor;                      /* See ACTOR_MAX. */
+    uint64_t revision;
+    bool is_quiet; /* Not reported to watchers, because EFFECT_GAP covers it. */
+};
 
 struct effect {
     enum effect_type type;
@@ -61,6 +71,7 @@ struct effect {
              * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
             bool is_service_removed;
         } change;
+        struct setting_change setting;
         struct {
             struct instance *instance;
             uint64_t old_deadline_ms;

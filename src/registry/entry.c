@@ -63,8 +63,7 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     s->registry = r;
     list_init(&s->pub.ordered);
     s->pub.policy = r->defaults;
-    s->pub.is_internal = service_name_is_internal(name);
-    s->pub.policy.check = s->pub.is_internal ? NULL : r->defaults.check;
+    s->pub.policy.check = r->defaults.check;
     if (s->pub.policy.check != NULL)
         s->check_owner = spec_ref(r->default_check);
     s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
@@ -76,7 +75,7 @@ int service_create(struct registry *r, const char *name, struct service_entry **
 
 void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec)
 {
-    if (s->share == NULL && !s->pub.is_internal && spec_token(spec) != NULL)
+    if (s->share == NULL && spec_token(spec) != NULL)
         s->share = fair_get(&r->shares, spec_token(spec), "");
 }
 
@@ -242,8 +241,7 @@ static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
     int change = instance_is_healthy(&e->pub) - was_served; /* -1, 0 or 1 */
     e->pub.service->n_served += (uint32_t)change;
-    if (!e->pub.service->is_internal)
-        r->counts.served += (uint64_t)change;
+    r->counts.served += (uint64_t)change;
 }
 
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
@@ -259,7 +257,6 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     struct service *s = e->pub.service;
     bool did_exist = service_exists(s);
     bool was_served = instance_is_healthy(&e->pub);
-    struct registry_counts *counts = s->is_internal ? &r->internal_counts : &r->counts;
     bool is_out_of_service = state == STATE_NONE || state == STATE_DRAINING || state == STATE_LOST;
     e->pub.overlaid = STATE_NONE;
     if (e->pub.is_host_drained && !is_out_of_service) {
@@ -269,16 +266,16 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     if (old != STATE_NONE) {
         s->n_registered--;
         s->by_state[old]--;
-        counts->instances--;
-        counts->by_state[old]--;
+        r->counts.instances--;
+        r->counts.by_state[old]--;
     }
     if (state != STATE_NONE) {
         s->n_registered++;
         s->by_state[state]++;
-        counts->instances++;
-        counts->by_state[state]++;
+        r->counts.instances++;
+        r->counts.by_state[state]++;
     }
-    counts->services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
+    r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
     e->pub.state = state;
     count_served(r, e, was_served);
     protection_count(e);
@@ -300,4 +297,8 @@ void registry_free_dead(struct registry *r)
     }
     spec_unref(r->dead_spec);
     r->dead_spec = NULL;
+    if (r->settings.dead != NULL) { /* This runs before every renewal. */
+        free(r->settings.dead);
+        r->settings.dead = NULL;
+    }
 }

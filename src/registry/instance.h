@@ -128,14 +128,15 @@ static inline enum instance_state instance_own_state(const struct instance *i) /
 }
 const char *instance_drain_reason(const struct instance *i); /* NULL unless its host is drained. */
 /* These return the values in effect: an operator's override, or else what the instance registered. */
-uint16_t instance_override(const struct instance *i, const char *key, uint16_t registered);
+uint16_t instance_overridden_weight(const struct instance *i, uint16_t registered);
+uint16_t instance_overridden_priority(const struct instance *i, uint16_t registered);
 static inline uint16_t instance_weight(const struct instance *i)
 {
-    return i->has_override ? instance_override(i, "weight", i->spec->weight) : i->spec->weight;
+    return i->has_override ? instance_overridden_weight(i, i->spec->weight) : i->spec->weight;
 }
 static inline uint16_t instance_priority(const struct instance *i)
 {
-    return i->has_override ? instance_override(i, "priority", i->spec->priority) : i->spec->priority;
+    return i->has_override ? instance_overridden_priority(i, i->spec->priority) : i->spec->priority;
 }
 /* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
@@ -155,7 +156,6 @@ struct service {
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
-    bool is_internal;       /* OVERRIDE_SERVICE, which iterators and registry_counts omit. */
     bool is_protected;      /* In protection mode, which also serves failed instances. */
     uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
     uint64_t revision;      /* Revision of the latest change to any of its instances. */

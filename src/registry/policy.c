@@ -149,7 +149,7 @@ static int plan_states(struct policy_plan *p)
 static int plan_service(struct reload *plan, struct service_entry *s, const struct service_policy *policy,
                         bool is_configured, bool is_new)
 {
-    bool is_check_new = !s->pub.is_internal && !is_same_check(s->check_owner, policy->check);
+    bool is_check_new = !is_same_check(s->check_owner, policy->check);
     bool is_same_section = is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy);
     if (is_same_section && !is_new && !is_check_new)
         return 0;

@@ -6,6 +6,7 @@
 #include "base/wheel.h"
 #include "registry/override/override.h"
 #include "registry/registry.h"
+#include "registry/setting/table.h"
 
 struct registry {
     struct registry_options options;
@@ -25,10 +26,11 @@ struct registry {
     struct fair_queue shares;         /* One share per token; its references count the token's services. */
     registry_verify_fn *verify;       /* May be NULL. */
     void *verify_arg;
-    struct registry_counts counts, internal_counts;
-    bool is_override_dirty;
-    uint32_t n_overrides, n_dirty_hosts;
-    struct override_host dirty_host;         /* The last host whose drain has changed. */
+    struct registry_counts counts;
+    struct setting_table settings;
+    bool is_override_dirty;                  /* overrides_apply has work to do. */
+    uint32_t n_dirty_hosts;                  /* Changes of host drains since overrides_apply last completed. */
+    struct override_host dirty_host;         /* The host of the last of them. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */

@@ -17,6 +17,7 @@
 #include "registry/policy.h"
 #include "registry/private.h"
 #include "registry/resolved.h"
+#include "registry/setting/write.h"
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
 #include "registry/write/request.h"
@@ -33,6 +34,9 @@ static int init_maps(struct registry *r)
         if (rc != 0)
             return rc;
     }
+    int rc = setting_table_init(&r->settings, r->key);
+    if (rc != 0)
+        return rc;
     return fair_init(&r->shares, 0, r->key);
 }
 
@@ -89,6 +93,7 @@ void registry_free(struct registry *r)
         return;
     registry_free_dead(r);
     syncs_free(r);
+    settings_free(r);
     free_entries(r);
     while (!list_is_empty(&r->order)) {
         struct service_entry *s = CONTAINER_OF(r->order.next, struct service_entry, link);
@@ -131,6 +136,8 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_SYNC:
         return sync_event(r, ev, out);
     case EVENT_STORE:
+        if (setting_claims_update(r, ev->u.update))
+            return setting_store_event(r, ev->u.update, now_ms, out);
         if (r->options.is_shared)
             return replica_store_event(r, ev->u.update, now_ms, out);
         return op_complete(r, ev->u.update, now_ms, out);
@@ -149,10 +156,11 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
 
 int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
-    size_t at = out->n;
+    size_t first = out->n;
     int rc = dispatch(r, ev, now_ms, out);
-    if (r->is_override_dirty && !r->has_gap && at < out->n && out->items[at].type == EFFECT_CHANGE)
-        (void)overrides_apply(r, out->items[at].u.change.actor, now_ms, out); /* The core retries after ERR_NOMEM. */
+    bool has_changed_setting = first < out->n && out->items[first].type == EFFECT_SETTING;
+    if (has_changed_setting && !r->has_gap) /* The core retries after ERR_NOMEM. */
+        (void)overrides_apply(r, out->items[first].u.setting.actor, now_ms, out);
     return rc;
 }
 
@@ -205,7 +213,7 @@ struct service *registry_each(const struct registry *r, const struct service *af
         at = &const_service_entry_of(after)->link;
     for (at = at->next; at != &r->order; at = at->next) {
         struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
-        if (service_exists(s) && !s->is_internal)
+        if (service_exists(s))
             return s;
     }
     return NULL;
@@ -228,7 +236,7 @@ const char *change_kind_name(enum change_kind k)
 {
     static const char *const names[] = {"registered",       "replaced", "state",  "deregistered",
                                         "expired",          "removed",  "policy", "protection_started",
-                                        "protection_ended", "resolved", "tags"};
+                                        "protection_ended", "resolved", "tags",   "overridden"};
     must((size_t)k < sizeof(names) / sizeof(names[0]));
     return names[k];
 }

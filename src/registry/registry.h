@@ -42,6 +42,7 @@
 #include "dns/name.h"
 #include "registry/effects.h"
 #include "registry/instance.h"
+#include "registry/override/override.h"
 
 #define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
 
@@ -116,10 +117,7 @@ struct event {
             uint32_t duration_ms; /* From the start of the probe until this event is submitted. */
             bool is_unconfirmed;  /* See struct check_state. */
         } probe;
-        struct override_request {
-            const char *weight, *priority, *answer, *reason; /* Unvalidated. NULL keeps the earlier override. */
-            bool is_off;
-        } override;
+        struct override_request override;
         enum instance_state overlay;
         bool stands_in;
         struct {
@@ -165,7 +163,7 @@ uint64_t registry_revision(const struct registry *r);
 /* Restores a stored record before the first step, without advancing the revision. An instance gets a full lease. It
  * keeps a passing or warning state if the server's downtime was shorter than its lease (lease_default_ms if permanent);
  * otherwise its checks start over. A re-registration block resumes, capped at lease_max_ms. Returns ERR_BADARG for an
- * invalid name, an empty record or a duplicate ID, or ERR_NOMEM. */
+ * invalid name, an empty record or a duplicate ID, ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
 int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 
@@ -235,6 +233,10 @@ struct instance *registry_find(const struct registry *r, const char *service, co
 /* Iterates over services in order of creation: pass NULL for the first; returns NULL after the last. */
 struct service *registry_each(const struct registry *r, const struct service *after);
 
+/* Returns the setting after *cursor, which starts at 0, in order of creation, or NULL at the end. The cursor stays valid
+ * while the registry changes. The result is valid until the next step. */
+const struct registry_setting *registry_next_setting(const struct registry *r, uint64_t *cursor);
+
 /* An iterator that stays valid while the registry changes. Each item that existed at the start and has not been removed
  * is returned once, before any newer items. The caller owns the cursor, must not move it, and must call
  * registry_walk_end before freeing the registry. */
@@ -243,7 +245,6 @@ struct registry_cursor {
     struct list *service;  /* Node of the service returned last, or the list head. */
     struct list *instance; /* Position in that service's instance list, or NULL to return no more of them. */
     struct list link;
-    bool includes_internal; /* The caller may set this after registry_walk. */
 };
 /* Opens a cursor before the first service or, if `s` is not NULL, before the first instance of `s`. */
 void registry_walk(struct registry *r, struct service *s, struct registry_cursor *c);

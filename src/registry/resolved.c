@@ -84,8 +84,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         return rc;
     x->addresses = *ev->u.resolved;
     entry_set_unresolved(r, e, is_unresolved);
-    if (!e->pub.service->is_internal)
-        (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
+    (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
     struct effect *at = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
     at->u.change.instance = &e->pub;
     at->u.change.old_spec = at->u.change.new_spec = e->pub.spec;

@@ -11,6 +11,7 @@
 #include "registry/lease/overdue.h"
 #include "registry/lease/timer.h"
 #include "registry/private.h"
+#include "registry/setting/write.h"
 #include "registry/write/install.h"
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
@@ -75,6 +76,8 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
 {
     struct entry *e;
     registry_free_dead(r);
+    if (rec->setting != NULL)
+        return setting_restore(r, rec->setting);
     const char *id = rec->spec != NULL ? rec->spec->id : rec->id;
     bool is_empty = rec->spec == NULL && rec->hold_ms == 0;
     if (is_empty || entry_lookup(r, rec->service, id, 0) != NULL)

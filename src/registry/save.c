@@ -41,10 +41,24 @@ static int save_holds(const struct registry *r, uint64_t now_ms, int (*each)(con
     return rc;
 }
 
+static int save_settings(const struct registry *r, int (*each)(const struct store_op *op, void *arg), void *arg)
+{
+    struct store_op op = {.kind = STORE_SETTING, .service = "", .id = "", .revision = r->revision};
+    uint64_t cursor = 0;
+    for (;;) {
+        op.setting = registry_next_setting(r, &cursor);
+        if (op.setting == NULL)
+            return 0;
+        int rc = each(&op, arg);
+        if (rc != 0)
+            return rc;
+    }
+}
+
 int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
                   void *arg)
 {
-    int rc = 0;
+    int rc = save_settings(r, each, arg);
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
         for (struct list *at = s->pub.ordered.next; rc == 0 && at != &s->pub.ordered; at = at->next)
             rc = save_instance(r, CONTAINER_OF(at, struct instance, link), each, arg);

@@ -1,4 +1,5 @@
 /* Describes the entries of the change log, for watchers and for the audit trail. */
+#include "base/must.h"
 #include "registry/override/override.h"
 #include "render/render.h"
 
@@ -36,26 +37,59 @@ void render_present(struct writer *w, const struct render_context *context, cons
     writer_close_map(w);
 }
 
-void render_audit(struct writer *w, const struct change *c, uint64_t number)
+static void write_actor(struct writer *w, const char *actor)
 {
-    const struct actor_fields by = actor_split(c->actor);
-    char address[ADDRESS_TEXT_MAX];
-    char text[OVERRIDE_TEXT_MAX];
+    const struct actor_fields by = actor_split(actor);
 
-    writer_open_map(w, NULL);
-    if (service_name_is_internal(c->service))
-        writer_text(w, "reason", override_text(c->spec, text));
-    writer_text(w, "severity", "audit");
-    writer_text(w, "event", change_kind_name(c->kind));
-    writer_text(w, "service", c->service);
-    writer_text(w, "id", c->spec->id);
-    writer_number(w, "number", number);
-    writer_number(w, "time_us", c->wall_us);
-    writer_text(w, "address", spec_address(c->spec, address));
-    writer_number(w, "port", c->spec->port);
-    writer_text(w, "state", instance_state_name(c->new_state));
     writer_text(w, "token", by.token);
     writer_text(w, "client", by.client);
     writer_text(w, "interface", by.interface);
+}
+
+/* Writes the name of the event as the field `key`, and then the override's target and its new values. */
+static void write_override_fields(struct writer *w, const char *key, const struct registry_setting *setting)
+{
+    struct override o;
+
+    must(setting->kind == SETTING_OVERRIDE);
+    int rc = override_decode(setting, &o, NULL);
+    must(rc == 0);
+    writer_text(w, key, override_event_name(&o, setting->value == NULL));
+    override_write_fields(w, &o);
+}
+
+void render_override_change(struct writer *w, const struct change *c)
+{
+    writer_open_map(w, NULL);
+    writer_number(w, "revision", c->revision);
+    write_override_fields(w, "kind", c->setting);
+    writer_number(w, "time_us", c->wall_us);
+    write_actor(w, c->actor);
+    writer_close_map(w);
+}
+
+static void write_audited_instance_fields(struct writer *w, const struct change *c)
+{
+    char address[ADDRESS_TEXT_MAX];
+
+    writer_text(w, "event", change_kind_name(c->kind));
+    writer_text(w, "service", c->service);
+    writer_text(w, "id", c->spec->id);
+    writer_text(w, "address", spec_address(c->spec, address));
+    writer_number(w, "port", c->spec->port);
+    writer_text(w, "state", instance_state_name(c->new_state));
+}
+
+void render_audit(struct writer *w, const struct change *c, uint64_t number)
+{
+    writer_open_map(w, NULL);
+    writer_text(w, "severity", "audit");
+    if (c->setting != NULL)
+        write_override_fields(w, "event", c->setting);
+    else
+        write_audited_instance_fields(w, c);
+    writer_number(w, "number", number);
+    writer_number(w, "time_us", c->wall_us);
+    write_actor(w, c->actor);
     writer_close_map(w);
 }

@@ -83,6 +83,14 @@ static void step_snapshot(struct change_cursor *c, const struct render_context *
         end_snapshot(c);
 }
 
+static void send_change(const struct change_sink *sink, const struct change *change)
+{
+    if (change->setting == NULL)
+        sink->change(sink->arg, change);
+    else if (sink->override != NULL)
+        sink->override(sink->arg, change);
+}
+
 bool change_cursor_pump(struct change_cursor *c, const struct render_context *context, const struct change_sink *sink)
 {
     struct slice_budget budget = {.out = sink->out, .end_len = sink->out->len + sink->budget};
@@ -97,8 +105,8 @@ bool change_cursor_pump(struct change_cursor *c, const struct render_context *co
     while ((change = changelog_after(context->changelog, c->revision)) != NULL) {
         if (is_exhausted(&budget))
             return false;
-        if (change_cursor_shows(c, context->client, change->service) && !service_name_is_internal(change->service))
-            sink->change(sink->arg, change);
+        if (change_cursor_shows(c, context->client, change->service))
+            send_change(sink, change);
         c->revision = change->revision;
         budget.n_steps += 1 + sink->n_filters;
     }

@@ -28,8 +28,9 @@ struct change_cursor {
 struct change_sink {
     void *arg;
     void (*present)(void *arg, const struct instance *i); /* an instance of the snapshot */
-    void (*change)(void *arg, const struct change *c);
-    void (*live)(void *arg, uint64_t revision); /* the client has caught up */
+    void (*change)(void *arg, const struct change *c);    /* of an instance */
+    void (*override)(void *arg, const struct change *c);  /* may be NULL */
+    void (*live)(void *arg, uint64_t revision);           /* the client has caught up */
     const struct buf *out;
     size_t budget;    /* the slice ends once `out` has grown by this many bytes; not 0 */
     size_t n_filters; /* patterns with which `change` compares a change; they shorten the slice */

@@ -180,16 +180,9 @@ void render_host_instance(struct writer *w, const struct render_context *context
     writer_close_map(w);
 }
 
-void render_override(struct writer *w, const struct instance_spec *override)
+void render_override(struct writer *w, const struct override *o)
 {
     writer_open_map(w, NULL);
-    for (size_t k = 0; k < override->n_meta; k++) {
-        const struct meta *field = &override->more->meta[k];
-        writer_key(w, field->key);
-        if (override_number(field) >= 0)
-            writer_number(w, NULL, (uint64_t)override_number(field));
-        else
-            writer_text(w, NULL, field->value);
-    }
+    override_write_fields(w, o);
     writer_close_map(w);
 }

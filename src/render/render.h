@@ -55,12 +55,14 @@ void render_instance(struct writer *w, const struct render_context *context, con
 /* Like render_instance, with the name of the service as the first field. */
 void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i);
 void render_check_tags(struct writer *w, const struct instance_spec *spec); /* writes the field "check_tags" */
-void render_override(struct writer *w, const struct instance_spec *override);
+void render_override(struct writer *w, const struct override *o);
 
 /* ── change.c ── */
 
-/* Writes a change with the current instance counts of its service. */
+/* Writes an instance's change with the current instance counts of its service. */
 void render_change(struct writer *w, const struct render_context *context, const struct change *c);
+/* Writes a change of an override, with its actor. */
+void render_override_change(struct writer *w, const struct change *c);
 /* Writes an instance of a snapshot, as a change of the kind "present". */
 void render_present(struct writer *w, const struct render_context *context, const struct instance *i);
 /* Writes a change that a client requested as an entry of the audit trail. */

@@ -39,6 +39,9 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     writer_number(w, "revision", revision);
     writer_number(w, "protection_ms", protection_ms);
     write_spillover(w, context->publisher, s);
+    const struct override *o = registry_service_override(context->registry, name);
+    if (o != NULL)
+        writer_text(w, "override_answer", answer_mode_names[o->answer]);
 }
 
 void render_service(struct writer *w, const struct render_context *context, const struct service *s)

@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libservicefile.a
 libservicefile_a_SOURCES = \
+	src/servicefile/backup.c \
+	src/servicefile/backup.h \
 	src/servicefile/definition.c \
 	src/servicefile/definition.h \
 	src/servicefile/definition_check.c \

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "servicefile/backup.h"
 #include "servicefile/definition.h"
 
 #define ENDPOINT_ADDRESS_MIN 3 /* characters before the colon of "ADDRESS:PORT" */
@@ -372,6 +373,11 @@ static int read_service_block(struct decoder *d, const struct field_value *v, vo
     return read_service(d, v, reader);
 }
 
+static int skip_field(struct decoder *d, const struct field_value *v, void *reader)
+{
+    return 0;
+}
+
 static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct service_reader *r = reader;
@@ -381,7 +387,17 @@ static int store_backup(struct decoder *d, const struct field_value *v, void *re
     return 0;
 }
 
+static int read_overrides(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (r->options->allows_overrides)
+        return backup_read_overrides(d, &v->pos, r->file);
+    json_pos_warn(&d->text, &v->pos, "a service file cannot set overrides; use `rollcall restore`");
+    return 0;
+}
+
 static const struct field backup_rows[] = {
+    {"version", FIELD_ANY, .store = skip_field}, /* read_root has checked it. */
     {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
     {"time", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, time)},
 };
@@ -390,11 +406,13 @@ static const struct field_table backup_table = {"a backup", backup_rows, FIELD_C
 static const struct field file_rows[] = {
     {"service", FIELD_ANY, .store = read_service_block},
     {"services", FIELD_ANY, .store = read_services},
-    {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
+    {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"version\": 1, \"registry\": ID, \"time\": TIME}"},
+    {"overrides", FIELD_ANY, .store = read_overrides},
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
 static const struct field top_check_rows[] = {
+    {"backup", FIELD_ANY, .store = backup_check_version},
     {"check", FIELD_ANY, .store = read_top_checks},
     {"checks", FIELD_ANY, .store = read_top_checks},
 };
@@ -426,7 +444,8 @@ static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
     return true;
 }
 
-/* Reads the top-level checks first, because they may follow the services that they belong to. */
+/* Reads the top-level checks first, because they may follow the services that they belong to. That pass also checks a
+ * backup's version, on which the meaning of everything else depends. */
 static int read_root(struct service_reader *r, const struct json_pos *root)
 {
     r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
@@ -519,5 +538,6 @@ void service_file_fini(struct service_file *f)
     for (size_t i = 0; i < f->n; i++)
         spec_unref(f->items[i].spec);
     free(f->items);
+    free(f->overrides);
     *f = (struct service_file){.n = 0};
 }

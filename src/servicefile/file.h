@@ -22,8 +22,10 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "registry/override/override.h"
 #include "spec/spec.h"
 
+#define BACKUP_VERSION   1 /* of the format that `rollcall backup` writes */
 #define BACKUP_TEXT_MAX  40
 #define SERVICE_FILE_MAX (16 * 1024 * 1024) /* default file size limit, in bytes */
 
@@ -35,6 +37,7 @@ struct service_file_options {
     const char *address_option; /* name of the option that sets the default address, for error messages */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
+    bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
 };
 
@@ -55,6 +58,8 @@ struct service_file {
     struct service_file_item *items; /* owned array, in file order */
     size_t n;
     struct service_file_backup backup;
+    struct override *overrides; /* owned array of the overrides in a backup */
+    size_t n_overrides;
 };
 
 /* Parses a whole file; release `out` with service_file_fini. Appends one line per warning to `warnings` unless it is

@@ -227,8 +227,6 @@ bool label_equal(const char *a, const char *b); /* Compares two labels as if the
 int service_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns false for a name with a dot. In DNS, the service primary.db would capture the tag primary of db. */
 bool service_name_is_in_dns(const char *name);
-#define OVERRIDE_SERVICE               "rollcall.overrides" /* See registry/override/override.h. */
-#define service_name_is_internal(name) (strcasecmp(name, OVERRIDE_SERVICE) == 0)
 /* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
 /* Converts any string to an instance ID by replacing invalid characters and appending a hash. Returns `out`. */

@@ -119,7 +119,8 @@ struct module {
 
     void (*on_event)(void *self, enum module_event event);
     void (*on_change)(void *self, const struct effect *change); /* receives every registry change, unfiltered */
-    uint64_t (*next_ms)(const void *self);                      /* monotonic time of the next work, or UINT64_MAX */
+    void (*on_setting)(void *self, const struct registry_setting *setting); /* the same for settings */
+    uint64_t (*next_ms)(const void *self); /* monotonic time of the next work, or UINT64_MAX */
     void (*status)(const void *self, struct module_status *status);
     /* Also called for a disabled module, whose state is zero, so that INFO lists the same fields. */
     void (*collect)(const void *self, struct metric_sink *sink);

@@ -5,7 +5,8 @@ dns_fixture = tests/lib/c/dns_fixture.c tests/lib/c/dns_fixture.h
 source_file = tests/lib/c/source_file.c tests/lib/c/source_file.h
 grpc_target = tests/lib/fakes/grpc_target.c tests/lib/fakes/grpc_target.h
 http_target = tests/lib/fakes/http_target.c tests/lib/fakes/http_target.h
-registry_fixture = tests/lib/c/registry_fixture.c tests/lib/c/registry_fixture.h tests/lib/c/registry_fixture_private.h tests/lib/c/registry_fixture_shared.c
+registry_fixture = tests/lib/c/registry_fixture.c tests/lib/c/registry_fixture.h tests/lib/c/registry_fixture_private.h tests/lib/c/registry_fixture_overrides.c \
+	tests/lib/c/registry_fixture_shared.c
 etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
 	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \

@@ -4,6 +4,7 @@ sim_tests = \
 	tests/sim/test_cluster_checks \
 	tests/sim/test_cluster_failover \
 	tests/sim/test_cluster_node \
+	tests/sim/test_cluster_overrides \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
 	tests/sim/test_failover \
@@ -50,5 +51,7 @@ tests_sim_test_cluster_checks_SOURCES = tests/sim/test_cluster_checks.c $(simula
 tests_sim_test_cluster_checks_LDADD = $(PURE_LIBS)
 tests_sim_test_cluster_failover_SOURCES = tests/sim/test_cluster_failover.c $(simulation_sources)
 tests_sim_test_cluster_failover_LDADD = $(PURE_LIBS)
+tests_sim_test_cluster_overrides_SOURCES = tests/sim/test_cluster_overrides.c $(simulation_sources)
+tests_sim_test_cluster_overrides_LDADD = $(PURE_LIBS)
 tests_sim_test_cluster_scenarios_SOURCES = tests/sim/test_cluster_scenarios.c tests/sim/transcript.c tests/sim/transcript.h $(simulation_sources)
 tests_sim_test_cluster_scenarios_LDADD = $(PURE_LIBS)

@@ -1,24 +1,69 @@
-/* rollcall backup: exports all instances, together with the registry ID and the time of the backup.
+/* rollcall backup: exports all instances and overrides, together with the registry ID and the time of the backup.
  *
  * The previous backup is kept if the export fails. It is also kept if the registry is empty, because that suggests a
  * server that has lost its data and needs that backup. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/text/utf8.h"
+#include "base/writer.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
+#include "cli/overrides.h"
 #include "cli/server_info.h"
 #include "cli/signals.h"
+#include "servicefile/file.h"
 
-#define HEAD_MAX 160
+/* JSON would replace each such byte with three, and `restore` would then find the reason too long. */
+static void replace_invalid_utf8(char *text)
+{
+    for (size_t left = strlen(text); left > 0;) {
+        size_t len = utf8_char_len((const uint8_t *)text, left);
+        if (len == 0) {
+            *text = '?';
+            len = 1;
+        }
+        text += len;
+        left -= len;
+    }
+}
 
-static void write_head(char out[HEAD_MAX], const struct server_info *info)
+/* Each override takes one line, like an instance. */
+static void write_overrides(struct override_list *overrides, struct buf *out)
+{
+    buf_puts(out, ",\n \"overrides\": [");
+    for (size_t i = 0; i < overrides->n; i++) {
+        replace_invalid_utf8(overrides->items[i].reason);
+        buf_puts(out, i > 0 ? ",\n  " : "\n  ");
+        struct json j = json_begin(out, false);
+        struct writer w = writer_json(&j);
+        writer_open_map(&w, NULL);
+        override_write_fields(&w, &overrides->items[i]);
+        writer_close_map(&w);
+    }
+    buf_puts(out, "\n ]");
+}
+
+/* Writes the members that precede the services: the description of the backup, and any overrides. */
+static int write_head(struct client *c, const struct server_info *info, struct buf *out, struct err *e)
 {
     char when[CLOCK_TEXT_MAX];
-    snprintf(out, HEAD_MAX, "{\"registry\": \"%.*s\", \"time\": \"%s\"}",
-             (int)strspn(info->registry_id, "0123456789abcdef-"), info->registry_id,
-             clock_format(clock_wall_us(), CLOCK_ISO, when));
+    struct override_list overrides;
+    int rc = overrides_fetch(c, &overrides, e);
+    if (rc != 0)
+        return rc;
+    buf_printf(out, "\"backup\": {\"version\": %d, \"registry\": \"%.*s\", \"time\": \"%s\"}", BACKUP_VERSION,
+               (int)strspn(info->registry_id, "0123456789abcdef-"), info->registry_id,
+               clock_format(clock_wall_us(), CLOCK_ISO, when));
+    if (overrides.n > 0)
+        write_overrides(&overrides, out);
+    free(overrides.items);
+    (void)buf_cstr(out);
+    if (out->failed)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    return 0;
 }
 
 int cli_cmd_backup(struct cli *cli, struct args *a)
@@ -27,15 +72,11 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     struct server_info info;
     struct err e = {.code = 0};
     enum export_outcome outcome = EXPORT_WRITTEN;
-    char head[HEAD_MAX];
+    struct buf head = {0};
     int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
-    struct export x = {.cli = cli,
-                       .format = &format_services,
-                       .options = {.backup = head},
-                       .requires_instances = true,
-                       .path = a->operands[0]};
+    struct export x = {.cli = cli, .format = &format_services, .requires_instances = true, .path = a->operands[0]};
     if (strcmp(x.path, "-") == 0)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
@@ -45,13 +86,16 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     int rc = client_open(&c, &e);
     if (rc == 0)
         rc = server_info_read(&c, &info, &e);
+    if (rc == 0)
+        rc = write_head(&c, &info, &head, &e);
     if (rc == 0) {
-        write_head(head, &info);
+        x.options.backup = buf_cstr(&head);
         x.expected = info.instances;
         rc = export_write(&x, &c, &outcome, &e);
     }
     client_close(&c);
     buf_fini(&x.last_warnings);
+    buf_fini(&head);
     if (rc != 0)
         return cli_fail_err(&e);
     return outcome == EXPORT_TOO_FEW ? CLI_TOO_FEW : CLI_OK;

@@ -6,9 +6,9 @@
 #include "base/duration.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
+#include "cli/overrides.h"
 #include "cli/screen.h"
 #include "cli/stream.h"
-#include "spec/spec.h"
 
 enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };
 
@@ -32,15 +32,18 @@ static void write_text(const struct reply *e, struct buf *out)
     screen_time(out, reply_field_number(e, "time_us", 0), true);
     buf_printf(out, "  %-8s  %s%-12s%s  ", reply_field_text(e, "severity", "?"), color, event,
                color[0] != '\0' ? SCREEN_RESET : "");
+    if (override_is_event(event)) {
+        override_print_event(e, out);
+        buf_putc(out, '\n');
+        return;
+    }
     screen_text(out, service);
     buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");
     screen_text(out, id);
     buf_puts(out, reason[0] != '\0' ? "  " : "");
     screen_text(out, reason);
     static const char *const audit_fields[] = {"address", "state", "token", "client", "interface", NULL};
-    size_t first = service_name_is_internal(service) ? 2 : 0; /* An override has neither an address nor a state. */
-    for (const char *const *name = audit_fields + first; *name != NULL && reply_field_text(e, *name, NULL) != NULL;
-         name++) {
+    for (const char *const *name = audit_fields; *name != NULL && reply_field_text(e, *name, NULL) != NULL; name++) {
         buf_printf(out, "  %s=", *name);
         screen_text(out, reply_field_text(e, *name, ""));
     }

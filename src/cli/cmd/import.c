@@ -18,18 +18,24 @@ const struct arg_row import_options[] = {
 static void write_result(const struct registrar *r, bool is_dry_run, struct buf *out)
 {
     size_t n = is_dry_run ? r->file.n : r->n_registered;
+    size_t n_overrides = is_dry_run ? r->file.n_overrides : r->n_overrides_set;
     if (r->cli->is_json) {
         struct json j = json_line(out);
         json_text(&j, "event", is_dry_run ? "checked" : "imported");
         json_text(&j, "file", r->label);
         json_int(&j, "instances", (int64_t)n);
         json_int(&j, "leased", (int64_t)r->n_leased);
+        if (r->file.n_overrides > 0)
+            json_int(&j, "overrides", (int64_t)n_overrides);
         json_int(&j, "refused", (int64_t)r->n_refused);
         json_line_end(&j);
         return;
     }
     buf_printf(out, is_dry_run ? "the file is valid: %zu instance%s\n" : "registered %zu instance%s\n", n,
                n == 1 ? "" : "s");
+    if (r->file.n_overrides > 0)
+        buf_printf(out, "%s %zu override%s\n", is_dry_run ? "would set" : "set", n_overrides,
+                   n_overrides == 1 ? "" : "s");
     if (r->n_leased > 0)
         buf_printf(
             out,

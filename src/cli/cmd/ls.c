@@ -257,6 +257,22 @@ static void write_regions(const struct reply *regions, struct buf *out)
 }
 
 /* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
+/* Adds a line if the service's answer mode is overridden. */
+static void write_answer_override(const struct cli *cli, const char *service, struct buf *out)
+{
+    struct reply overrides;
+    cli_fetch_optional(cli, "OVERRIDE", service, &overrides);
+    for (size_t i = 0; i < overrides.n; i++) {
+        const char *answer = reply_field_text(&overrides.items[i], "answer", NULL);
+        if (answer == NULL)
+            continue;
+        buf_puts(out, "\nanswer: ");
+        screen_text(out, answer);
+        buf_puts(out, " (overrides the configuration)\n");
+    }
+    reply_fini(&overrides);
+}
+
 static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
                             struct buf *out)
 {
@@ -290,6 +306,7 @@ static void write_instances(const struct cli *cli, const char *service, const st
     screen_table_write(&t, out);
     out->failed |= t.failed;
     screen_table_fini(&t);
+    write_answer_override(cli, service, out);
     write_checks(list, out);
     write_regions(&regions, out);
     reply_fini(&regions);

@@ -3,15 +3,18 @@
  * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
  * `import`, with the same error handling. If the registry ID still matches the backup, no data was lost: the missing
  * instances were deregistered or have expired. They are listed, but restored only with --deregistered.
+ * Overrides and host drains follow the same rules.
  *
  * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it
  * registers again. */
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/writer.h"
 #include "cli/cmd/table.h"
 #include "cli/export/catalog.h"
 #include "cli/json.h"
+#include "cli/overrides.h"
 #include "cli/registrar.h"
 #include "cli/server_info.h"
 
@@ -31,6 +34,8 @@ struct restore {
     struct service_file_item **sorted; /* the file's items, sorted by service_file_compare */
     size_t n_present;
     struct service_file skipped; /* deregistered instances that will not be restored */
+    size_t n_overrides_present;
+    struct override_list skipped_overrides; /* reset after the backup */
     bool is_dry_run, includes_deregistered, is_same_registry;
 };
 
@@ -83,6 +88,36 @@ static int select_items(struct restore *r)
     return CLI_OK;
 }
 
+/* Keeps only the overrides to restore, by the rules of select_items. Returns 0 or an error. */
+static int select_overrides(struct restore *r, struct client *c, struct err *e)
+{
+    struct service_file *file = &r->registrar.file;
+    struct override_list *skipped = &r->skipped_overrides;
+    struct override_list present;
+    if (file->n_overrides == 0)
+        return 0;
+    skipped->items = calloc(file->n_overrides, sizeof(*skipped->items));
+    if (skipped->items == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    int rc = overrides_fetch(c, &present, e);
+    if (rc != 0)
+        return rc;
+    bool should_skip = r->is_same_registry && !r->includes_deregistered;
+    size_t n_selected = 0;
+    for (size_t i = 0; i < file->n_overrides; i++) {
+        const struct override o = file->overrides[i];
+        if (bsearch(&o, present.items, present.n, sizeof(o), override_compare) != NULL)
+            r->n_overrides_present++;
+        else if (should_skip)
+            skipped->items[skipped->n++] = o;
+        else
+            file->overrides[n_selected++] = o;
+    }
+    file->n_overrides = n_selected;
+    free(present.items);
+    return 0;
+}
+
 static int compare_with_registry(struct restore *r, struct client *c)
 {
     const struct catalog_reader reader = {.filter = accept_all, .on_service = mark_present, .arg = r};
@@ -100,12 +135,48 @@ static int compare_with_registry(struct restore *r, struct client *c)
     qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
     if (rc == 0)
         rc = catalog_read(c, NULL, 0, &reader, &e);
-    if (rc == 0 && file->n > 0 && service_name_is_internal(file->items[0].service))
-        rc = catalog_read(c, (const char *[]){OVERRIDE_SERVICE}, 1, &reader, &e);
+    if (rc == 0)
+        rc = select_overrides(r, c, &e);
     return rc != 0 ? cli_fail_err(&e) : select_items(r);
 }
 
 /* ── output ── */
+
+/* Returns how many overrides were set, or would be. */
+static size_t count_restored_overrides(const struct restore *r)
+{
+    return r->is_dry_run ? r->registrar.file.n_overrides : r->registrar.n_overrides_set;
+}
+
+static void write_skipped_overrides_json(const struct override_list *skipped, struct buf *out)
+{
+    for (size_t i = 0; i < skipped->n; i++) {
+        struct json j = json_line(out);
+        struct writer w = writer_json(&j);
+        json_text(&j, "event", "override_reset");
+        override_write_fields(&w, &skipped->items[i]);
+        json_line_end(&j);
+    }
+}
+
+static void write_overrides_text(const struct restore *r, struct buf *out)
+{
+    const struct override_list *skipped = &r->skipped_overrides;
+    if (r->n_overrides_present + r->registrar.file.n_overrides + skipped->n == 0)
+        return;
+    buf_printf(out, "overrides and host drains: %zu already set, %zu %s\n", r->n_overrides_present,
+               count_restored_overrides(r), r->is_dry_run ? "would be restored" : "restored");
+    if (skipped->n == 0)
+        return;
+    buf_printf(out, "skipped %zu removed after the backup (use --deregistered to restore):\n", skipped->n);
+    for (size_t i = 0; i < skipped->n && i < LISTED_MAX; i++) {
+        buf_puts(out, "  ");
+        override_print_target(&skipped->items[i], out);
+        buf_putc(out, '\n');
+    }
+    if (skipped->n > LISTED_MAX)
+        buf_printf(out, "  and %zu more; --json lists all\n", skipped->n - LISTED_MAX);
+}
 
 static void write_skipped_json(const struct restore *r, struct buf *out)
 {
@@ -122,6 +193,7 @@ static void write_json(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
     write_skipped_json(r, out);
+    write_skipped_overrides_json(&r->skipped_overrides, out);
     struct json j = json_line(out);
     json_text(&j, "event", r->is_dry_run ? "checked" : "restored");
     json_text(&j, "file", g->label);
@@ -131,6 +203,9 @@ static void write_json(const struct restore *r, struct buf *out)
     json_int(&j, "registered", (int64_t)(r->is_dry_run ? g->file.n : g->n_registered));
     json_int(&j, "leased", (int64_t)g->n_leased);
     json_int(&j, "deregistered", (int64_t)r->skipped.n);
+    json_int(&j, "overrides_present", (int64_t)r->n_overrides_present);
+    json_int(&j, "overrides_restored", (int64_t)count_restored_overrides(r));
+    json_int(&j, "overrides_reset", (int64_t)r->skipped_overrides.n);
     json_int(&j, "refused", (int64_t)g->n_refused);
     json_line_end(&j);
 }
@@ -160,6 +235,7 @@ static void write_text(const struct restore *r, struct buf *out)
         buf_printf(out, "%zu of these instances will expire unless their leases are renewed\n", g->n_leased);
     if (r->skipped.n > 0)
         write_skipped(r, out);
+    write_overrides_text(r, out);
 }
 
 static int print_result(const struct restore *r)
@@ -210,6 +286,7 @@ int cli_cmd_restore(struct cli *cli, struct args *a)
     if (status == CLI_OK)
         status = restore(&r);
     free(r.sorted);
+    free(r.skipped_overrides.items);
     service_file_fini(&r.skipped);
     registrar_fini(&r.registrar);
     return status;

@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
+#include "cli/overrides.h"
 #include "cli/screen.h"
 #include "cli/stream.h"
 
@@ -41,6 +42,11 @@ static void write_text(const struct reply *change, struct buf *out)
     const struct reply *check_tags = reply_field(change, "check_tags");
     screen_time(out, reply_field_number(change, "time_us", 0), false);
     buf_printf(out, "  %-12s  ", reply_field_text(change, "kind", "?"));
+    if (override_is_event(reply_field_text(change, "kind", "?"))) {
+        override_print_event(change, out);
+        buf_putc(out, '\n');
+        return;
+    }
     screen_text(out, reply_field_text(change, "service", "?"));
     buf_putc(out, ' ');
     screen_text(out, reply_field_text(change, "id", "?"));

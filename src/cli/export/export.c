@@ -26,7 +26,6 @@ struct export_job {
     size_t n_services;
     size_t n_without_port; /* omitted instances of the service that is being read */
     uint64_t served_counts[EXPORT_MINIMUMS_MAX];
-    size_t n_overrides;
 };
 
 static bool has_tag(const struct instance_spec *d, const char *tag)
@@ -135,7 +134,7 @@ static void print_outcome(const struct export_job *w, bool is_written)
 
 static bool has_enough(const struct export_job *w)
 {
-    if (w->x->requires_instances && w->run.n_instances == w->n_overrides) {
+    if (w->x->requires_instances && w->run.n_instances == 0) {
         (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
                        w->x->path != NULL ? "backup file left unchanged" : "no backup written");
         return false;
@@ -167,10 +166,7 @@ static int write_text(struct export_job *w, struct client *c, struct err *e)
                                           w->x->options.backup != NULL};
     if (format->begin != NULL)
         format->begin(&w->run);
-    /* Overrides come first in a backup, so that they are in effect when the instances are restored. */
-    int rc = reader.needs_secrets ? catalog_read(c, (const char *[]){OVERRIDE_SERVICE}, 1, &reader, e) : 0;
-    w->n_overrides = w->run.n_instances;
-    rc = rc != 0 ? rc : catalog_read(c, w->x->names, w->x->n_names, &reader, e);
+    int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
     if (rc != 0)
         return rc;
     screen_progress(w->x->expected, w->x->expected); /* finish the display even if the actual count differs */

@@ -16,7 +16,7 @@ struct format_options {
     const char *domain; /* service domain, without a trailing dot */
     const char *ns;     /* the zone's name server, without a trailing dot */
     uint32_t ttl_s;
-    const char *backup; /* JSON backup header for the services format, or NULL */
+    const char *backup; /* JSON members that make a service file a backup, or NULL */
     const char *port;   /* named port to export, or NULL for the instance's main port */
     bool is_all;        /* --all: include instances that are not served */
 };

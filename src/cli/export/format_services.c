@@ -92,7 +92,7 @@ static void begin(struct format_run *f)
 {
     buf_putc(f->out, '{');
     if (f->options->backup != NULL)
-        buf_printf(f->out, "\"backup\": %s,\n ", f->options->backup);
+        buf_printf(f->out, "%s,\n ", f->options->backup);
     buf_puts(f->out, "\"services\": [");
 }
 

@@ -333,6 +333,11 @@ static void on_event(void *self, enum module_event event)
     n->role.is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
 }
 
+static void on_setting(void *self, const struct registry_setting *setting)
+{
+    ((struct local_node *)self)->snapshot.has_changes = true;
+}
+
 static void on_change(void *self, const struct effect *change)
 {
     ((struct local_node *)self)->snapshot.has_changes = true;
@@ -390,6 +395,7 @@ const struct module cluster_module = {
     .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
+    .on_setting = on_setting,
     .next_ms = next_ms,
     .status = status,
     .collect = collect,

@@ -32,13 +32,14 @@ struct local_snapshot {
     bool was_read, has_changes, is_failing;
     uint64_t expiry_ms;               /* When the loaded snapshot becomes too old, or 0 if none is served. */
     uint64_t earliest_ms, refresh_ms; /* Time of the next save with and without changes. */
+    uint64_t setting_cursor;
     struct registry_cursor cursor;
     const char *service; /* Name of the cursor's service, in `names`. */
     pthread_t thread;
     atomic_bool is_written;
     /* During SAVE_WRITING, the thread owns the remaining members. */
     struct sqlite_copy file;
-    struct buf rows; /* Array of struct sqlite_copy_row, each with a reference to its spec. */
+    struct buf rows; /* Array of struct sqlite_copy_row, each of which owns its setting or a reference to its spec. */
     struct arena names;
     struct err error;
 };

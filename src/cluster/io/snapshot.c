@@ -1,4 +1,4 @@
-/* Keeps a snapshot of the instances on disk, which the node serves if it restarts while etcd is unreachable.
+/* Keeps a snapshot of the instances and settings on disk, which the node serves if it restarts while etcd is unreachable.
  *
  * The control thread collects references to the immutable specs, SLICE per iteration, and a thread writes them. A slow,
  * full or read-only disk therefore delays nothing but the snapshot. The interval between saves grows with the registry,
@@ -96,12 +96,29 @@ static void begin_save(struct local_node *n)
     s->error.code = 0;
     s->stage = SAVE_COLLECTING;
     registry_walk(n->late.registry, NULL, &s->cursor);
-    s->cursor.includes_internal = true;
+    s->setting_cursor = 0;
 }
 
-/* Collects the next instance or service name. Returns false at the end, or if out of memory. */
+/* Collects the next setting. Returns false at the end, or if out of memory. */
+static bool collect_setting(struct local_snapshot *s)
+{
+    const struct registry_setting *setting = registry_next_setting(s->cursor.registry, &s->setting_cursor);
+    if (setting == NULL)
+        return false;
+    const struct sqlite_copy_row row = {.setting = setting_copy(setting)};
+    if (row.setting == NULL)
+        s->rows.failed = true;
+    buf_append(&s->rows, &row, sizeof(row));
+    if (s->rows.failed)
+        free(row.setting);
+    return !s->rows.failed;
+}
+
+/* Collects the next setting, instance or service name. Returns false at the end, or if out of memory. */
 static bool collect_next(struct local_snapshot *s)
 {
+    if (collect_setting(s))
+        return true;
     const struct instance *i = registry_walk_instance(&s->cursor);
     if (i == NULL) {
         const struct service *service = registry_walk_service(&s->cursor);
@@ -148,7 +165,9 @@ static void release_slice(struct local_snapshot *s)
 {
     for (size_t i = 0; i < SLICE && s->rows.len > 0; i++) {
         s->rows.len -= sizeof(struct sqlite_copy_row);
-        spec_unref(((struct sqlite_copy_row *)(void *)(s->rows.data + s->rows.len))->spec);
+        struct sqlite_copy_row *row = (void *)(s->rows.data + s->rows.len);
+        spec_unref(row->spec);
+        free(row->setting);
     }
     if (s->rows.len > 0)
         return;

@@ -193,7 +193,9 @@ static void purge_lost(struct cluster_store *s)
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     s->adoption.purge_ms = context_due_in(s->ctx, s->ctx->options.session_ms);
     MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
-        if (!k->is_lost || k->owner == s->keys.self || !node_has_session(k->owner->node))
+        if (!k->is_lost || path_is_setting(k->path))
+            continue;
+        if (k->owner == s->keys.self || !node_has_session(k->owner->node))
             continue;
         if (updates_add(s, k->path, &removal, s->replica.received, 0) != 0)
             return;
@@ -236,6 +238,8 @@ void adopt_begin(struct cluster_store *s)
     if (s->ctx->full_ms != 0 && !context_is_due(s->ctx, s->ctx->full_ms + FULL_MS))
         return;
     size_t budget = PENDING_MAX - MIN(s->writes.by_path.len, PENDING_MAX);
+    if (s->keys.n_lost > 0)
+        settings_rewrite_lost(s, budget);
     LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
         if (owner == s->keys.self) {
             if (s->keys.n_lost > 0)

@@ -1,6 +1,7 @@
 /* Verifies the local replica against etcd, because watches in some etcd versions lose events. About every AUDIT_MS, the
- * audit reads the number of instances and the keys modified since the previous audit, at the replica's revision. A
- * mismatch triggers a resync, which repairs and counts the differences.
+ * audit reads the number of instances and the keys modified since the previous audit, at the replica's revision. It
+ * then does the same for the settings, and reads the node keys. A mismatch triggers a resync, which repairs and counts
+ * the differences.
  *
  * A key that is updated during the request is not a mismatch. A key that is deleted during the request can no longer be
  * verified, so the next audit covers the same revisions again. */
@@ -85,63 +86,66 @@ static void on_nodes_read(void *arg, int code, const char *reason, const struct 
 
 static void read_nodes(struct cluster_store *s)
 {
-    s->audit.are_nodes_next = false;
+    s->audit.stage = AUDIT_INSTANCES;
     s->audit.has_node_changed = false;
     read_directory(s, KEY_NODES, (struct etcd_range){.revision = s->replica.received}, on_nodes_read);
 }
 
-/* ── instance keys ── */
+/* ── instance and setting keys ── */
 
-/* Returns true if the replica has missed this version of an instance key. */
-static bool has_missed(const struct cluster_store *s, const struct etcd_kv *kv)
+/* Verifies the result for a directory in which the replica has `n_keys`. Returns true if the audit can continue. */
+static bool verify_keys(struct cluster_store *s, int code, const char *reason, const struct etcd_range_result *result,
+                        uint64_t n_keys)
 {
-    char path[KEY_MAX];
-    if (!copy_name(s, kv, KEY_INSTANCES, path))
+    s->audit.is_pending = false;
+    s->audit.stage = AUDIT_INSTANCES;
+    context_record_outcome(s->ctx, code, reason);
+    if (code != 0 || !replica_is_generation(s, s->audit.generation))
         return false;
-    const struct key *k = key_find(s, path);
-    if (k == NULL)
-        return !s->audit.has_deletes;
-    return k->revision < kv->mod_revision;
-}
-
-static bool do_instances_match(const struct cluster_store *s, const struct etcd_range_result *result)
-{
-    if (result->count != (int64_t)s->audit.n_keys)
-        return false;
-    for (size_t i = 0; i < result->n; i++)
-        if (has_missed(s, &result->kvs[i]))
-            return false;
-    return true;
+    bool do_match = result->count == (int64_t)n_keys;
+    for (size_t i = 0; i < result->n && do_match; i++)
+        do_match = !event_is_missing(s, &result->kvs[i]);
+    if (!do_match)
+        replica_resync(s, "the local list of instances or settings differs from etcd");
+    context_wake(s->ctx);
+    return do_match;
 }
 
 static void on_instances_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;
-    struct audit *audit = &s->audit;
-    audit->is_pending = false;
-    context_record_outcome(s->ctx, code, reason);
-    if (code != 0 || !replica_is_generation(s, audit->generation))
-        return;
-    if (!do_instances_match(s, result)) {
-        replica_resync(s, "the local instance list differs from etcd");
-        return;
-    }
-    if (!audit->has_deletes)
-        audit->from = audit->at;
-    audit->are_nodes_next = true;
-    context_wake(s->ctx);
+    if (verify_keys(s, code, reason, result, s->audit.n_instances))
+        s->audit.stage = AUDIT_SETTINGS;
 }
 
-static void read_instances(struct cluster_store *s)
+static void on_settings_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
+{
+    struct cluster_store *s = arg;
+    struct audit *audit = &s->audit;
+    if (!verify_keys(s, code, reason, result, audit->n_settings))
+        return;
+    if (!audit->has_deletes)
+        audit->from = audit->at;
+    audit->stage = AUDIT_NODES;
+}
+
+/* Reads the number of keys below `directory`, and those that were modified in the audited revisions. */
+static void read_modified(struct cluster_store *s, const char *directory, etcd_range_done *done)
+{
+    const struct etcd_range range = {
+        .revision = s->audit.at, .min_mod_revision = s->audit.from + 1, .limit = AUDIT_MAX, .keys_only = true};
+    read_directory(s, directory, range, done);
+}
+
+static void start_audit(struct cluster_store *s)
 {
     struct audit *audit = &s->audit;
     audit->generation = s->replica.generation;
     audit->at = s->replica.received;
-    audit->n_keys = s->keys.by_path.len;
+    audit->n_settings = s->keys.n_settings;
+    audit->n_instances = s->keys.by_path.len - s->keys.n_settings;
     audit->has_deletes = false;
-    const struct etcd_range range = {
-        .revision = audit->at, .min_mod_revision = audit->from + 1, .limit = AUDIT_MAX, .keys_only = true};
-    read_directory(s, KEY_INSTANCES, range, on_instances_read);
+    read_modified(s, KEY_INSTANCES, on_instances_read);
 }
 
 /* An audit makes etcd read every instance and node, so a fixed interval would cost the square of the cluster size. */
@@ -158,7 +162,13 @@ void audit_begin(struct cluster_store *s)
     struct audit *audit = &s->audit;
     if (!replica_is_watching(s) || s->keys.n_lost > 0 || audit->is_pending)
         return;
-    if (audit->are_nodes_next) {
+    if (!replica_is_generation(s, audit->generation))
+        audit->stage = AUDIT_INSTANCES; /* A resync has overtaken the audit. */
+    if (audit->stage == AUDIT_SETTINGS) {
+        read_modified(s, KEY_SETTINGS "/", on_settings_read);
+        return;
+    }
+    if (audit->stage == AUDIT_NODES) {
         read_nodes(s);
         return;
     }
@@ -167,5 +177,5 @@ void audit_begin(struct cluster_store *s)
     bool is_just_loaded = audit->due_ms == 0;
     audit->due_ms = context_due_in(s->ctx, context_jitter(s->ctx, interval_ms(s)));
     if (!is_just_loaded)
-        read_instances(s);
+        start_audit(s);
 }

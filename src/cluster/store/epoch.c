@@ -86,7 +86,9 @@ static void change_epoch(struct cluster_store *s, const struct epoch *epoch)
     s->epoch = *epoch;
     s->history = (struct etcd_history){0};
     keys_mark_lost(s);
-    s->adoption.lost_ms = s->ctx->now_ms + LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
+    uint64_t lost_for_ms = LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
+    settings_on_new_epoch(s, lost_for_ms);
+    s->adoption.lost_ms = s->ctx->now_ms + lost_for_ms;
     s->adoption.purge_ms = s->adoption.lost_ms;
     session_reset_key(s->membership);
     s->kv.stale_fence = 0;

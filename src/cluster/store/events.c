@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "registry/setting/value.h"
 
 /* State shared by the events of one etcd revision. A resync knows only the revision and the position. */
 struct transaction {
@@ -26,7 +27,7 @@ struct transaction {
     char actor[ACTOR_MAX]; /* Storage for the result of find_actor. */
 };
 
-/* ── instances ── */
+/* ── instances and settings ── */
 
 static void track_key(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms,
                       const struct transaction *txn)
@@ -146,6 +147,27 @@ static int apply_value(struct cluster_store *s, const char *path, const struct e
     return rc;
 }
 
+/* Applies a new value of a setting's key. After an invalid one, the key is tracked but the setting is absent. */
+static int apply_setting(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
+{
+    struct key *k = key_find_or_add(s, path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    track_key(s, k, NULL, 0, txn);
+    struct registry_setting setting;
+    (void)setting_path_parse(path, &setting); /* The caller has validated the path. */
+    setting.value = kv->value_len > 0 ? kv->value : "";
+    setting.len = kv->value_len;
+    union setting_value value;
+    struct err e = {0};
+    k->is_recoverable = setting_decode(&setting, &value, &e) == 0;
+    if (!k->is_recoverable) {
+        context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
+        return report_removed(s, path, txn);
+    }
+    return report(s, path, &(struct store_record){.setting = &setting}, txn);
+}
+
 /* Updates the key after one of this node's own writes. Returns 0 or ERR_NOMEM. */
 static int track_own_write(struct cluster_store *s, const struct write *w, const struct transaction *txn)
 {
@@ -165,6 +187,7 @@ static int track_own_write(struct cluster_store *s, const struct write *w, const
     }
     track_key(s, k, w->owner, w->until_ms, txn);
     k->binding = w->binding;
+    k->is_recoverable = path_is_setting(w->path);
     return 0;
 }
 
@@ -179,7 +202,7 @@ static struct write *find_own_write(const struct cluster_store *s, const char *p
     return w;
 }
 
-/* Tracks a key with an invalid instance name. The registry never sees it, but the key count in audit.c includes it. */
+/* Tracks a key with an invalid path. The registry never sees it, but the key count in audit.c includes it. */
 static int track_invalid_key(struct cluster_store *s, const char *path, const struct transaction *txn)
 {
     struct key *k = key_find_or_add(s, path);
@@ -189,8 +212,9 @@ static int track_invalid_key(struct cluster_store *s, const char *path, const st
     return 0;
 }
 
-static int event_for_instance(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
-                              struct transaction *txn)
+/* Applies a change of the instance or setting at `path`. */
+static int event_for_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
+                          struct transaction *txn)
 {
     struct write *w = find_own_write(s, path, txn);
     if (w != NULL) { /* The value needs no parsing, because the registry already has it. */
@@ -199,7 +223,7 @@ static int event_for_instance(struct cluster_store *s, const char *path, const s
         txn->position++;
         return rc;
     }
-    bool is_valid = record_path_is_valid(path);
+    bool is_valid = key_path_is_valid(path);
     if (is_delete) {
         key_free(s, key_find(s, path));
         if (!is_valid)
@@ -208,6 +232,8 @@ static int event_for_instance(struct cluster_store *s, const char *path, const s
     }
     if (!is_valid)
         return track_invalid_key(s, path, txn);
+    if (path_is_setting(path))
+        return apply_setting(s, path, kv, txn);
     return apply_value(s, path, kv, txn);
 }
 
@@ -266,10 +292,12 @@ static bool has_prefix(const char *name, const char *prefix)
     return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
-/* Copies the key without the cluster prefix to `out` as a string. A key that is too long or contains a NUL gets the
- * name "", except below instances/: audit.c counts those keys, so they get a hash as a substitute name. */
+/* Copies the key without the cluster prefix to `out` as a string. A key that is too long, contains a NUL, or is below
+ * instances/ but has the path of a setting gets the name "". audit.c counts such keys below instances/ and settings/,
+ * so those get a hash as a substitute name. */
 static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, char out[KEY_MAX])
 {
+    static const char *const counted[] = {KEY_INSTANCES, KEY_SETTINGS "/"};
     out[0] = '\0';
     if (kv->key_len < s->ctx->prefix_len)
         return;
@@ -278,9 +306,35 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
     if (len < KEY_MAX && memchr(name, '\0', len) == NULL) {
         memcpy(out, name, len);
         out[len] = '\0';
-    } else if (len >= strlen(KEY_INSTANCES) && has_prefix(name, KEY_INSTANCES)) {
-        (void)snprintf(out, KEY_MAX, KEY_INSTANCES "%016" PRIx64, hash_bytes(name, len, s->ctx->options.seed));
+        if (!has_prefix(out, KEY_INSTANCES "/"))
+            return;
     }
+    for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++)
+        if (len >= strlen(counted[i]) && has_prefix(name, counted[i]))
+            (void)snprintf(out, KEY_MAX, "%s%016" PRIx64, counted[i], hash_bytes(name, len, s->ctx->options.seed));
+}
+
+/* Returns the path within a name below instances/ or settings/, or NULL for any other name. */
+static const char *path_of(const char *name)
+{
+    if (has_prefix(name, KEY_INSTANCES))
+        return name + strlen(KEY_INSTANCES);
+    if (has_prefix(name, KEY_SETTINGS "/"))
+        return name + strlen(KEY_SETTINGS);
+    return NULL;
+}
+
+bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv)
+{
+    char name[KEY_MAX];
+    name_of(s, kv, name);
+    const char *path = path_of(name);
+    if (path == NULL)
+        return false;
+    const struct key *k = key_find(s, path);
+    if (k == NULL)
+        return !s->audit.has_deletes;
+    return k->revision < kv->mod_revision;
 }
 
 /* Applies a change of any key. Returns 0 or ERR_NOMEM. */
@@ -288,8 +342,9 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
 {
     char name[KEY_MAX];
     name_of(s, kv, name);
-    if (has_prefix(name, KEY_INSTANCES))
-        return event_for_instance(s, name + strlen(KEY_INSTANCES), kv, is_delete, txn);
+    const char *path = path_of(name);
+    if (path != NULL)
+        return event_for_path(s, path, kv, is_delete, txn);
     if (has_prefix(name, KEY_NODES))
         return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
     if (has_prefix(name, KEY_STATE KV_REACHED)) {
@@ -307,8 +362,8 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
 
 /* ── resync ── */
 
-/* Applies an instance key that a resync has read, unless the registry already has it with the right owner. */
-static int resync_instance(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
+/* Applies an instance or setting key that a resync has read, unless the registry already has it with the right owner. */
+static int resync_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
 {
     struct transaction txn = {.revision = kv->mod_revision};
     struct key *k = key_find(s, path);
@@ -320,7 +375,7 @@ static int resync_instance(struct cluster_store *s, const char *path, const stru
         }
         txn.position = k->position; /* With a lower position, the registry would ignore the new owner as outdated. */
     }
-    int rc = event_for_instance(s, path, kv, false, &txn);
+    int rc = event_for_path(s, path, kv, false, &txn);
     if (rc != 0)
         return rc;
     key_find(s, path)->generation = s->replica.generation;
@@ -333,8 +388,9 @@ int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv)
 {
     char name[KEY_MAX];
     name_of(s, kv, name);
-    if (has_prefix(name, KEY_INSTANCES))
-        return resync_instance(s, name + strlen(KEY_INSTANCES), kv);
+    const char *path = path_of(name);
+    if (path != NULL)
+        return resync_path(s, path, kv);
     struct transaction txn = {.revision = kv->mod_revision};
     return apply(s, kv, false, &txn);
 }

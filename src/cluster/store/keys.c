@@ -7,6 +7,7 @@ int keys_init(struct cluster_store *s)
 {
     struct key_table *t = &s->keys;
     list_init(&t->unowned);
+    list_init(&t->settings);
     list_init(&t->owners);
     if (map_init(&t->by_path) != 0)
         return ERR_NOMEM;
@@ -79,6 +80,8 @@ struct key *key_find_or_add(struct cluster_store *s, const char *path)
     memcpy(k->path, path, size);
     list_init(&k->link);
     map_insert(&s->keys.by_path, &k->by_path, context_hash(s->ctx, path));
+    if (path_is_setting(path))
+        s->keys.n_settings++;
     return k;
 }
 
@@ -96,7 +99,9 @@ void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, ui
 {
     bool was_orphaned = k->owner != NULL && !node_has_session(k->owner->node);
     detach(s, k);
-    if (owner == NULL) {
+    if (path_is_setting(k->path)) {
+        list_push(&s->keys.settings, &k->link);
+    } else if (owner == NULL) {
         list_push(&s->keys.unowned, &k->link);
     } else {
         list_push(&owner->keys, &k->link);
@@ -118,7 +123,17 @@ void key_free(struct cluster_store *s, struct key *k)
     s->audit.has_deletes = true;
     detach(s, k);
     map_remove(&s->keys.by_path, &k->by_path);
+    if (path_is_setting(k->path))
+        s->keys.n_settings--;
     free(k);
+}
+
+bool key_path_is_valid(const char *path)
+{
+    struct registry_setting setting;
+    if (path_is_setting(path))
+        return setting_path_parse(path, &setting);
+    return record_path_is_valid(path);
 }
 
 void keys_mark_lost(struct cluster_store *s)

@@ -26,11 +26,11 @@ enum __attribute__((packed)) key_binding {
     KEY_BOUND_INACTIVE, /* Host-bound, and already critical, draining, held or lost. */
 };
 
-/* An etcd key below instances/. */
+/* An etcd key below instances/ or settings/. */
 struct key {
     struct map_node by_path;
-    struct list link;        /* In owner->keys, in key_table.unowned, or unlinked if it comes from the snapshot. */
-    struct key_owner *owner; /* NULL if the key holds a re-registration block or an invalid value. */
+    struct list link;        /* In a list of its owner or of the key_table. Unlinked if it is from the snapshot. */
+    struct key_owner *owner; /* NULL if the key holds a re-registration block, a setting or an invalid value. */
     int64_t revision;        /* etcd revision of the last modification. */
     uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
     uint32_t generation;     /* Resync generation in which the key was last seen. */
@@ -38,6 +38,7 @@ struct key {
     bool is_imported;        /* Another node wrote it as an imported instance, which has no renewals. */
     bool is_lost;            /* Missing from etcd after etcd was replaced or restored. */
     bool was_critical;       /* In the snapshot that was loaded at startup. */
+    bool is_recoverable;     /* A valid setting, which this node writes again if etcd loses it. */
     enum key_binding binding;
     uint8_t position; /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];
@@ -45,8 +46,10 @@ struct key {
 
 struct key_table {
     struct map by_path;
-    struct list unowned;
-    uint64_t n_lost; /* Number of keys with is_lost set. */
+    struct list unowned;  /* The keys below instances/ that have no owner. */
+    struct list settings; /* The keys below settings/. */
+    size_t n_settings;    /* Number of keys in `by_path` that are below settings/. */
+    uint64_t n_lost;      /* Number of keys with is_lost set. */
     struct key_owner *self;
     struct list owners;
     struct map owners_by_name;
@@ -58,12 +61,13 @@ void keys_free(struct cluster_store *s);
 struct key_owner *key_owner_find(const struct cluster_store *s, const char *name);  /* NULL if there is none. */
 struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name); /* NULL if out of memory. */
 
-/* `path` is SERVICE/ID. */
+/* `path` is SERVICE/ID, or the path of a setting. */
 struct key *key_find(const struct cluster_store *s, const char *path);  /* NULL if there is none. */
 struct key *key_find_or_add(struct cluster_store *s, const char *path); /* NULL if out of memory. */
 /* Records a write of the key. `owner` is NULL if the value is not an instance. */
 void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the key. Accepts NULL. */
+bool key_path_is_valid(const char *path);              /* False if the registry cannot know a key with this path. */
 /* Marks all keys as lost, and invalidates their revisions, so that a resync delivers them to the registry again. */
 void keys_mark_lost(struct cluster_store *s);
 

@@ -8,6 +8,7 @@
  *     events.c      interprets each key change
  *     keys.c        the revision and owner of each instance key
  *     record.c      the value of an instance key
+ *     settings.c    the paths of settings, and their recovery after an etcd restore
  *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
  *     updates.c     delivers updates to the registry in order
  *     freshness.c   the age of the replica, and STORE_SYNC
@@ -36,6 +37,7 @@
 #include "cluster/store/keys.h"
 #include "cluster/store/record.h"
 #include "cluster/store/replica.h"
+#include "cluster/store/settings.h"
 #include "cluster/store/store.h"
 #include "cluster/store/updates.h"
 #include "cluster/store/writes.h"
@@ -46,6 +48,7 @@ struct adoption {
     uint64_t resume_ms;    /* When adoption resumes after an outage. */
     uint64_t lost_ms;      /* When keys that were lost in an etcd restore may be adopted. */
     uint64_t purge_ms;     /* When they are next removed. */
+    uint64_t rewrite_ms;   /* When lost settings are next written again. */
     uint64_t rebalance_ms; /* When to next scan overloaded nodes for an imported instance to take over. */
     uint64_t takeover_ms;  /* When a renewal last took over an instance from an overloaded node. */
     bool is_rebalancing_suspended;
@@ -58,14 +61,17 @@ struct cleanup {
     uint64_t sweep_ms;
 };
 
+/* The directory that an audit reads next. */
+enum audit_stage { AUDIT_INSTANCES, AUDIT_SETTINGS, AUDIT_NODES };
+
 struct audit {
     bool is_pending;
-    bool are_nodes_next;   /* The instances have been verified, and the node keys are next. */
-    bool has_deletes;      /* Instance keys were deleted while the request was in flight. */
-    bool has_node_changed; /* The same for any change of a node key. */
-    uint32_t generation;   /* Resync generation at send time. */
-    int64_t from, at;      /* The audit covers the etcd revisions after `from`, up to `at`. */
-    uint64_t n_keys;       /* Number of instance keys in the replica at revision `at`. */
+    enum audit_stage stage;
+    bool has_deletes;                 /* Instance or setting keys were deleted since the audit began. */
+    bool has_node_changed;            /* The same for any change of a node key. */
+    uint32_t generation;              /* Resync generation at send time. */
+    int64_t from, at;                 /* The audit covers the etcd revisions after `from`, up to `at`. */
+    uint64_t n_instances, n_settings; /* Number of keys in the replica at revision `at`. */
     uint64_t due_ms;
 };
 

@@ -57,10 +57,10 @@ static int sweep_instances(struct cluster_store *s)
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
         bool was_found = k->generation == s->replica.generation;
-        bool is_lost_instance = k->is_lost && k->owner != NULL;
-        if (was_found || is_lost_instance)
+        bool can_be_rewritten = k->owner != NULL || k->is_recoverable;
+        if (was_found || (k->is_lost && can_be_rewritten))
             continue;
-        if (record_path_is_valid(k->path)) {
+        if (key_path_is_valid(k->path)) {
             int rc = updates_add(s, k->path, &removal, s->replica.resync_revision, 0);
             if (rc != 0)
                 return rc;
@@ -99,7 +99,7 @@ static int complete_resync(struct cluster_store *s)
     rc = sweep_nodes(s);
     if (rc != 0)
         return rc;
-    (void)snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len);
+    (void)snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len - s->keys.n_settings);
     context_log(s->ctx, LOG_LEVEL_INFO, "sync_completed", n_keys, "");
     cluster_kv_sweep(s);
     s->audit.from = replica->resync_revision; /* A resync counts as an audit. */

@@ -58,6 +58,8 @@ void replica_end_watch(struct cluster_store *s); /* Cancels the watch. The next 
 /* ── events.c ── */
 /* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
 int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv) MUST_CHECK;
+/* For the audit: returns true if the replica has missed this version of an instance or setting key. */
+bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Applies a change of the key nodes/NAME. Returns 0 or ERR_NOMEM. */
 int event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 /* Watch callback that applies the events. `arg` is the store. */

@@ -84,6 +84,8 @@ bool cluster_store_may_preload(const struct cluster_store *s)
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved, uint64_t snapshot_revision)
 {
     char path[RECORD_PATH_MAX];
+    if (saved->setting != NULL)
+        return settings_preload(s, saved);
     if (saved->spec == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
         return ERR_FORMAT;
     (void)record_path(saved->service, saved->id, path);
@@ -120,7 +122,7 @@ static int submit(struct store *interface, const struct store_op *op)
     case STORE_SYNC:
         return freshness_sync(s, op);
     case STORE_SETTING:
-        return ERR_UNAVAILABLE;
+        return writes_submit_setting(s, op);
     case STORE_HEALTH:
         break; /* The health of static (file-defined) instances is not shared with other nodes. */
     }

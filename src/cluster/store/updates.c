@@ -29,6 +29,7 @@ void item_free(struct item *i)
     spec_unref(i->record.spec);
     free(i->health_reason);
     free(i->actor);
+    free(i->setting);
     free(i->text);
     free(i);
 }
@@ -80,9 +81,40 @@ int64_t updates_delivered(const struct cluster_store *s)
 
 /* ── queueing ── */
 
-/* Creates an update for the instance at `path` with a copy of `r`, or returns NULL if out of memory. The strings of the
- * copy belong to the item. If `r` has no names, `path` supplies them. */
-static struct item *item_for_instance(enum store_update_kind kind, const char *path, const struct store_record *r)
+/* Points the item's record to the instance's names, which it makes from the path in i->text. */
+static void set_names(struct item *i)
+{
+    char *slash = strchr(i->text, '/');
+    must(slash != NULL);
+    *slash = '\0';
+    if (i->record.service != NULL) { /* Folding preserves the length, so the original names fit. */
+        memcpy(i->text, i->record.service, strlen(i->record.service));
+        memcpy(slash + 1, i->record.id, strlen(i->record.id));
+    }
+    i->record.service = i->text;
+    i->record.id = slash + 1;
+}
+
+/* Points the item's record to a copy of its setting or, if it has none, to a deletion. Returns 0 or ERR_NOMEM. */
+static int set_setting(struct item *i)
+{
+    struct registry_setting setting;
+    if (i->record.setting != NULL) {
+        setting = *i->record.setting;
+    } else {
+        bool is_valid = setting_path_parse(i->text, &setting);
+        must(is_valid);
+    }
+    i->setting = setting_copy(&setting);
+    if (i->setting == NULL)
+        return ERR_NOMEM;
+    i->record.setting = i->setting;
+    return 0;
+}
+
+/* Creates an update for the valid `path` with a copy of `r`, or returns NULL if out of memory. The strings of the copy
+ * belong to the item. */
+static struct item *item_for_path(enum store_update_kind kind, const char *path, const struct store_record *r)
 {
     struct item *i = item_new(kind, 0);
     if (i == NULL)
@@ -96,33 +128,36 @@ static struct item *item_for_instance(enum store_update_kind kind, const char *p
         item_free(i);
         return NULL;
     }
-    char *slash = strchr(i->text, '/');
-    must(slash != NULL);
-    *slash = '\0';
-    if (r->service != NULL) { /* Folding preserves the length, so the original names fit. */
-        memcpy(i->text, r->service, strlen(r->service));
-        memcpy(slash + 1, r->id, strlen(r->id));
-    }
     i->record = *r;
-    i->record.service = i->text;
-    i->record.id = slash + 1;
     i->record.health_reason = i->health_reason;
     i->record.actor = i->actor;
     if (r->spec != NULL)
         i->record.spec = spec_ref(r->spec);
     i->update.record = &i->record;
+    if (!path_is_setting(path)) {
+        set_names(i);
+    } else if (set_setting(i) != 0) {
+        item_free(i);
+        return NULL;
+    }
     return i;
 }
 
-/* Cancels a pending write to the instance if it is based on an older revision. The registry applies the same rule. */
+static bool is_deletion(const struct store_record *r)
+{
+    if (r->setting != NULL)
+        return r->setting->value == NULL;
+    return r->spec == NULL && r->hold_ms == 0;
+}
+
+/* Cancels a pending write to the key if it is based on an older revision. The registry applies the same rule. */
 static void check_conflict(struct cluster_store *s, const char *path, const struct item *i)
 {
     struct write *w = write_find(s, path);
     if (w == NULL || w->base >= i->update.revision)
         return;
-    bool is_deleted = i->record.spec == NULL && i->record.hold_ms == 0;
     bool expects_no_key = w->base == 0;
-    if (is_deleted && expects_no_key)
+    if (expects_no_key && is_deletion(&i->record))
         return;
     write_abandon(s, w);
 }
@@ -139,7 +174,7 @@ static bool has_saved_failure(const struct cluster_store *s, const char *path, c
 int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
                 size_t position)
 {
-    struct item *i = item_for_instance(UPDATE_REPLICATED, path, r);
+    struct item *i = item_for_path(UPDATE_REPLICATED, path, r);
     if (i == NULL)
         return ERR_NOMEM;
     i->record.revision = epoch_public(s, revision, position);
@@ -159,7 +194,7 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
 int updates_add_orphan(struct cluster_store *s, const char *path)
 {
     enum store_update_kind kind = key_is_bound(s, path) ? UPDATE_STRANDED : UPDATE_ORPHANED;
-    struct item *i = item_for_instance(kind, path, &(struct store_record){0});
+    struct item *i = item_for_path(kind, path, &(struct store_record){0});
     if (i == NULL)
         return ERR_NOMEM;
     item_complete(s, i, kind, 0, NULL);
@@ -174,6 +209,10 @@ static void recheck_conflict(struct cluster_store *s, const struct item *i)
     char path[RECORD_PATH_MAX];
     if (i->update.kind != UPDATE_REPLICATED || s->writes.by_path.len == 0)
         return;
+    if (i->setting != NULL) {
+        check_conflict(s, i->text, i);
+        return;
+    }
     (void)record_path(i->record.service, i->record.id, path);
     check_conflict(s, path, i);
 }

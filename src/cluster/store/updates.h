@@ -9,12 +9,13 @@
 struct item {
     struct list link;
     struct cluster_store *store; /* Set only for requests proxied to another node. */
-    char *text;                  /* Owned storage for the record's names or a peer's error message, or NULL. */
+    char *text;                  /* Owned: the record's names, a setting's path, a peer's error message, or NULL. */
     char *health_reason;         /* Owned storage for the record's health check failure message. */
     char *actor;                 /* Owned copy of the actor of a write or a record, or NULL. */
-    int64_t revision;            /* etcd revision of the event behind this update, or 0 if there is none. */
-    uint64_t deadline_ms;        /* When a write or STORE_SYNC request times out. */
-    bool is_bound;               /* The proxied request is for a host-bound instance. */
+    struct registry_setting *setting; /* Owned storage for the record's setting, or NULL. */
+    int64_t revision;                 /* etcd revision of the event behind this update, or 0 if there is none. */
+    uint64_t deadline_ms;             /* When a write or STORE_SYNC request times out. */
+    bool is_bound;                    /* The proxied request is for a host-bound instance. */
     struct store_update update;
     struct store_record record; /* Holds a reference to its instance spec. */
 };
@@ -35,12 +36,12 @@ void updates_init(struct update_queue *q);
 void updates_free(struct update_queue *q);
 /* Returns the etcd revision up to which the registry has received all changes. */
 int64_t updates_delivered(const struct cluster_store *s);
-/* Queues the current state of an instance for the registry, and takes a reference to its spec. If the names in `r` are
- * NULL, they are taken from `path`. Returns 0 or ERR_NOMEM. */
+/* Queues the current state of an instance or a setting for the registry, and takes a reference to its spec. For a
+ * deletion, `r` needs neither names nor a setting, because `path` supplies them. Returns 0 or ERR_NOMEM. */
 int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
                 size_t position) MUST_CHECK;
-/* Queues an update that makes the registry take ownership of the instance, unless it is host-bound.
- * Returns 0 or ERR_NOMEM. */
+/* Queues an update that makes the registry take ownership of the instance, unless it is host-bound, or write a
+ * lost setting again. Returns 0 or ERR_NOMEM. */
 int updates_add_orphan(struct cluster_store *s, const char *path) MUST_CHECK;
 /* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
 size_t updates_poll(struct store *interface, struct store_update *out, size_t cap);

@@ -146,28 +146,25 @@ static struct key_owner *owner_to_write(struct cluster_store *s, const struct st
     return s->keys.self;
 }
 
-/* Allocates a write with the key, the value and the actor of `op`. Returns NULL if out of memory. */
-static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
+/* Allocates a write of `op` to `path` below `directory`. A NULL value deletes the key. Returns NULL if out of memory. */
+static struct write *write_new(struct cluster_store *s, const struct store_op *op, const char *directory,
+                               const char *path, const char *value, size_t value_len)
 {
-    char path[RECORD_PATH_MAX], key[KEY_MAX];
-    size_t path_len = record_path(op->service, op->id, path);
-    size_t key_len = context_key(s->ctx, KEY_INSTANCES, path, key);
-    bool has_value = op->kind != STORE_DELETE || op->hold_ms > 0;
-    buf_reset(&s->value);
-    if (has_value)
-        record_write(op, owner, s->ctx->wall_ms, &s->value);
-    if (s->value.failed)
-        return NULL;
-    struct write *w = calloc(1, sizeof(*w) + key_len + 1 + s->value.len);
+    char key[KEY_MAX];
+    size_t key_len = context_key(s->ctx, directory, path, key);
+    struct write *w = calloc(1, sizeof(*w) + key_len + 1 + value_len);
     if (w == NULL)
         return NULL;
     list_init(&w->item.link);
     memcpy(w->key, key, key_len + 1);
     w->key_len = key_len;
-    w->path = w->key + key_len - path_len;
-    if (has_value)
-        w->value = memcpy(w->key + key_len + 1, s->value.data, s->value.len);
-    w->value_len = s->value.len;
+    w->path = w->key + key_len - strlen(path);
+    if (value != NULL)
+        w->value = memcpy(w->key + key_len + 1, value, value_len);
+    w->value_len = value_len;
+    w->base = op->base;
+    w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
+    w->item.update.ticket = op->ticket;
     if (op->actor != NULL) {
         w->item.actor = strdup(op->actor);
         if (w->item.actor == NULL) {
@@ -178,6 +175,29 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
     return w;
 }
 
+/* Returns a new write of an instance or a re-registration block, or NULL if out of memory. */
+static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(op->service, op->id, path);
+    if (op->kind == STORE_DELETE && op->hold_ms == 0)
+        return write_new(s, op, KEY_INSTANCES, path, NULL, 0);
+    buf_reset(&s->value);
+    record_write(op, owner, s->ctx->wall_ms, &s->value);
+    if (s->value.failed)
+        return NULL;
+    return write_new(s, op, KEY_INSTANCES, path, (const char *)s->value.data, s->value.len);
+}
+
+static void add_pending(struct cluster_store *s, struct write *w)
+{
+    struct write *earlier = write_find(s, w->path);
+    if (earlier != NULL) /* A second write to a key means that the registry has abandoned the first. */
+        write_abandon(s, earlier);
+    map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
+    enqueue(s, w);
+}
+
 int writes_submit(struct cluster_store *s, const struct store_op *op)
 {
     struct key_owner *owner = owner_to_write(s, op);
@@ -186,11 +206,8 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
     struct write *w = encode_write(s, op, owner->node->name);
     if (w == NULL)
         return ERR_NOMEM;
-    w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
-    w->item.update.ticket = op->ticket;
     if (owner != s->keys.self)
         w->item.update.owner = &owner->node->owner;
-    w->base = op->base;
     if (op->kind == STORE_DELETE) {
         w->reason = op->reason;
         if (op->hold_ms > 0)
@@ -199,11 +216,18 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
         w->owner = owner;
         w->binding = key_binding_of(s, op->spec, op->state);
     }
-    struct write *earlier = write_find(s, w->path);
-    if (earlier != NULL) /* A second write to an instance means that the registry has abandoned the first. */
-        write_abandon(s, earlier);
-    map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
-    enqueue(s, w);
+    add_pending(s, w);
+    return 0;
+}
+
+int writes_submit_setting(struct cluster_store *s, const struct store_op *op)
+{
+    char path[KEY_MAX];
+    setting_path(op->setting, path);
+    struct write *w = write_new(s, op, KEY_SETTINGS, path, op->setting->value, op->setting->len);
+    if (w == NULL)
+        return ERR_NOMEM;
+    add_pending(s, w);
     return 0;
 }
 
@@ -266,7 +290,7 @@ static int64_t expected_revision(const struct cluster_store *s, const struct wri
         return base;
     /* The registry knows of no instance, but the key may hold an expired re-registration block or an invalid value. */
     const struct key *k = key_find(s, w->path);
-    if (k != NULL && k->owner == NULL)
+    if (k != NULL && k->owner == NULL && !k->is_lost)
         return k->revision;
     return 0;
 }

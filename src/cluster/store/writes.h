@@ -53,8 +53,9 @@ struct last_writer {
 int writes_init(struct write_queue *q) MUST_CHECK; /* After ERR_NOMEM, only writes_free may be called. */
 void writes_free(struct write_queue *q);
 
-/* Encodes and queues a write. Returns 0 or ERR_NOMEM. */
+/* These encode and queue a write of an instance or a setting. They return 0 or ERR_NOMEM. */
 int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 void writes_send(struct cluster_store *s);   /* Sends the queue in batches. */
 void writes_expire(struct cluster_store *s); /* Reports the writes that have timed out. */
 

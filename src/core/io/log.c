@@ -86,23 +86,47 @@ static void log_protection(enum change_kind kind, const struct service *s)
               NULL);
 }
 
+/* Logs the target and all values of an override. A value that is not overridden appears as "-". */
+static void log_override(const struct setting_change *change)
+{
+    struct override o;
+    if (override_decode(change->setting, &o, NULL) != 0)
+        return;
+    const char *event = override_event_name(&o, change->setting->value == NULL);
+    const struct actor_fields by = actor_split(change->actor);
+    switch (o.target) {
+    case OVERRIDE_INSTANCE:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service, "id", o.id, "weight",
+                  o.has_weight ? LOG_NUM(o.weight) : NULL, "priority", o.has_priority ? LOG_NUM(o.priority) : NULL,
+                  ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_SERVICE:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service, "answer",
+                  o.has_answer ? answer_mode_names[o.answer] : NULL, ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_HOST:
+        log_event(LOG_LEVEL_INFO, event, "host", o.host, "reason", o.has_reason ? o.reason : NULL, ACTOR_LOG(by), NULL);
+        break;
+    }
+}
+
 void core_log_change(void *arg, const struct effect *x)
 {
+    if (x->type == EFFECT_SETTING) {
+        if (x->u.setting.setting->kind == SETTING_OVERRIDE)
+            log_override(&x->u.setting);
+        return;
+    }
     const struct service *s = x->u.change.service;
-    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !s->is_internal &&
-        !service_name_is_in_dns(s->name))
+    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !service_name_is_in_dns(s->name))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
     const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
-    char text[OVERRIDE_TEXT_MAX];
+    char text[ADDRESS_TEXT_MAX];
     const struct actor_fields by = actor_split(x->u.change.actor);
-    if (s->is_internal && d != NULL) {
-        log_event(LOG_LEVEL_INFO, "override", "change", kind, "value", override_text(d, text), ACTOR_LOG(by), NULL);
-        return;
-    }
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);
@@ -128,7 +152,8 @@ void core_log_change(void *arg, const struct effect *x)
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
                   instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
         break;
-    case CHANGE_RESOLVED: /* Address changes of host names are not logged here. */
+    case CHANGE_OVERRIDDEN: /* log_override has logged the cause. */
+    case CHANGE_RESOLVED:   /* Address changes of host names are not logged here. */
         break;
     }
 }

@@ -4,7 +4,7 @@
 
 #include "registry/registry.h"
 
-/* Logs an EFFECT_CHANGE. Implements core_callbacks.log; `arg` is unused. */
+/* Logs an EFFECT_CHANGE or an EFFECT_SETTING. Implements core_callbacks.log; `arg` is unused. */
 void core_log_change(void *arg, const struct effect *change);
 
 #endif

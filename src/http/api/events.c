@@ -4,6 +4,7 @@
  *     present      one instance of the snapshot
  *     live         the client is up to date with this revision
  *     change       a change with its old and new state; the event ID is the revision to resume from
+ *     override     an override or a host drain was set or removed; it also has an event ID
  *     protection   a service entered or left protection mode, which changes the served instances; no revision
  *
  * An idle stream wakes only when its service changes or a keepalive comment is due for the client and any proxies.
@@ -77,6 +78,15 @@ static void write_change(void *output, const struct change *c)
     end_event(o);
 }
 
+static void write_override(void *output, const struct change *c)
+{
+    struct sse_output *o = output;
+    write_id(o, c->revision);
+    struct writer w = begin_event(o, "override");
+    render_override_change(&w, c);
+    end_event(o);
+}
+
 static void write_live(void *output, uint64_t revision)
 {
     write_id(output, revision);
@@ -120,6 +130,7 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     const struct change_sink sink = {.arg = &output,
                                      .present = write_present,
                                      .change = write_change,
+                                     .override = write_override,
                                      .live = write_live,
                                      .out = out,
                                      .budget = budget};

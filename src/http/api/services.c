@@ -115,19 +115,24 @@ enum http_outcome api_host(struct http_call *call)
     return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
 }
 
-static void write_override(struct http_call *call, struct json *j, struct instance *i)
+static bool write_next_override(struct http_call *call, struct json *j, uint64_t *cursor)
 {
+    const struct override *o = registry_next_override(call->server->deps->registry, cursor);
+    if (o == NULL)
+        return false;
     struct writer w = writer_json(j);
-    if (http_is_allowed(call, RIGHT_READ, spec_meta(i->spec, "service")))
-        render_override(&w, i->spec);
+    if (http_is_allowed(call, RIGHT_READ, o->service))
+        render_override(&w, o);
+    return true;
 }
 
 enum http_outcome api_overrides(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_override};
-    struct service *s = registry_service(call->server->deps->registry, OVERRIDE_SERVICE);
+    static const struct http_list_kind kind = {.bracket = '[', .other = write_next_override};
     struct json j;
-    return api_begin(call, &j) ? http_list_service(call, &kind, s) : HTTP_RESPONDED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    return http_list(call, &kind);
 }
 
 /* ── drain, override and deregister ── */

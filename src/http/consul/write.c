@@ -357,7 +357,7 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
     uint16_t weight = 1;
     if (warning != NULL)
         weight = (uint16_t)strtoul(warning, NULL, 10);
-    json_uint(j, "Warning", i->has_override ? instance_override(i, "weight", weight) : weight);
+    json_uint(j, "Warning", i->has_override ? instance_overridden_weight(i, weight) : weight);
     json_close(j, '}');
 }
 

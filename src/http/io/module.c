@@ -109,6 +109,11 @@ static void on_event(void *self, enum module_event event)
         alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
 }
 
+static void on_setting(void *self, const struct registry_setting *setting)
+{
+    httpd_setting_changed(((struct http_state *)self)->httpd, setting);
+}
+
 static void on_change(void *self, const struct effect *change)
 {
     httpd_change(((struct http_state *)self)->httpd, change);
@@ -151,6 +156,7 @@ const struct module http_module = {
     .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
+    .on_setting = on_setting,
     .next_ms = next_ms,
     .status = status,
     .collect = collect,

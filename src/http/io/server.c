@@ -18,6 +18,7 @@
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "sys/random.h"
+#include "registry/setting/value.h"
 
 #define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
 
@@ -103,6 +104,12 @@ void httpd_change(struct httpd *h, const struct effect *x)
     char folded[SERVICE_NAME_MAX + 1];
     bool is_catalog = http_server_changed(&h->server, x);
     http_waiters_changed(&h->waiters, label_fold(x->u.change.service->name, folded), is_catalog);
+}
+
+void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting)
+{
+    char service[SERVICE_NAME_MAX + 1];
+    http_waiters_changed(&h->waiters, setting_service(setting, service), false);
 }
 
 /* ── event loop iteration ── */

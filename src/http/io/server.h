@@ -55,6 +55,7 @@ void httpd_finish(struct httpd *h);
 
 /* Updates the ID index and wakes waiting requests. Call it for every registry change, including quiet ones. */
 void httpd_change(struct httpd *h, const struct effect *change);
+void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting); /* wakes the event streams */
 void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that list nodes */
 /* Runs queued and woken requests and sends their responses. Call it after core_tick. */
 void httpd_flush(struct httpd *h);

@@ -60,7 +60,7 @@ function draw_soon(changed) {
 // ── changes ──
 
 const clock = (us) => new Date(us / 1000).toLocaleTimeString("en-GB")
-const is_selected = (c) => selected !== null && fold(c.service) === fold(selected)
+const is_selected = (c) => selected !== null && "service" in c && fold(c.service) === fold(selected)
 const changes = [] // oldest first
 let newest = 0 // revision of the newest change that is shown
 
@@ -81,7 +81,19 @@ function change_text(c) {
   return c.new === "none" ? c.kind : `${c.kind}, ${c.new}`
 }
 
+// Only an override has a kind such as "override_set" or "host_drained", and no state.
+const is_override = (c) => !("new" in c)
+
+function override_row(c) {
+  const values = ["weight", "priority", "answer"].filter((name) => name in c).map((name) => `${name} ${c[name]}`)
+  const text = [c.kind.replace("_", " "), ...values, c.reason, c.token && `by ${c.token}`].filter(Boolean).join(", ")
+  const target = "host" in c ? h("code", {}, c.host) : h("a", {href: `#/${encodeURIComponent(c.service)}`}, c.service)
+  return h("li", {"data-state": c.kind === "host_drained" ? "maintenance" : "gone"},
+    h("time", {}, clock(c.time_us)), target, h("code", {}, c.id ?? ""), h("span", {}, text))
+}
+
 function change_row(c) {
+  if (is_override(c)) return override_row(c)
   return h("li", {"data-state": c.new === "none" ? "gone" : c.new},
     h("time", {}, clock(c.time_us)), h("a", {href: `#/${encodeURIComponent(c.service)}`}, c.service), h("code", {}, c.id),
     h("span", {}, change_text(c)))
@@ -95,7 +107,7 @@ function draw_changes() {
 function on_change(c, is_new) {
   if (c.revision <= newest) return
   newest = c.revision
-  if (is_new) update_counts(c)
+  if (is_new && !is_override(c)) update_counts(c)
   if (changes.push(c) > HISTORY_MAX) changes.shift()
   draw_soon(false)
   if (is_new && ["critical", "lost"].includes(c.new)) setText($("announce"), `${c.id} of ${c.service} is ${c.new}`)
@@ -135,7 +147,7 @@ async function run() {
       const revision = await load()
       await follow(revision, HISTORY_MAX, stop.signal, (type, data) => {
         if (type === "reset") stop.abort()
-        else if (type === "change") on_change(data, data.revision > revision)
+        else if (type === "change" || type === "override") on_change(data, data.revision > revision)
         else if (type === "protection") on_protection(data)
         else if (type === "live") set_connection_status("passing", "live")
       })

@@ -24,7 +24,6 @@
 #include "registry/health/checks.h"
 #include "registry/health/results.h"
 #include "registry/lease/overdue.h"
-#include "registry/override/apply.h"
 #include "registry/private.h"
 #include "registry/write/commit.h"
 #include "registry/write/install.h"
@@ -189,7 +188,6 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
     if (op->cause != OP_REPORT)
         at->u.reply.lease_ms = update->lease_ms;
     if (op->cause == OP_REGISTER) {
-        at->u.reply.safe_s = override_safe_s(r, op->entry, op->since_ms);
         at->u.reply.spec = r->dead_spec = op->spec; /* Keeps the spec alive until the next registry step. */
         op->spec = NULL;
     }

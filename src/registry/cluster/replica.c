@@ -56,7 +56,7 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
         r->dead_spec = e->pub.spec;
         e->pub.spec = spec_ref(c->rec->spec);
         resolved_spec_changed(r, e, r->dead_spec);
-        override_spec_changed(r, e, r->dead_spec);
+        override_update_flags(r, e);
     }
 }
 

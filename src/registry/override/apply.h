@@ -1,17 +1,34 @@
-/* How the rest of the registry applies overrides. */
+/* What the rest of the registry needs from overrides, and what their files share. */
 #ifndef REGISTRY_OVERRIDE_APPLY_H
 #define REGISTRY_OVERRIDE_APPLY_H
 
 #include "registry/entry.h"
+#include "registry/setting/write.h"
 
+/* ── request.c ── */
+
+extern const struct setting_handler override_handler;
+/* Handles EVENT_OVERRIDE. */
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Applies the records to one instance. Adds up to two effects. Returns 0 or ERR_NOMEM. */
+
+/* ── apply.c ── */
+
+/* Sets has_override and is_host_drained of an entry that has got a new spec. Set its state afterwards. */
+void override_update_flags(const struct registry *r, struct entry *e);
+/* Applies the overrides to one registered instance, and reports what that changes in up to two effects. Returns 0 or
+ * ERR_NOMEM. */
 int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out);
-/* Like entry_find_or_create, with the limits for overrides. */
-int override_entry(struct registry *r, const struct instance_spec *record, struct entry **out, struct err *x);
-/* Updates the override flags after the spec has changed from `before`, which may be NULL. Set the state afterwards. */
-void override_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before);
-/* Returns the seconds until caches have dropped all records of the host that `e` drains. */
-uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64_t now_ms);
+/* Marks the target of an override that has been changed or deleted, for the next overrides_apply. */
+void override_mark_target(struct registry *r, const struct override *o);
+
+/* ── host.c ── */
+
+/* Returns the addresses of an instance's host name, or NULL if there are none or they may belong to several hosts. */
+const struct host_addresses *override_resolved_host(const struct instance *i);
+
+static inline const struct registry *registry_of(const struct service *s)
+{
+    return ((const struct service_entry *)s)->registry;
+}
 
 #endif

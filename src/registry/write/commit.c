@@ -13,17 +13,15 @@
 #include "registry/health/protection.h"
 #include "registry/lease/lease.h"
 #include "registry/lease/session.h"
-#include "registry/override/apply.h"
 #include "registry/private.h"
 #include "registry/write/install.h"
 #include "registry/write/op.h"
 
 /* ── registrations ── */
 
-void reply_registered(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out)
+void reply_registered(struct registry *r, const struct op *op, struct effects *out)
 {
     struct effect *at = reply_ok(r, out, op->request);
-    at->u.reply.safe_s = override_safe_s(r, op->entry, now_ms);
     at->u.reply.spec = op->entry->pub.spec;
     at->u.reply.lease_ms = op->entry->pub.spec->lease_ms;
 }
@@ -111,7 +109,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
     protection_update(r, service_of(e), false, now_ms, out);
     count_put(r, op, kind, old_state);
-    reply_registered(r, op, now_ms, out);
+    reply_registered(r, op, out);
 }
 
 /* ── removals ── */

@@ -23,7 +23,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
                   struct effects *out);
 
 /* These append the success reply of REGISTER and of DRAIN. */
-void reply_registered(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out);
+void reply_registered(struct registry *r, const struct op *op, struct effects *out);
 void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out);
 /* Returns the seconds until caches have dropped the records of a service. */
 uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms);

@@ -192,7 +192,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
     e->pub.spec = spec_ref(spec);
     (void)overdue_restart(e, now_ms);
     resolved_spec_changed(r, e, r->dead_spec);
-    override_spec_changed(r, e, r->dead_spec);
+    override_update_flags(r, e);
 }
 
 void entry_set_owner(struct entry *e, struct owner *owner)
@@ -224,7 +224,6 @@ static void uninstall(struct registry *r, struct entry *e)
     list_remove(&e->pub.link);
     e->pub.spec = NULL;
     resolved_spec_changed(r, e, r->dead_spec);
-    override_spec_changed(r, e, r->dead_spec);
     e->pub.is_draining = e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;

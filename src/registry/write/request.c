@@ -13,7 +13,6 @@
 #include "registry/lease/lease.h"
 #include "registry/lease/session.h"
 #include "registry/names.h"
-#include "registry/override/apply.h"
 #include "registry/private.h"
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
@@ -202,8 +201,6 @@ static int add_service(struct registry *r, const char *name, const struct instan
 int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
                          struct err *x)
 {
-    if (service_name_is_internal(service))
-        return override_entry(r, spec, out, x);
     struct service_entry *s = service_find(r, service);
     int rc = 0;
     if (s == NULL)
@@ -273,7 +270,7 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct err x = {0};
     struct entry *e;
     int rc = service_name_check(ev->service, &x);
-    if (rc == 0 && !service_name_is_internal(ev->service))
+    if (rc == 0)
         rc = check_lease(&r->options, ev->u.reg.spec->lease_ms, &x);
     if (rc == 0)
         rc = check_import_key(r, ev, &x);

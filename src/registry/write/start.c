@@ -32,7 +32,7 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
         entry_bind(r, e, &op->binding);
     lease_renew(r, e, is_shortened, now_ms, out);
     r->counts.renews++;
-    reply_registered(r, op, now_ms, out);
+    reply_registered(r, op, out);
     op_free(r, op);
 }
 

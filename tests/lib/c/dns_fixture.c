@@ -56,6 +56,7 @@ static size_t apply_effects(struct dns_fixture *s)
         case EFFECT_REPLY:
             s->code = x->u.reply.code;
             break;
+        case EFFECT_SETTING:
         case EFFECT_GAP:
             break;
         }

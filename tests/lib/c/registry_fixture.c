@@ -111,6 +111,8 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
     char tags[CHECK_TAGS_SIZE];
     if (d != NULL && d->n_check_tags > 0)
         buf_printf(&w->out, " [%s]", spec_check_tags(d, tags));
+    if (x->u.change.actor != NULL)
+        buf_printf(&w->out, ", by %s", x->u.change.actor);
     buf_printf(&w->out, "%s%s%s, revision %" PRIu64 "\n", x->u.change.is_quiet ? ", quietly" : "",
                x->u.change.is_removed ? ", gone" : "", x->u.change.is_service_removed ? ", service gone" : "",
                x->u.change.revision);
@@ -119,6 +121,10 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
 static void print_persist(struct registry_fixture *w, const struct store_op *op)
 {
     static const char *const kinds[] = {"put", "delete", "state", "note", "setting", "pass", "sync"};
+    if (op->kind == STORE_SETTING) {
+        script_print_setting_op(w, op);
+        return;
+    }
     buf_printf(&w->out, "store: %s %s/%s", kinds[op->kind], op->service, op->id);
     if (op->kind <= STORE_STATE && op->kind != STORE_DELETE)
         buf_printf(&w->out, " %s", instance_state_name((enum instance_state)op->state));
@@ -143,7 +149,10 @@ static void queue_op(struct registry_fixture *w, const struct store_op *op)
     w->ops = grown;
     struct fake_store_op *to = &w->ops[w->n_ops++];
     *to = (struct fake_store_op){.ticket = op->ticket, .kind = op->kind, .base = op->base};
-    snprintf(to->name, sizeof(to->name), "%s/%s", op->service, op->id);
+    if (op->kind == STORE_SETTING)
+        snprintf(to->name, sizeof(to->name), "%s", op->setting->key);
+    else
+        snprintf(to->name, sizeof(to->name), "%s/%s", op->service, op->id);
 }
 
 /* Prints and clears the pending effects. Store operations are queued, and are printed only if the fake store is set to
@@ -165,6 +174,8 @@ void script_flush_effects(struct registry_fixture *w)
             print_persist(w, &x->u.persist);
         else if (x->type == EFFECT_CHANGE)
             print_change(w, x);
+        else if (x->type == EFFECT_SETTING)
+            script_print_setting_change(w, &x->u.setting);
         else if (x->type == EFFECT_GAP)
             buf_printf(&w->out, "watchers resynchronize at revision %" PRIu64 "\n", x->u.gap.revision);
         else
@@ -208,6 +219,9 @@ static int step_with_oom(struct registry_fixture *w, const struct event *ev)
 void script_step(struct registry_fixture *w, const struct event *ev)
 {
     int rc = w->injects_oom ? step_with_oom(w, ev) : registry_step(w->registry, ev, w->now_ms, &w->effects);
+    must(rc == 0);
+    script_flush_effects(w);
+    rc = overrides_apply(w->registry, NULL, w->now_ms, &w->effects); /* as the core does in each iteration */
     must(rc == 0);
     script_flush_effects(w);
 }
@@ -598,7 +612,13 @@ static const struct {
                 {"add-static", 6, do_add_static},
                 {"remove-static", 3, do_remove_static},
                 {"undecided", 2, do_commit},
-                {"sync", 1, do_sync}};
+                {"sync", 1, do_sync},
+                {"set", 2, script_override},
+                {"host", 2, script_override},
+                {"overrides", 1, script_list_overrides},
+                {"restore-setting", 3, script_restore_setting},
+                {"replicate-setting", 3, script_replicate_setting},
+                {"orphan-setting", 2, script_orphan_setting}};
 
 void registry_fixture_command(struct registry_fixture *w, const char *line)
 {

@@ -11,6 +11,10 @@
  *                                         session= imported=yes check_tags=a,b]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note check=] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
+ *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]
+ *                                changes an override; both accept by=ACTOR
+ *     restore-setting KEY VALUE  loads a stored override; a ';' in VALUE stands for a newline
+ *     overrides                  prints the stored overrides, and each instance's weight and priority in effect
  *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations
  *     commit N | refuse N        commits or fails the next N queued operations
  *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
@@ -27,6 +31,8 @@
  *     replicate SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
  *     replicate SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
  *                                replicates another node's write or delete; the owner defaults to this node
+ *     replicate-setting KEY VALUE|gone [revision=N by=ACTOR] | orphan-setting KEY
+ *                                the same for an override, and reports that the store has lost one
  *     owners ok|away|moved       sets how other nodes reply to proxied requests
  *     renew ... passed | report ... passed   a request that another node has proxied to this one
  *     show | counts              prints the registry's contents or counters

@@ -30,4 +30,13 @@ void script_print_shared_op(struct registry_fixture *w, const struct store_op *o
 /* Fills in the cluster-specific result of the oldest pending store operation. */
 void script_complete_shared_op(struct registry_fixture *w, struct store_update *update);
 
+/* The commands for overrides (registry_fixture_overrides.c), and their output. */
+void script_override(struct registry_fixture *w, const struct words *a);
+void script_list_overrides(struct registry_fixture *w, const struct words *a);
+void script_restore_setting(struct registry_fixture *w, const struct words *a);
+void script_replicate_setting(struct registry_fixture *w, const struct words *a);
+void script_orphan_setting(struct registry_fixture *w, const struct words *a);
+void script_print_setting_op(struct registry_fixture *w, const struct store_op *op);
+void script_print_setting_change(struct registry_fixture *w, const struct setting_change *change);
+
 #endif

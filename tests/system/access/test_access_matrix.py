@@ -25,14 +25,14 @@ COMMANDS = [
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "EXPLAIN pairoll", "OVERRIDE", "HOST 10.9.9.9"]),
     (READ, ["PICK payroll", "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
-            "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP"]),
+            "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll"]),
     (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp", "EXPLAIN 9.9.9.10.in-addr.arpa"]),
     (WRITE, ["REGISTER payroll 10.9.9.9 81", "RENEW payroll a", "DEREGISTER payroll a", "DRAIN payroll a",
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
-             "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "QUERIES *",
-             "REGISTER Rollcall.Overrides 192.0.2.0 0 ID typo-08dc6a9494b3 TTL 0 META host typo"]),
+             "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
+             "OVERRIDE payroll ANSWER all FORCE"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 

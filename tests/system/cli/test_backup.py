@@ -63,7 +63,8 @@ def test_json(server):
     assert first == {"event": "deregistered", "service": "web", "id": "Two"}
     assert {**last, "file": 0, "time": 0} == {"event": "restored", "file": 0, "time": 0, "registry": "same",
                                               "present": 3,
-                                              "registered": 0, "leased": 0, "deregistered": 1, "refused": 0}
+                                              "registered": 0, "leased": 0, "deregistered": 1, "refused": 0,
+                                              "overrides_present": 0, "overrides_restored": 0, "overrides_reset": 0}
     written = json.loads(s.cli("backup", "--json", s.path("other.json")).stdout)
     assert written == {"event": "written", "file": s.path("other.json"), "services": 2, "instances": 3}
 
@@ -105,8 +106,18 @@ def test_restore_reports_invalid_files_and_rejected_instances(server):
     assert s.cli("restore", check=False).returncode == USAGE
     done = small.cli("restore", "-", stdin=s.cli("backup", "-").stdout, check=False)
     assert done.returncode == REFUSED and "registered 2 instances" in done.stdout and done.stderr.count("LIMIT") == 2
-    text = '{"backup": {"registry": "x", "time": 3}, "services": []}'
+    text = '{"backup": {"version": 1, "registry": "x", "time": 3}, "services": []}'
     assert "standard input:1: backup.time: " in s.cli("restore", "-", stdin=text, check=False).stderr
+
+
+@pytest.mark.parametrize("command", ["restore", "import"])
+def test_a_backup_of_another_version_is_refused(server, command):
+    s, empty = server(), server()
+    fill(s)
+    text = s.cli("backup", "-").stdout
+    for version, message in (('"version": 2, ', "unknown version 2"), ("", 'expected an object with "version": 1')):
+        done = empty.cli(command, "-", stdin=text.replace('"version": 1, ', version), check=False)
+        assert done.returncode == REFUSED and message in done.stderr and empty.call("LIST") == []
 
 
 def test_service_named_like_a_keyword(server):

@@ -132,6 +132,14 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
     page.cli("set", "web", "b", "--weight", "99")
     b.wait(lambda: "weight 99, overridden, 50 % of traffic" in b.texts(".share"))
+    b.wait(lambda: "override set, weight 99, by anonymous" in b.texts("#changes span"))
+
+
+def test_host_drains_appear_among_the_changes(page):
+    b = page.page
+    page.cli("drain", "--host", "10.9.9.9", "--reason", "<disk>")
+    b.wait(lambda: b.texts("#changes span")[:1] == ["host drained, <disk>, by anonymous"])
+    assert b.texts("#changes code")[0] == "10.9.9.9"
 
 
 def test_search_and_hosts(page):

@@ -4,9 +4,12 @@ import json
 
 import pytest
 from certificates import reload
+from cli_process import CliProcess
+from event_stream import EventStream
 from http_client import ask, register
 from listing import listed
 from ports import free_port
+from resp_client import RespClient
 from waiting import wait_until
 
 
@@ -62,7 +65,8 @@ def test_overrides_survive(server, tmp_path, event):
         s.cli("backup", tmp_path / "backup")
         s = server(options={"registry.allow_permanent": "no"})
         s.cli("restore", tmp_path / "backup")
-        assert "registered 0 instances" in s.cli("restore", tmp_path / "backup").stdout
+        again = s.cli("restore", tmp_path / "backup").stdout
+        assert "registered 0 instances" in again and "overrides and host drains: 2 already set, 0 restored" in again
     if event in ("registration", "restore"):
         assert "state=maintenance" in s.cli("events", "--count", 1, "web").stdout
     assert served(s) == {"a": (2, 7)} and s.ask("blue.web.service.local", "A") == ["10.0.0.1"]
@@ -115,7 +119,9 @@ def test_answer_mode_survives(server, tmp_path, event):
         s = server()
         s.cli("restore", tmp_path / "backup")
     assert is_balanced(s) and ls(s, "--overrides") == [{"service": "web", "answer": "balanced"}]
+    assert "answer: balanced (overrides" in s.cli("ls", "web").stdout and ls(s)[0]["override_answer"] == "balanced"
     assert s.cli("set", "web", "--reset").stdout == "override reset\n"
+    assert "answer" not in s.cli("ls", "web").stdout and "override_answer" not in ls(s)[0]
     assert not is_balanced(s) and ls(s, "--overrides") == []
 
 
@@ -166,12 +172,112 @@ def test_every_view_shows_overrides(server):
     assert "maintenance  disk" in s.cli("ls", "--host", "10.0.0.2").stdout
     assert "7 (overrides 1; priority 2)" in s.cli("ls", "web").stdout
     assert "weight=7" in s.cli("export", "--format", "nginx").stdout
-    assert "weight=7  token=" in s.cli("events").stdout and s.wait_log("reason=disk")
+    assert "web a  weight=7  token=" in s.cli("events").stdout and s.wait_log("reason=disk")
     (a,) = json.loads(ask(s, "GET", "/v1/health/service/web?passing")[2])
     assert a["Service"]["Weights"]["Passing"] == 7
     assert [service["name"] for service in ls(s)] == ["web"] and s.redis().info("registry")["instances"] == 2
     for path in ("catalog/services", "agent/services", "prometheus"):
         assert "overrides" not in ask(s, "GET", f"/v1/{path}")[2]
+
+
+CHANGES = [
+    ("set web a --weight 7", "override_set", {"service": "web", "id": "a", "weight": 7}, "web a  weight=7"),
+    ("set web a --priority 0", "override_set", {"service": "web", "id": "a", "weight": 7, "priority": 0},
+     "web a  weight=7  priority=0"),
+    ("set web a --reset", "override_reset", {"service": "web", "id": "a"}, "web a"),
+    ("set web --answer all", "override_set", {"service": "web", "answer": "all"}, "web  answer=all"),
+    ("set web --reset", "override_reset", {"service": "web"}, "web"),
+    ("drain --host 10.9.9.9 --reason disk", "host_drained", {"host": "10.9.9.9", "reason": "disk"},
+     "10.9.9.9  reason=disk"),
+    ("drain --host 10.9.9.9 --off", "host_undrained", {"host": "10.9.9.9"}, "10.9.9.9")]
+ACTOR = {"token": "anonymous", "client": "127.0.0.1", "interface": "resp"}
+
+
+def without(fields, *names):
+    return {name: value for name, value in fields.items() if name not in names}
+
+
+def test_events_show_target_values_and_actor(server):
+    s = server()
+    fill(s)
+    stream = EventStream(s)
+    stream.until_live()
+    with CliProcess(s, "watch", "--json") as watch, CliProcess(s, "watch") as text_watch:
+        watch.wait_line("present", 2)
+        text_watch.wait_line("present", 2)
+        for command, kind, fields, text in CHANGES:
+            s.cli(*command.split())
+            event, data = stream.next()
+            assert (event, stream.id) == ("override", data["revision"])
+            assert without(data, "revision", "time_us") == {"kind": kind, **fields, **ACTOR}
+            assert json.loads(watch.wait_line(f'{data["revision"]},"kind":"{kind}"')) == data
+            if "id" in fields:
+                assert stream.next()[1]["kind"] == "overridden"
+            audit = json.loads(s.cli("events", "--json", "--count", 1).stdout)
+            assert without(audit, "number", "time_us") == {"severity": "audit", "event": kind, **fields, **ACTOR}
+            line = f"{kind}  {text}  token=anonymous  client=127.0.0.1  interface=resp"
+            assert line in s.cli("events", "--count", 1).stdout and text_watch.wait_line(line)
+    for line in ("override_set service=web id=a weight=7 priority=- token=anonymous client=127.0.0.1 interface=resp",
+                 "override_set service=web answer=all token=", "host_drained host=10.9.9.9 reason=disk token="):
+        s.wait_log(f"event={line}")
+    assert "replaced" not in s.log() and len(s.cli("events").stdout.splitlines()) == 2 + len(CHANGES)
+    assert len(s.cli("events", "web").stdout.splitlines()) == 2 + len(CHANGES) - 2
+
+
+@pytest.mark.invariant
+def test_events_follow_the_right_to_read(server, tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text("everybody - write=*\nreader reader-secret read=web\n")
+    tokens.chmod(0o600)
+    s = server(options={"access.tokens": str(tokens)})
+    stream = EventStream(s, token="reader-secret")
+    stream.until_live()
+    with RespClient((s.registry_host, s.registry_port)) as subscriber:
+        subscriber.call("SUBSCRIBE", "*")
+        s.call("HOST", "10.9.9.9", "DRAIN")
+        for service in "db", "web":
+            s.call("OVERRIDE", service, "ANSWER", "all", "FORCE")
+        s.call("REGISTER", "web", "10.0.0.1", 80)
+        assert json.loads(subscriber.read()[2])["kind"] == "registered"  # Pub/Sub carries only instances
+    assert stream.next()[1]["answer"] == "all" and stream.next()[1]["kind"] == "registered"
+    assert json.loads(ask(s, "GET", "/v1/overrides", token="reader-secret")[2]) == [{"service": "web", "answer": "all"}]
+    with RespClient((s.registry_host, s.registry_port)) as reader:
+        reader.call("AUTH", "reader-secret")
+        assert len(reader.call("AUDIT")) == 2 and len(reader.call("OVERRIDE")) == 1
+    assert len(s.call("OVERRIDE")) == 3 and len(s.call("OVERRIDE", "DB")) == 1
+
+
+def test_backup_describes_overrides(server):
+    s = server()
+    fill(s)
+    override(s, s)
+    s.cli("set", "web", "--answer", "all")
+    s.call("HOST", "db.example.com", "DRAIN", b"two\nlines" + b"\xff" * 191)
+    s.call("OVERRIDE", "gone", "x", "PRIORITY", 3, "FORCE")
+    text = s.cli("backup", "-").stdout
+    expected = [{"service": "gone", "id": "x", "priority": 3}, {"service": "web", "answer": "all"},
+                {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"},
+                {"host": "db.example.com", "reason": "two\nlines" + "?" * 191}]
+    assert json.loads(text)["overrides"] == expected and [i["id"] for i in json.loads(text)["services"]] == ["a", "b"]
+
+    new, other = server(), server()
+    assert "0 already set, 5 would be restored" in new.cli("restore", "-n", "-", stdin=text).stdout
+    assert ls(new, "--overrides") == []
+    assert "registered 2 instances\n" in new.cli("restore", "-", stdin=text).stdout
+    assert "set 5 overrides" in other.cli("import", "-", stdin=text).stdout
+    assert ls(new, "--overrides") == ls(other, "--overrides") == expected
+
+    # The same registry has lost nothing, so what has changed since the backup stays.
+    s.cli("drain", "--host", "2001:db8::2", "--off")
+    s.cli("set", "web", "a", "--weight", 9)
+    assert "skipped 1 removed after the backup (use --deregistered to restore):\n  host 2001:db8::2\n" in s.cli(
+        "restore", "-", stdin=text).stdout
+    skipped, summary = map(json.loads, s.cli("restore", "--json", "-", stdin=text).stdout.splitlines())
+    assert skipped == {"event": "override_reset", "host": "2001:db8::2", "reason": "disk"}
+    assert [summary[f"overrides_{name}"] for name in ("present", "restored", "reset")] == [4, 0, 1]
+    assert "b" in served(s)
+    s.cli("restore", "--deregistered", "-", stdin=text)
+    assert served(s) == {"a": (2, 9)}
 
 
 def test_every_balancer_follows_overrides(server):
@@ -249,11 +355,10 @@ def test_invalid_input_changes_nothing(server):
                             for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "",
                                          "10.0.0.l", "1O.0.0.1x")),
                           ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
-                          ("register Rollcall.Overrides 10.0.0.1 80 --ttl 0 --meta host=10.0.0.1", "is reserved"),
                           ("set web --answer even", "expected auto, balanced"), ("set wbe --answer all", '"wbe"'),
                           ("set web a --answer all", "whole service"), ("set web --weight 2", "missing instance ID"),
                           ("set web", "--answer or --reset"), ("set web --answer all --reset", "--answer or --reset"),
-                          ("set rollcall.overrides --answer all", "no service"),
+                          ("set wbe --answer all", "run `rollcall ls` to list the services"),
                           ("drain web a --reason x", "requires --host")):
         done = s.cli(*line.split(), check=False)
         assert done.returncode in (1, 2) and message in done.stderr, line
@@ -277,6 +382,9 @@ def test_the_number_is_bounded(server):
     assert sum(isinstance(reply, Exception) for reply in pipe.execute(raise_on_error=False)) == 1
     assert "limit of 10000" in s.cli("drain", "--host", "10.0.0.1", check=False).stderr
     assert "LIMIT" in s.cli("set", "web", "a", "--weight", 2, check=False).stderr
+    new = server()
+    new.cli("restore", "-", stdin=s.cli("backup", "-").stdout)
+    assert len(ls(new, "--overrides")) == len(json.loads(ask(new, "GET", "/v1/overrides")[2])) == 10000
 
 
 @pytest.mark.extended
@@ -314,6 +422,32 @@ def test_cluster(cluster):
     for enable in ("true", "false"):
         assert ask(c[0], "PUT", f"/v1/agent/maintenance?enable={enable}")[0] == 200
         wait_until(lambda: sorted(served(c[1])) == (["a", "b"] if enable == "true" else ["a", "b", "c"]))
+
+
+@pytest.mark.invariant
+def test_overrides_survive_crashes_and_a_restore_of_etcd(cluster, tmp_path):
+    c = cluster(nodes=2)
+    fill(c[0])
+    c.etcd.ctl("snapshot", "save", str(tmp_path / "etcd.db"))
+    override(c[1], c[0])
+    c[0].call("HOST", "10.9.9.9", "DRAIN")  # Its value in etcd is empty.
+    expected = [{"host": "10.9.9.9"}, {"host": "2001:db8::2", "reason": "disk"},
+                {"service": "web", "id": "a", "weight": 7, "priority": 2}]
+    keys = [f"/rollcall/settings/override/{key}" for key in ("host/10.9.9.9", "host/2001:db8::2", "instance/web/a")]
+    assert c.etcd.keys("/rollcall/settings/") == keys and len(c.etcd.keys("/rollcall/instances/")) == 2
+    assert "override_set  web a  weight=7  token=anonymous" in c[0].cli("events").stdout
+
+    for node in c:
+        node.kill()
+    for node in c:
+        node.restart()
+        assert ls(node, "--overrides") == expected and served(node) == {"a": (2, 7)}
+
+    c.etcd.restore(tmp_path / "etcd.db")
+    c.etcd.wait_healthy()
+    wait_until(lambda: c.etcd.keys("/rollcall/settings/") == keys, what="the nodes write the overrides again")
+    new = c.add("new")
+    assert ls(new, "--overrides") == expected and served(new) == {"a": (2, 7)}
 
 
 def test_the_local_snapshot_includes_overrides(cluster):

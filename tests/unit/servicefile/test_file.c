@@ -25,6 +25,7 @@ static int parse(const char *text, size_t len, const char *address, bool allows_
                                            .address = address,
                                            .address_option = "[registry] services_address",
                                            .allows_leases = allows_leases,
+                                           .allows_overrides = allows_leases,
                                            .lease_default_ms = 7000};
     *e = (struct err){.code = 0};
     int rc = service_file_parse(copy, len, &o, f, warnings, e);
@@ -182,8 +183,9 @@ static void backup_fields_are_read(void **state)
 {
     struct service_file f;
     struct err e;
-    static const char text[] = "{\"backup\": {\"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
-                               "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
+    static const char text[] =
+        "{\"backup\": {\"version\": 1, \"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
+        "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
     accepts_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
     accepts_with(
         text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
@@ -193,9 +195,58 @@ static void backup_fields_are_read(void **state)
     assert_string_equal(f.backup.time, "2026-12-17T14:00:00Z");
     service_file_fini(&f);
     assert_string_equal(f.backup.registry, "");
-    static const char long_one[] = "{\"backup\": {\"registry\": \"0123456789012345678901234567890123456789\"}}";
+    static const char long_one[] =
+        "{\"backup\": {\"version\": 1, \"registry\": \"0123456789012345678901234567890123456789\"}}";
     assert_int_equal(parse(long_one, strlen(long_one), NULL, true, &f, NULL, &e), ERR_BADARG);
     assert_string_equal(e.text, "web.json:1: backup.registry: more than 39 bytes");
+}
+
+static void assert_refused(const char *text, const char *message)
+{
+    struct service_file f;
+    struct err e;
+    assert_int_equal(parse(text, strlen(text), NULL, true, &f, NULL, &e), ERR_BADARG);
+    assert_string_equal(e.text, message);
+    assert_true(f.n == 0 && f.n_overrides == 0);
+}
+
+/* The version is checked first, because another one may have other keys. */
+static void backup_of_another_version_is_refused(void **state)
+{
+    assert_refused(
+        "{\"hosts\": 1, \"backup\": {\"version\": 2, \"site\": 1}}",
+        "web.json:1: backup: unknown version 2: this rollcall reads only version 1; use the one that wrote it");
+    assert_refused("{\"backup\": {\"registry\": \"0a1b\"}}",
+                   "web.json:1: backup: expected an object with \"version\": 1");
+    assert_refused("{\"backup\": {\"version\": \"1\"}}", "web.json:1: backup: expected an object with \"version\": 1");
+}
+
+static void overrides_are_read_only_when_allowed(void **state)
+{
+    static const char text[] =
+        "{\"overrides\": [{\"service\": \"Web\", \"id\": \"a\", \"weight\": 7, \"priority\": 0},"
+        "{\"service\": \"web\", \"answer\": \"all\"}, {\"host\": \"DB\", \"reason\": \"disk\"}]}";
+    struct service_file f;
+    struct err e;
+    assert_int_equal(parse(text, strlen(text), NULL, true, &f, NULL, &e), 0);
+    const struct override *o = f.overrides;
+    assert_int_equal(f.n_overrides, 3);
+    assert_true(o[0].target == OVERRIDE_INSTANCE && o[0].weight == 7 && o[0].has_priority && o[0].priority == 0);
+    assert_true(strcmp(o[0].service, "web") == 0 && strcmp(o[0].id, "a") == 0);
+    assert_true(o[1].target == OVERRIDE_SERVICE && o[1].answer == ANSWER_ALL);
+    assert_true(o[2].target == OVERRIDE_HOST && strcmp(o[2].host, "db") == 0 && strcmp(o[2].reason, "disk") == 0);
+    service_file_fini(&f);
+    accepts_with(text, NULL, false, "",
+                 "web.json:1: overrides: a service file cannot set overrides; use `rollcall restore`\n");
+
+    static const char target[] =
+        "web.json:1: overrides[0]: expected either \"service\", with or without \"id\", or \"host\"";
+    assert_refused("{\"overrides\": [{\"weight\": 1}]}", target);
+    assert_refused("{\"overrides\": [{\"host\": \"a\", \"id\": \"a\"}]}", target);
+    assert_refused("{\"overrides\": [{\"host\": \"a\", \"service\": \"a\"}]}", target);
+    assert_refused("{\"overrides\": [{\"host\": \"a\"}, {\"service\": \"a\", \"id\": \"a\", \"weight\": 0}]}",
+                   "web.json:1: overrides[1]: invalid WEIGHT \"0\": expected a number from 1 to 65535");
+    assert_refused("{\"overrides\": {}}", "web.json:1: overrides: expected a list of at most 20000 overrides");
 }
 
 static void leases_are_read_only_when_allowed(void **state)
@@ -439,6 +490,8 @@ int main(void)
         cmocka_unit_test(lists_by_name_are_read),
         cmocka_unit_test(default_address_is_applied),
         cmocka_unit_test(backup_fields_are_read),
+        cmocka_unit_test(backup_of_another_version_is_refused),
+        cmocka_unit_test(overrides_are_read_only_when_allowed),
         cmocka_unit_test(leases_are_read_only_when_allowed),
         cmocka_unit_test(ignored_keys_warn_once),
         cmocka_unit_test(invalid_json_is_rejected),

@@ -1,0 +1,28 @@
+/* Overrides and host drains in the client: reading them from the server, setting them again, and showing them. */
+#ifndef CLI_OVERRIDES_H
+#define CLI_OVERRIDES_H
+
+#include "base/buf.h"
+#include "cli/client.h"
+#include "registry/override/override.h"
+
+struct override_list {
+    struct override *items; /* release with free() */
+    size_t n;
+};
+
+/* Reads all overrides that the client may see, sorted by override_compare. Returns 0, an error of client_call,
+ * ERR_NOAUTH or ERR_UNAVAILABLE if the server rejects the request, ERR_FORMAT or ERR_NOMEM. `out` is empty on error. */
+int overrides_fetch(struct client *c, struct override_list *out, struct err *e) MUST_CHECK;
+/* Orders two struct override by target, for qsort and bsearch. */
+int override_compare(const void *a, const void *b);
+/* Appends the request that sets the override, whether or not its target exists. */
+void override_encode_request(const struct override *o, struct buf *requests);
+
+/* Appends "SERVICE ID", "SERVICE" or "host HOST". */
+void override_print_target(const struct override *o, struct buf *out);
+bool override_is_event(const char *name); /* Returns true for the results of override_event_name. */
+/* Appends the target, the values and the actor of such an event, as in "web a  weight=7  token=ops ...". */
+void override_print_event(const struct reply *event, struct buf *out);
+
+#endif

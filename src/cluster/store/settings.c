@@ -1,0 +1,72 @@
+/* The paths of settings, and their recovery after etcd was restored from a backup that lacks them.
+ *
+ * A lost instance is written again by its owner. A setting has none, so every node that has it tries, and the
+ * compare-and-swap lets one of them win. */
+#include "cluster/store/private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "registry/setting/value.h"
+
+#define REWRITE_MS 1000 /* Interval between attempts to write a lost setting. */
+
+void setting_path(const struct registry_setting *setting, char out[KEY_MAX])
+{
+    (void)snprintf(out, KEY_MAX, "/%s/%s", setting_kind_name(setting->kind), setting->key);
+}
+
+bool setting_path_parse(const char *path, struct registry_setting *out)
+{
+    const char *kind = path + 1;
+    const char *slash = strchr(kind, '/');
+    if (slash == NULL)
+        return false;
+    *out = (struct registry_setting){.key = slash + 1};
+    if (!setting_kind_parse(kind, (size_t)(slash - kind), &out->kind))
+        return false;
+    union setting_value value;
+    return setting_decode(out, &value, NULL) == 0;
+}
+
+/* The key has no revision and no value to recover, so the initial load replaces or removes it. */
+int settings_preload(struct cluster_store *s, const struct store_record *saved)
+{
+    union setting_value value;
+    int rc = setting_decode(saved->setting, &value, NULL);
+    if (rc != 0)
+        return rc;
+    char path[KEY_MAX];
+    setting_path(saved->setting, path);
+    if (key_find_or_add(s, path) == NULL)
+        return ERR_NOMEM;
+    return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
+}
+
+/* A node that joins an epoch late may have missed a deletion, which it must not undo. The nodes that were in time have
+ * recovered the settings by then. An epoch's offset is the wall clock at its start, in microseconds. */
+void settings_on_new_epoch(struct cluster_store *s, uint64_t lost_for_ms)
+{
+    bool is_in_time = s->ctx->wall_us < s->epoch.offset + lost_for_ms * 1000;
+    if (is_in_time)
+        return;
+    LIST_FOR_EACH (struct key, k, &s->keys.settings, link)
+        k->is_recoverable = false;
+}
+
+void settings_rewrite_lost(struct cluster_store *s, size_t max)
+{
+    if (!context_is_due(s->ctx, s->adoption.rewrite_ms))
+        return;
+    s->adoption.rewrite_ms = context_due_in(s->ctx, REWRITE_MS);
+    size_t n_started = 0;
+    LIST_FOR_EACH (const struct key, k, &s->keys.settings, link) {
+        if (n_started == max)
+            return;
+        if (!k->is_lost || write_find(s, k->path) != NULL)
+            continue;
+        if (updates_add_orphan(s, k->path) != 0)
+            return; /* The next attempt may have the memory. */
+        n_started++;
+    }
+}

@@ -1,0 +1,29 @@
+/* The registry's settings in etcd. A setting takes the same way as an instance, through the key table, the batches and
+ * the update queue, but has no owner.
+ *
+ * Its path is /KIND/KEY, and its etcd key is KEY_SETTINGS followed by that path. The leading slash tells it from the
+ * path of an instance. The etcd value is the setting's value. */
+#ifndef CLUSTER_STORE_SETTINGS_H
+#define CLUSTER_STORE_SETTINGS_H
+
+#include "cluster/layout.h"
+#include "cluster/store/store.h"
+
+static inline bool path_is_setting(const char *path)
+{
+    return path[0] == '/';
+}
+
+void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
+/* Describes the deletion of the setting at `path`. The key points into `path`. Returns false if no setting can have
+ * this path. */
+bool setting_path_parse(const char *path, struct registry_setting *out);
+
+/* Queues a setting of the local snapshot for the registry. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+int settings_preload(struct cluster_store *s, const struct store_record *saved) MUST_CHECK;
+/* Decides, on entering a new epoch, whether this node will write again the settings that etcd has lost. */
+void settings_on_new_epoch(struct cluster_store *s, uint64_t lost_for_ms);
+/* Asks the registry to write up to `max` lost settings again, if that is due. */
+void settings_rewrite_lost(struct cluster_store *s, size_t max);
+
+#endif

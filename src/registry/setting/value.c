@@ -1,0 +1,26 @@
+/* Passes a setting to the decoder of its kind. */
+#include "registry/setting/value.h"
+
+#include <string.h>
+
+int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
+{
+    switch (s->kind) {
+    case SETTING_OVERRIDE:
+        return override_decode(s, &out->override, e);
+    case N_SETTING_KINDS:
+        break;
+    }
+    return err_set(e, ERR_FORMAT, "unknown kind of setting");
+}
+
+char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1])
+{
+    struct override override;
+    out[0] = '\0';
+    if (s->kind != SETTING_OVERRIDE)
+        return out;
+    if (override_decode(s, &override, NULL) == 0)
+        strcpy(out, override.service);
+    return out;
+}

@@ -1,0 +1,19 @@
+/* The decoded value of a setting of any kind. */
+#ifndef REGISTRY_SETTING_VALUE_H
+#define REGISTRY_SETTING_VALUE_H
+
+#include "registry/override/override.h"
+#include "registry/setting/setting.h"
+
+/* One member per enum setting_kind. */
+union setting_value {
+    struct override override;
+};
+
+/* Validates and decodes an untrusted setting. Of a deletion, it decodes only the key. Returns 0 or ERR_FORMAT. */
+int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e) MUST_CHECK;
+/* Finds the folded name of the service that a valid setting concerns, or "" if it concerns no single service. A client
+ * may see changes of the setting only if it may read that service, or all services. Returns `out`. */
+char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1]);
+
+#endif
