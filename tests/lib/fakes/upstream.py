@@ -29,18 +29,18 @@ def failed(rcode):
     return answer
 
 
-def silent(_query):
+def drop(_query):
     return None
 
 
 class Upstream:
     """A context manager that serves UDP and TCP at `address` ("127.0.0.1:PORT").
 
-    `behave` is called with each query, a dns.message.Message with an added `transport` attribute. It returns a
+    `handler` is called with each query, a dns.message.Message with an added `transport` attribute. It returns a
     response, raw bytes, a list of these, or None. `queries` records (query, "udp" or "tcp", source port)."""
 
-    def __init__(self, behave=found, host="127.0.0.1", port=0):
-        self.behave = behave
+    def __init__(self, handler=found, host="127.0.0.1", port=0):
+        self.handler = handler
         self.queries = []
         self._listen(host, port)
         self.address = f"{host}:{self.udp.getsockname()[1]}"
@@ -92,7 +92,7 @@ class Upstream:
         query = dns.message.from_wire(packet)
         query.transport = transport
         self.queries.append((query, transport, port))
-        answers = self.behave(query)
+        answers = self.handler(query)
         answers = answers if isinstance(answers, list) else [answers]
         return [a if isinstance(a, bytes) else a.to_wire(max_size=65535) for a in answers if a is not None]
 

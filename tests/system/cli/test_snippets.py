@@ -22,7 +22,7 @@ from cluster import Cluster
 from lone_host import ETC
 from resolver_host import EXTERNAL, MAIN, SERVICE_ADDRESS, UPSTREAM, ResolverHost
 from tools import Tool
-from upstream import ADDRESS, Upstream, found, silent
+from upstream import ADDRESS, Upstream, drop, found
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 pytestmark = [pytest.mark.third_party,
@@ -87,9 +87,9 @@ def host(server, tmp_path, root, request):
     h.domain, h.anchor = domain, root[1]
     nsd = h.start_logged("nsd", "-d", "-c", root[0])
     wait_until(lambda: "nsd started" in h.log(), what="NSD has started")
-    h.public_dns.behave = relay
+    h.public_dns.handler = relay
     yield h
-    h.public_dns.behave = silent
+    h.public_dns.handler = drop
     nsd.terminate()  # SIGKILL would leave its child processes running.
     nsd.wait()
 
@@ -196,7 +196,7 @@ def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
     assert host.resolve("printer.local") == [UPSTREAM]
     assert host.resolve("web.service.local") == [SERVICE_ADDRESS]
     assert_other_names_resolve(host)
-    host.public_dns.behave = lambda query: (found if query.question[0].name[0] == b"nas" else relay)(query)
+    host.public_dns.handler = lambda query: (found if query.question[0].name[0] == b"nas" else relay)(query)
     assert host.resolve("nas.local") == [ADDRESS]  # [NOTFOUND=return] would end this lookup before DNS.
 
 
@@ -271,7 +271,7 @@ def test_lookups_survive_the_loss_of_the_first_node(host, nodes, names):
 
     snippets = {name: snippet(host, name, nodes[0]) for name in names}
     nodes[0].stop()
-    with Upstream(silent, NODES[0], 53):
+    with Upstream(drop, NODES[0], 53):
         for name, lines in snippets.items():
             assert all(address in lines for address in NODES), lines
             process = install(host, name, lines)

@@ -15,7 +15,7 @@ from ports import free_port
 from resp_client import RespClient
 from steady_load import SteadyLoad
 from upgrade import NAME, STORES, addresses
-from upstream import ADDRESS, Upstream, silent
+from upstream import ADDRESS, Upstream, drop
 from waiting import TIMEOUT_S, wait_until
 
 
@@ -110,7 +110,7 @@ def check_resolver_cache(s, upstream):
     """Checks that the new process serves a host name's addresses while the upstream is unresponsive."""
     s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
     wait_until(lambda: s.ask("db.service.local") == [ADDRESS], what="the name is resolved")
-    upstream.behave = silent
+    upstream.handler = drop
     s.replace()
     assert s.ask("db.service.local") == [ADDRESS]
 

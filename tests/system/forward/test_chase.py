@@ -12,7 +12,7 @@ import dns.rrset
 import pytest
 
 from dns_client import flags, records
-from upstream import ADDRESS, Upstream, failed, found, silent
+from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import TIMEOUT_S, wait_until
 
 ZONE = """$TTL 60
@@ -210,7 +210,7 @@ def test_upstream_that_rejects_queries(server):
     with Upstream(lambda q: found(q) if q.edns < 0 else failed("FORMERR")(q)) as u:
         s = start(server, u.address)
         assert s.ask("db.service.local", use_edns=0) == [ADDRESS]
-        u.behave = failed("REFUSED")
+        u.handler = failed("REFUSED")
         assert s.dns.rcode("gone.service.local") == "SERVFAIL"
 
 
@@ -223,11 +223,11 @@ def test_instance_name_is_the_fallback_for_its_address(server, tcp):
 
     with Upstream() as u:
         s = start(server, u.address)
-        for u.behave in (failed("NXDOMAIN"), failed("NOERROR"), failed("REFUSED")):
+        for u.handler in (failed("NXDOMAIN"), failed("NOERROR"), failed("REFUSED")):
             assert s.ask(REVERSE, "PTR", tcp=tcp) == ["a.web.service.local."]
-        u.behave = knows_host
+        u.handler = knows_host
         wait_until(lambda: s.ask(REVERSE, "PTR", tcp=tcp) == ["host.example.com."])
-        u.behave = silent
+        u.handler = drop
         s.call("REGISTER", "web", "10.9.0.2", 80, "ID", "b")
         assert s.ask("2.0.9.10.in-addr.arpa", "PTR", tcp=tcp) == ["b.web.service.local."]
 

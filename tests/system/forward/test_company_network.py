@@ -14,7 +14,7 @@ import hosts
 from cluster import Cluster
 from dns_client import DnsClient, flags
 from lone_host import LoneHost
-from upstream import ADDRESS, Upstream, failed, found, silent
+from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import wait_until
 
 pytestmark = pytest.mark.third_party
@@ -46,16 +46,16 @@ def host(tmp_path):
     lone.close()
 
 
-def start_bind(host, folder, zones):
-    config = f"""options {{ directory "{folder}"; listen-on {{ {COMPANY}; }}; listen-on-v6 {{ fd77::53; }}; notify no;
-        pid-file none; session-keyfile none; dnssec-validation no; empty-zones-enable no; }}; controls {{ }};"""
+def start_bind(host, directory, zones):
+    config = f"""options {{ directory "{directory}"; listen-on {{ {COMPANY}; }}; listen-on-v6 {{ fd77::53; }};
+        notify no; pid-file none; session-keyfile none; dnssec-validation no; empty-zones-enable no; }}; controls {{ }};"""
     for i, (name, text) in enumerate(zones.items()):
-        (folder / f"zone{i}").write_text(APEX + text)
+        (directory / f"zone{i}").write_text(APEX + text)
         config += f'zone "{name}" {{ type primary; file "zone{i}"; check-names ignore; }};'
-    (folder / "named.conf").write_text(config)
-    with open(folder / "named.log", "w") as log:
-        host.start("named", "-g", "-n", 1, "-c", folder / "named.conf", stdout=log, stderr=subprocess.STDOUT)
-    wait_until(lambda: " running\n" in (folder / "named.log").read_text())
+    (directory / "named.conf").write_text(config)
+    with open(directory / "named.log", "w") as log:
+        host.start("named", "-g", "-n", 1, "-c", directory / "named.conf", stdout=log, stderr=subprocess.STDOUT)
+    wait_until(lambda: " running\n" in (directory / "named.log").read_text())
 
 
 def generate(count):
@@ -110,7 +110,7 @@ def test_switch_changes_no_result(host, server, tmp_path, count):
         for options in ("", "options use-vc\n", "options edns0 trust-ad\n"):
             resolv_conf.write_text(f"{SEARCH}nameserver 127.0.0.1\n{options}")
             for _ in range(2):  # The second pass uses the cache.
-                # A stalled machine can delay a PTR response beyond 300 ms, so only that difference gets another try.
+                # A stalled machine can delay a PTR response beyond 300 ms, so only that difference is retried.
                 after = lookups(host, keys)
                 if any(".web.service.local" in line for line in after):
                     after = lookups(host, keys)
@@ -172,8 +172,8 @@ def test_spare_does_not_deny_a_name_after_packet_loss(host, server, tmp_path, rc
     (tmp_path / "resolv.conf").write_text(f"nameserver {COMPANY}\nnameserver {PUBLIC}\n")
     server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\noptions attempts:1\n")
-    with Upstream(failed(rcode), PUBLIC, 53) as spare, Upstream(silent, COMPANY, 53) as first:
-        first.behave = lambda query: found(query) if spare.queries else None
+    with Upstream(failed(rcode), PUBLIC, 53) as spare, Upstream(drop, COMPANY, 53) as first:
+        first.handler = lambda query: found(query) if spare.queries else None
         assert host.output("getent", "-A", "ahostsv4", "wiki.example.com.").startswith(ADDRESS)
 
 
@@ -248,13 +248,13 @@ def test_more_delegated_servers_than_upstream_slots(host, server):
 
 def scripted(responses):
     """Returns the behaviour of a server that has three sections of records for each first label."""
-    def behave(query):
+    def handler(query):
         response = failed("NOERROR")(query)
         for section, lines in zip(response.sections[1:], responses[query.question[0].name[0].decode()]):
             for name, rdtype, data in (line.replace("@", "lab.service.local.").split() for line in lines):
                 section.append(dns.rrset.from_text(name, 60, "IN", rdtype, data))
         return response
-    return behave
+    return handler
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ import pytest
 
 from dns_client import extended_error, flags
 from tools import Tool
-from upstream import ADDRESS, Upstream, failed, found, silent
+from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 NAME = "www.example.org"
@@ -72,14 +72,14 @@ def test_query_flags_are_forwarded_but_edns_options_are_not(server):
 
 
 def test_failure_of_all_upstreams_is_logged(server):
-    with Upstream(failed("REFUSED")) as refusing, Upstream(silent) as dead:
+    with Upstream(failed("REFUSED")) as refusing, Upstream(drop) as dead:
         dead.close()
         s = forwarding(server, refusing, dead)
         for i in range(8):
             assert s.dns.rcode(f"n{i}.example.org") in ("REFUSED", "SERVFAIL")
         wait_until(lambda: "upstreams_failing" in s.log())
         assert f"{refusing.address} refusing, {dead.address} unresponsive" in s.log()
-        refusing.behave = found
+        refusing.handler = found
         assert s.ask(NAME) == [ADDRESS]
         wait_until(lambda: "upstreams_recovered" in s.log())
 
@@ -88,7 +88,7 @@ def test_forwarding_loop_is_detected(server):
     names = (f"n{i}.example.org" for i in itertools.count())
     with Upstream() as u:
         s = forwarding(server, u, forward__timeout="1s")
-        u.behave = s.dns.exchange
+        u.handler = s.dns.exchange
         # A loop probe that times out on a busy machine is retried after 30 seconds.
         wait_until(lambda: s.dns.rcode(next(names)) == "REFUSED", deadline=90)
         assert "forwarding_loop" in str(s.call("INFO", "forward"))
@@ -124,12 +124,12 @@ def test_truncated_response_is_retried_over_tcp(server):
             answer.answer[0].add(dns.rrset.from_text("x", 0, "IN", "A", f"10.0.0.{i}")[0])
         return answer
 
-    def behave(query):
+    def handler(query):
         if query.transport == "udp":
             return large(query).to_wire(max_size=65535)[:2] + b"\x83\x80" + query.to_wire()[4:]
         return large(query)
 
-    with Upstream(behave) as u:
+    with Upstream(handler) as u:
         s = forwarding(server, u, forward__tries=1)
         out = s.dns.dig(NAME, "+short")
         assert len(out.splitlines()) == 201
@@ -140,12 +140,12 @@ def test_tcp_responses_may_be_out_of_order(server):
     """A slow query does not block later ones, and the client may half-close the connection."""
     gate = threading.Event()
 
-    def behave(query):
+    def handler(query):
         if query.question[0].name.to_text().startswith("slow"):
             gate.wait(TIMEOUT_S)
         return found(query)
 
-    with Upstream(behave) as u:
+    with Upstream(handler) as u:
         s = forwarding(server, u)
         s.call("REGISTER", "web", "10.0.0.1", 80)
         with s.dns.tcp() as tcp:
@@ -159,7 +159,7 @@ def test_tcp_responses_may_be_out_of_order(server):
 
 
 def test_disconnect_cancels_pending_queries(server):
-    with Upstream(silent) as u:
+    with Upstream(drop) as u:
         s = forwarding(server, u)
         for i in range(20):
             with s.dns.tcp() as tcp:
@@ -167,12 +167,12 @@ def test_disconnect_cancels_pending_queries(server):
                     tcp.send(dns.message.make_query(f"n{k}.{i}.example", "A").to_wire())
                 wait_until(lambda i=i: counter(s, "forward_queries") == 20 * (i + 1), what="the queries have arrived")
         wait_until(lambda: counter(s, "tcp_open", "dns") == 0, what="all connections are closed")
-        u.behave = found
+        u.handler = found
         assert s.ask(NAME) == [ADDRESS]
 
 
 def test_upstream_failure_is_servfail_with_ede(server):
-    with Upstream(silent) as u:
+    with Upstream(drop) as u:
         s = forwarding(server, u, forward__timeout="500ms")
         numbers = itertools.count()
 
@@ -197,7 +197,7 @@ def test_another_upstream_takes_over(server):
             if i == 10:
                 a.close()
             if i == 30:
-                b.behave = failed("SERVFAIL") if a.is_closed else found
+                b.handler = failed("SERVFAIL") if a.is_closed else found
             answer = s.query(f"n{i}.example")
             assert answer.rcode() == (dns.rcode.NOERROR if i < 30 else dns.rcode.SERVFAIL)
 
@@ -205,11 +205,11 @@ def test_another_upstream_takes_over(server):
 def test_identical_queries_are_coalesced(server):
     gate = threading.Event()
 
-    def behave(query):
+    def handler(query):
         gate.wait(TIMEOUT_S)
         return found(query)
 
-    with Upstream(behave) as u:
+    with Upstream(handler) as u:
         s = forwarding(server, u, forward__tries=1)
         sockets = [s.dns.udp_socket() for _ in range(200)]
         for i, sock in enumerate(sockets):
@@ -297,7 +297,7 @@ def test_denied_client_is_refused(server):
 
 
 def test_reload_changes_upstreams_without_losing_queries(server):
-    with Upstream(silent) as a, Upstream() as b:
+    with Upstream(drop) as a, Upstream() as b:
         s = server(config=f"[forward]\nupstreams = {a.address}\ntimeout = 20s\n")
         with s.dns.udp_socket() as sock:
             sock.send(dns.message.make_query(NAME, "A").to_wire())
@@ -333,10 +333,10 @@ def test_server_never_forwards_to_itself(server):
     assert s.dns.rcode(NAME) == "REFUSED" and s.ask("localhost") == ["127.0.0.1"]
 
 
-@pytest.mark.parametrize("dies", [False, True], ids=["silent", "killed"])
+@pytest.mark.parametrize("dies", [False, True], ids=["unresponsive", "killed"])
 def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
     """Local names are answered promptly while a flood of forwarded queries is timing out."""
-    with Upstream(found if dies else silent) as u:
+    with Upstream(found if dies else drop) as u:
         s = forwarding(server, u, forward__timeout="1s")
         s.call("REGISTER", "web", "10.0.0.1", 80)
         with s.dns.udp_socket() as flood:

@@ -10,7 +10,7 @@ import dns.rrset
 import pytest
 
 from dns_client import extended_error
-from upstream import ADDRESS, ONCE, Upstream, found, silent
+from upstream import ADDRESS, ONCE, Upstream, drop, found
 from waiting import sometimes, wait_until
 
 NAME = "www.example.org"
@@ -60,7 +60,7 @@ def test_stale_response_is_served_on_upstream_timeout(server):
     with Upstream(lambda query: found(query, ttl=1)) as u:
         s = server(options={"forward.upstreams": u.address, "forward.serve_stale": "1h"})
         assert s.ask(NAME, use_edns=0) == [ADDRESS]
-        u.behave = silent
+        u.handler = drop
         answer = wait_until(lambda: (lambda a: a if extended_error(a) else None)(s.query(NAME, use_edns=0)),
                             what="a stale response is served")
         assert extended_error(answer)[0] == 3 and ttl(answer) == 30 and answer.answer

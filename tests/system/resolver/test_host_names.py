@@ -93,12 +93,12 @@ def test_address_changes_and_lookup_failures(server):
         s = server(options={"forward.upstreams": u.address})
         s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
         wait_for(s, "db", "10.1.0.1")
-        u.behave = failed("SERVFAIL")
+        u.handler = failed("SERVFAIL")
         wait_until(lambda: listed(s, "db")["unresolved"] == "no usable response from any name server",
                    what="a lookup has failed")
         assert s.ask("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
         zone.names["db.example"] = ["10.1.0.2"]
-        u.behave = zone
+        u.handler = zone
         wait_for(s, "db", "10.1.0.2")
         del zone.names["db.example"]
         wait_for(s, "db")
@@ -165,10 +165,10 @@ def test_hostile_responses(server):
             return struct.pack("!H", query.id) + b"\x83\x80" + query.to_wire()[4:]
         return struct.pack("!H", query.id) + many[query.question[0].rdtype][2:]
 
-    for behave, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []),
-                             (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
-                             (lambda q: q.to_wire()[:2] + b"\x81\x80" + b"\xff" * 500, [])):
-        with Upstream(behave) as u:
+    for handler, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []),
+                              (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
+                              (lambda q: q.to_wire()[:2] + b"\x81\x80" + b"\xff" * 500, [])):
+        with Upstream(handler) as u:
             s = server(options={"forward.upstreams": u.address, "dns.max_answers": 100})
             s.call("REGISTER", "web", "x.example", 80)
             wait_until(lambda: listed(s, "web")["resolved"] or listed(s, "web")["unresolved"],

@@ -103,8 +103,8 @@ static void secrets_are_lines_of_hexadecimal_digits(void **state)
                                       "e5e973e5a6b2a43f48e7dc849e37bfcfa",
                                       "e5e973e5a6b2a43f48e7dc849e37bfcfe5e973e5a6b2a43f48e7dc849e37bfcf",
                                       "e5e973e5a6b2a43f48e7dc849e37bfcf\nabc",
-                                      "00000000000000000000000000000000 00000000000000000000000000000000\n"
-                                      "00000000000000000000000000000000"};
+                                      ("00000000000000000000000000000000 00000000000000000000000000000000\n"
+                                       "00000000000000000000000000000000")};
     struct cookie_secrets s;
     struct err e;
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
