@@ -15,34 +15,58 @@
 static const char *const forms[] = {
     [IMPORT_SKYDNS] = "skydns", [IMPORT_ENDPOINTS] = "endpoints", [IMPORT_PLAIN] = "plain"};
 
-/* Parses one import or export element, such as "plain:/svc" or "plain:=user_service|video_service". */
-static int import_parse(const char *text, struct config_import *out, struct err *e)
+/* Finds the form whose name is the first `len` bytes of `text`. Returns false if there is none. */
+static bool find_form(const char *text, size_t len, enum config_import_form *out)
 {
-    size_t form = 0, len = strcspn(text, ":");
-    while (form < sizeof(forms) / sizeof(forms[0]) &&
-           (strlen(forms[form]) != len || strncmp(forms[form], text, len) != 0))
-        form++;
-    if (form == sizeof(forms) / sizeof(forms[0]) || text[len] == '\0')
-        return err_set(e, ERR_BADARG,
-                       "invalid value \"%.60s\": expected skydns:, endpoints: or plain: "
-                       "followed by a key prefix, such as skydns:/skydns",
-                       text);
-    const char *keys = text + len + 1;
-    *out = (struct config_import){.form = (enum config_import_form)form, .is_names = keys[0] == '='};
-    if (out->is_names && out->form == IMPORT_SKYDNS)
-        return err_set(e, ERR_BADARG,
-                       "invalid value \"%.60s\": the skydns format does not support =NAME; "
-                       "use a key prefix, such as skydns:/skydns",
-                       text);
-    keys += out->is_names;
-    if (keys[0] == '\0' || keys[0] == '|' || strlen(keys) >= KEYS_MAX || strstr(keys, "||") != NULL)
+    for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
+        if (strlen(forms[i]) == len && strncmp(forms[i], text, len) == 0) {
+            *out = (enum config_import_form)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Validates the part of the element `text` that is a key prefix or, if `is_names`, a list such as "web|api". */
+static int verify_keys(const char *text, const char *keys, bool is_names, struct err *e)
+{
+    const char *example = is_names ? "plain:=user_service|video_service" : "plain:/svc";
+    const char *forbidden = is_names ? " =/" : " =|";
+    bool has_empty_name = keys[0] == '|' || strstr(keys, "||") != NULL;
+    if (keys[0] == '\0' || strlen(keys) >= KEYS_MAX || has_empty_name)
         return err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected 1 to %zu bytes after the colon, such as %s",
-                       text, KEYS_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
-    if (strpbrk(keys, out->is_names ? " =/" : " =|") != NULL)
+                       text, KEYS_MAX - 1, example);
+    if (strpbrk(keys, forbidden) != NULL)
         return err_set(e, ERR_BADARG,
                        "invalid value \"%.60s\": expected a key prefix, such as plain:/svc, or a list of keys named "
                        "after services, such as plain:=user_service|video_service",
                        text);
+    return 0;
+}
+
+/* Parses one import or export element, such as "plain:/svc" or "plain:=user_service|video_service". */
+static int import_parse(const char *text, struct config_import *out, struct err *e)
+{
+    enum config_import_form form;
+    const char *colon = strchr(text, ':');
+    if (colon == NULL || !find_form(text, (size_t)(colon - text), &form))
+        return err_set(e, ERR_BADARG,
+                       "invalid value \"%.60s\": expected skydns:, endpoints: or plain: "
+                       "followed by a key prefix, such as skydns:/skydns",
+                       text);
+    const char *keys = colon + 1;
+    bool is_names = keys[0] == '=';
+    if (is_names)
+        keys++;
+    if (is_names && form == IMPORT_SKYDNS)
+        return err_set(e, ERR_BADARG,
+                       "invalid value \"%.60s\": the skydns format does not support =NAME; "
+                       "use a key prefix, such as skydns:/skydns",
+                       text);
+    int rc = verify_keys(text, keys, is_names, e);
+    if (rc != 0)
+        return rc;
+    *out = (struct config_import){.form = form, .is_names = is_names};
     strcpy(out->keys, keys);
     return 0;
 }
@@ -63,6 +87,7 @@ static bool imports_is_equal(const struct option *row, const void *a, const void
                   sizeof(struct config_import) * CONFIG_LIST_MAX) == 0;
 }
 
+/* Stores element `i` of the endpoints as "host:port". row->min is the default port. */
 static int host_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     char **hosts = option_field(row, base);
@@ -181,7 +206,8 @@ const struct config_section etcd_section = {
 
 static int verify_names(const struct ini_section *s, const struct config_etcd *o, struct err *e)
 {
-    const char *prefix = o->prefix, *node = o->node;
+    const char *prefix = o->prefix;
+    const char *node = o->node;
     if (prefix == NULL || strspn(prefix, NAME_CHARS "/") < strlen(prefix) || prefix[strlen(prefix) - 1] != '/')
         return ini_error(s, "prefix", e,
                          "must consist of letters, digits and \"-_./\" and end with /, such as /rollcall/");
@@ -205,7 +231,8 @@ int config_node_listener(const struct config *c)
             continue;
         if (!config_listen_is_local(l))
             return (int)i;
-        loopback = loopback < 0 ? (int)i : loopback;
+        if (loopback < 0)
+            loopback = (int)i;
     }
     return c->is_dev ? loopback : -1;
 }
@@ -246,7 +273,8 @@ static int verify_times(const struct ini_section *s, const struct config_etcd *o
     return 0;
 }
 
-static int verify_identity(const struct ini_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
+/* Verifies the options for connecting and authenticating to etcd. */
+static int verify_connection(const struct ini_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
 {
     static const char without_tls[] = "requires tls = yes";
     if (o->n_endpoints == 0)
@@ -271,19 +299,29 @@ static bool is_within(const char *key, size_t key_len, const char *other, size_t
 {
     while (len > 0 && other[len - 1] == '/')
         len--;
-    return key_len >= len && memcmp(key, other, len) == 0 && (key_len == len || key[len] == '/');
+    if (key_len < len || memcmp(key, other, len) != 0)
+        return false;
+    return key_len == len || key[len] == '/';
+}
+
+/* Returns the key after the first one in a list such as "web|api", or "" if there is none. */
+static const char *next_key(const char *keys)
+{
+    const char *separator = strchr(keys, '|');
+    if (separator == NULL)
+        return "";
+    return separator + 1;
 }
 
 /* Returns true if two sets of keys overlap. Each argument is a key prefix or a list of keys, such as "web|api". */
-static bool keys_overlap(const char *a, const char *b)
+static bool keys_overlap(const char *first, const char *second)
 {
-    for (size_t n; *a != '\0'; a += n + (a[n] == '|')) {
-        n = strcspn(a, "|");
-        for (const char *at = b; *at != '\0';) {
-            size_t m = strcspn(at, "|");
-            if (is_within(a, n, at, m) || is_within(at, m, a, n))
+    for (const char *a = first; *a != '\0'; a = next_key(a)) {
+        size_t a_len = strcspn(a, "|");
+        for (const char *b = second; *b != '\0'; b = next_key(b)) {
+            size_t b_len = strcspn(b, "|");
+            if (is_within(a, a_len, b, b_len) || is_within(b, b_len, a, a_len))
                 return true;
-            at += m + (at[m] == '|');
         }
     }
     return false;
@@ -307,20 +345,38 @@ static int verify_export(const struct ini_section *s, const struct config_etcd *
     return 0;
 }
 
-int etcd_config_verify(const struct ini_section *s, const struct config *c, bool is_cluster, struct err *e)
+static int verify_cluster_node(const struct ini_section *s, const struct config *c, struct err *e)
 {
     const struct config_etcd *o = s->values;
-    int rc = is_cluster ? verify_names(s, o, e) : 0;
-    if (rc == 0 && (is_cluster || o->n_import + o->n_export > 0))
-        rc = verify_identity(s, o, is_cluster, e);
-    if (rc == 0)
-        rc = verify_export(s, o, is_cluster, e);
-    if (rc != 0 || !is_cluster)
+    int rc = verify_names(s, o, e);
+    if (rc != 0)
+        return rc;
+    rc = verify_connection(s, o, true, e);
+    if (rc != 0)
+        return rc;
+    rc = verify_export(s, o, true, e);
+    if (rc != 0)
         return rc;
     if (o->n_import > 0 && !c->registry.options.allow_permanent)
         return ini_error(s, "import", e,
                          "requires [registry] allow_permanent = yes in a cluster, because imported instances are "
                          "registered without a lease");
     rc = verify_address(s, c, e);
-    return rc == 0 ? verify_times(s, o, e) : rc;
+    if (rc != 0)
+        return rc;
+    return verify_times(s, o, e);
+}
+
+int etcd_config_verify(const struct ini_section *s, const struct config *c, bool is_cluster, struct err *e)
+{
+    const struct config_etcd *o = s->values;
+    if (is_cluster)
+        return verify_cluster_node(s, c, e);
+    bool uses_etcd = o->n_import > 0 || o->n_export > 0;
+    if (!uses_etcd)
+        return 0;
+    int rc = verify_connection(s, o, false, e);
+    if (rc != 0)
+        return rc;
+    return verify_export(s, o, false, e);
 }

@@ -83,10 +83,15 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;
     v.compact_s = n->config->compact_ms / 1000;
-    const void *at = NULL;
-    for (struct cluster_node node; cluster_node_next(n->cluster, &at, &node); v.nodes++)
-        v.live_nodes += node.is_live;
-    for (struct cluster_member member; cluster_member_at(n->cluster, v.members, &member);)
+    struct cluster_node node;
+    const void *cursor = NULL;
+    while (cluster_node_next(n->cluster, &cursor, &node)) {
+        v.nodes++;
+        if (node.is_live)
+            v.live_nodes++;
+    }
+    struct cluster_member member;
+    while (cluster_member_at(n->cluster, v.members, &member))
         v.members++;
     metrics_emit(sink, &cluster_metrics, &v);
 }

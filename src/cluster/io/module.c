@@ -33,26 +33,31 @@
 
 /* ── callbacks ── */
 
-static void on_log(void *arg, int level, const char *event, const char *subject, const char *reason)
+/* Logs an event of the cluster, under the keys that suit its subject and its detail. */
+static void on_log(void *arg, int level, const char *event, const char *subject, const char *detail)
 {
-    static const char *const keys[][3] = {
-        {"leader", "node"},
+    static const struct {
+        const char *event, *subject_key, *detail_key;
+    } keys[] = {
+        {"leader", "node", NULL},
         {"node_joined", "node", "address"},
         {"node_left", "node", "reason"},
         {"node_silent", "node", "reason"},
         {"node_down", "node", "impact"},
         {"session_lost", "node", "reason"},
         {"invalid_etcd_value", "key", "reason"},
-        {"sync_completed", "instances"},
+        {"sync_completed", "instances", NULL},
     };
-    bool has_detail = reason != NULL && reason[0] != '\0';
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        if (strcmp(event, keys[i][0]) == 0) {
-            log_event((enum log_level)level, event, keys[i][1], subject, has_detail ? keys[i][2] : NULL, reason, NULL);
+        if (strcmp(event, keys[i].event) == 0) { /* A key of NULL ends the list of pairs. */
+            log_event((enum log_level)level, event, keys[i].subject_key, subject, keys[i].detail_key, detail, NULL);
             return;
         }
     }
-    log_event((enum log_level)level, event, has_detail ? "reason" : NULL, reason, NULL);
+    if (detail[0] != '\0')
+        log_event((enum log_level)level, event, "reason", detail, NULL);
+    else
+        log_event((enum log_level)level, event, NULL);
 }
 
 static bool verify_token(void *arg, const char *token)
@@ -70,7 +75,7 @@ static const char *next_node_address(void *arg, const void **cursor)
     struct cluster_node node;
     if (!cluster_node_next(((struct local_node *)arg)->cluster, cursor, &node))
         return NULL;
-    return node.address != NULL ? node.address : "";
+    return node.address;
 }
 
 static struct tls *node_tls(void *arg)
@@ -111,9 +116,12 @@ static void on_left(void *arg)
 
 static int load(struct config *c, void **files, struct err *e)
 {
-    return config_is_cluster(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
+    if (!config_is_cluster(c))
+        return 0;
+    return etcd_load_credentials(etcd_config(c), files, e);
 }
 
+/* Determines the address, the IP address and the name under which other nodes know this one. */
 static void set_identity(struct local_node *n)
 {
     if (n->config->address != NULL)
@@ -135,12 +143,14 @@ static void add_own_address(void *addresses, const struct config_network *networ
     buf_printf(addresses, "%s,", inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, address, text, sizeof(text)));
 }
 
+/* Lists the addresses of this host in n->own_addresses, each between commas. */
 static void read_own_addresses(struct local_node *n)
 {
     const char *configured = n->server_config->registry.services_address;
+    if (configured == NULL)
+        configured = "";
     buf_reset(&n->own_addresses);
-    buf_printf(&n->own_addresses, ",%s,%s,", cluster_nodes(n->cluster)->self->host,
-               configured != NULL ? configured : "");
+    buf_printf(&n->own_addresses, ",%s,%s,", cluster_nodes(n->cluster)->self->host, configured);
     (void)!netconf_networks(add_own_address, &n->own_addresses); /* On failure, the configured addresses remain. */
 }
 
@@ -184,12 +194,15 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     const struct peers_options peers = {
         .loop = deps->loop, .time = n->time, .node = n->name, .tls = node_tls, .verify_token = verify_token, .arg = n};
     int rc = etcd_open(deps->loop, n->config, password, &n->etcd, e);
-    if (rc == 0)
-        rc = peers_new(&peers, &n->peers);
-    if (rc == 0)
-        rc = make_cluster(n, e);
-    if (rc == 0)
-        rc = node_snapshot_init(n);
+    if (rc != 0)
+        return rc;
+    rc = peers_new(&peers, &n->peers);
+    if (rc != 0)
+        return rc;
+    rc = make_cluster(n, e);
+    if (rc != 0)
+        return rc;
+    rc = node_snapshot_init(n);
     if (rc != 0)
         return rc;
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
@@ -227,8 +240,10 @@ static void log_waiting(struct local_node *n)
         return;
     if (n->log_ms != 0) { /* Skip the first call, because startup is usually fast. */
         cluster_status(n->cluster, &st);
-        log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason",
-                  st.error[0] != '\0' ? st.error : "the registry is still being loaded from etcd", NULL);
+        const char *reason = st.error;
+        if (reason[0] == '\0')
+            reason = "the registry is still being loaded from etcd";
+        log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason", reason, NULL);
         sd_notify_send("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" EXTEND_USEC);
     }
     n->log_ms = n->time->mono_ms + WAIT_LOG_MS;
@@ -241,8 +256,10 @@ static void log_staleness(struct local_node *n)
     cluster_status(n->cluster, &st);
     if (n->is_stale) {
         n->stale_since_ms = n->time->mono_ms - st.age_ms;
-        log_event(LOG_LEVEL_WARN, "stale", "age_ms", st.age_ms != UINT64_MAX ? LOG_NUM(st.age_ms) : "unknown", "reason",
-                  st.error[0] != '\0' ? st.error : "etcd is not responding", "impact",
+        const char *age = LOG_NUM(st.age_ms);
+        if (st.age_ms == UINT64_MAX)
+            age = "unknown";
+        log_event(LOG_LEVEL_WARN, "stale", "age_ms", age, "reason", node_outage_reason(&st), "impact",
                   "DNS is served from the last known data; this node rejects registrations and suspends lease expiry",
                   NULL);
     } else {
@@ -250,13 +267,16 @@ static void log_staleness(struct local_node *n)
     }
 }
 
-/* Called once the registry is loaded. Returns true if etcd has confirmed that the replica is current. That requires an
- * etcd quorum, so startup continues without the confirmation after max_staleness_ms. */
-static bool may_be_ready(struct local_node *n, bool is_stale)
+/* Ends the startup of a node that has loaded the registry, once etcd has confirmed that the replica is current. That
+ * requires an etcd quorum, so startup continues without the confirmation after max_staleness_ms. */
+static void finish_joining_if_due(struct local_node *n, bool is_stale)
 {
     if (n->loaded_ms == 0)
         n->loaded_ms = n->time->mono_ms;
-    return !is_stale || n->time->mono_ms - n->loaded_ms >= n->config->max_staleness_ms;
+    if (is_stale && n->time->mono_ms - n->loaded_ms < n->config->max_staleness_ms)
+        return;
+    n->role.is_joining = false;
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
 }
 
 static void set_view(struct local_node *n, enum answer_db_view view)
@@ -266,14 +286,13 @@ static void set_view(struct local_node *n, enum answer_db_view view)
     n->view = view;
 }
 
+/* Follows the staleness of a loaded replica. Each change also restarts the election of the outage reporter. */
 static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
     set_view(n, is_stale ? VIEW_STALE : VIEW_CURRENT);
-    if (n->role.is_joining && may_be_ready(n, is_stale)) {
-        n->role.is_joining = false;
-        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
-    }
+    if (n->role.is_joining)
+        finish_joining_if_due(n, is_stale);
     if (!n->role.is_joining && is_stale != n->is_stale) {
         n->is_stale = is_stale;
         n->reporter = (struct outage_reporter){.is_probing = n->reporter.is_probing};
@@ -281,14 +300,22 @@ static void update_view(struct local_node *n)
     }
 }
 
+/* Passes a changed node list to DNS and the other modules. If out of memory, the next iteration tries again. */
+static void update_nodes(struct local_node *n)
+{
+    const struct node_list *nodes = cluster_nodes(n->cluster);
+    if (n->nodes_version == nodes->version)
+        return;
+    if (publish_nodes(n->late.publisher, nodes, &n->own_addresses) != 0)
+        return;
+    n->nodes_version = nodes->version;
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
+}
+
 static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
-    const struct node_list *nodes = cluster_nodes(n->cluster);
-    if (n->nodes_version != nodes->version && publish_nodes(n->late.publisher, nodes, &n->own_addresses) == 0) {
-        n->nodes_version = nodes->version;
-        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
-    }
+    update_nodes(n);
     if (cluster_is_superseded(n->cluster)) {
         log_event(
             LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
@@ -346,7 +373,9 @@ static void on_change(void *self, const struct effect *change)
 static uint64_t next_ms(const void *self)
 {
     const struct local_node *n = self;
-    return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER ? cluster_next_ms(n->cluster) : UINT64_MAX;
+    if (n->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
+        return UINT64_MAX;
+    return cluster_next_ms(n->cluster);
 }
 
 static void status(const void *self, struct module_status *out)

@@ -26,6 +26,7 @@
 
 #include "base/list.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "net/dial.h"
 #include "net/listen.h"
@@ -78,7 +79,7 @@ struct peer_pool {
     struct list peers, free, completed;
     ev_timer timer;      /* Fires at the earliest request deadline. */
     ev_timer completion; /* Zero-delay timer that runs the callbacks of completed requests. */
-    uint64_t timer_ms;
+    uint64_t timer_ms;   /* When `timer` fires, or 0 if it is stopped. */
     struct peers_counts counts;
     uint32_t n_slots, n_busy; /* Number of slots ever used, and currently in use. */
     struct peer_call slots[PEERS_REQUESTS_MAX];
@@ -103,7 +104,8 @@ static struct peer_call *alloc_slot(struct peer_pool *p)
     must(p->n_busy < PEERS_REQUESTS_MAX);
     p->n_busy++;
     if (list_is_empty(&p->free)) {
-        q = &p->slots[p->n_slots++];
+        q = &p->slots[p->n_slots];
+        p->n_slots++;
         list_init(&q->link);
         return q;
     }
@@ -112,6 +114,7 @@ static struct peer_call *alloc_slot(struct peer_pool *p)
     return q;
 }
 
+/* Returns the request number: the generation of the slot, followed by its index. */
 static uint32_t number_of(const struct peer_pool *p, const struct peer_call *q)
 {
     return (uint32_t)(q - p->slots) | (uint32_t)q->generation << SLOT_BITS;
@@ -122,7 +125,9 @@ static struct peer_call *find_request(struct peer *peer, uint32_t number)
 {
     struct peer_call *q = &peer->peers->slots[number & (PEERS_REQUESTS_MAX - 1)];
 
-    return q->peer == peer && number_of(peer->peers, q) == number ? q : NULL;
+    if (q->peer != peer || number_of(peer->peers, q) != number)
+        return NULL;
+    return q;
 }
 
 /* Stores the result of a request and schedules its callback. `text` is an error message or NULL. */
@@ -130,10 +135,13 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
 {
     q->code = code;
     q->lease_ms = lease_ms;
-    q->text = text != NULL ? strdup(text) : NULL; /* If out of memory, only the code is reported. */
-    q->generation++;                              /* A late reply no longer matches this slot. */
+    q->text = NULL;
+    if (text != NULL)
+        q->text = strdup(text); /* If out of memory, only the code is reported. */
+    q->generation++;            /* A late reply no longer matches this slot. */
     q->peer = NULL;
-    p->counts.failed += code == ERR_UNAVAILABLE && !q->is_ping;
+    if (code == ERR_UNAVAILABLE && !q->is_ping)
+        p->counts.failed++;
     list_remove(&q->link);
     list_push(&p->completed, &q->link);
     if (!ev_is_active(&p->completion)) {
@@ -142,10 +150,10 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     }
 }
 
-/* Completes a request that has no usable connection. `peer` may be NULL. */
+/* Completes a request that has no usable connection. */
 static void fail_request(struct peer_pool *p, struct peer_call *q, const struct peer *peer)
 {
-    if (q->is_ping && peer != NULL && peer->is_host_silent)
+    if (q->is_ping && peer->is_host_silent)
         complete(p, q, ERR_IO, 0, NULL);
     else
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
@@ -160,12 +168,14 @@ static void run_callbacks(struct peer_pool *p)
     list_splice(&batch, &p->completed);
     while (!list_is_empty(&batch)) {
         struct peer_call *q = CONTAINER_OF(batch.next, struct peer_call, link);
-        struct peer_call result = *q;
+        struct peer_call result = *q; /* The callback may reuse the slot. */
         list_remove(&q->link);
         list_push(&p->free, &q->link);
         p->n_busy--;
-        result.done(result.arg, result.code, result.lease_ms,
-                    result.text != NULL ? result.text : "the node that owns the lease is unreachable");
+        const char *text = result.text;
+        if (text == NULL)
+            text = "the node that owns the lease is unreachable";
+        result.done(result.arg, result.code, result.lease_ms, text);
         free(result.text);
     }
 }
@@ -177,6 +187,7 @@ static void on_completion(struct ev_loop *loop, ev_timer *timer, int events)
 
 /* ── connections ── */
 
+/* Closes the connection, if there is one, and fails its requests. */
 static void disconnect(struct peer *peer)
 {
     if (peer->state == PEER_CLOSED)
@@ -188,13 +199,15 @@ static void disconnect(struct peer *peer)
     buf_fini(&peer->in);
     buf_fini(&peer->out);
     peer->sent = 0;
-    peer->peers->counts.connected -= peer->is_verified;
+    if (peer->is_verified)
+        peer->peers->counts.connected--;
     peer->is_verified = false;
     peer->state = PEER_CLOSED;
     while (!list_is_empty(&peer->pending))
         fail_request(peer->peers, CONTAINER_OF(peer->pending.next, struct peer_call, link), peer);
 }
 
+/* Returns true if the error means that the host has neither accepted nor refused the connection. */
 static bool is_silence(int connect_error)
 {
     return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
@@ -227,8 +240,9 @@ static void send_output(struct peer *peer)
         struct err e;
         ssize_t n =
             transport_write(peer->io.fd, peer->tls, peer->out.data + peer->sent, peer->out.len - peer->sent, &e);
-        if (n == 0) { /* If the TLS handshake waits for input, peers_flush retries. */
-            set_events(peer, peer->tls == NULL || tls_wants_write(peer->tls) ? EV_READ | EV_WRITE : EV_READ);
+        if (n == 0) {
+            bool waits_for_input = peer->tls != NULL && !tls_wants_write(peer->tls); /* peers_flush then retries. */
+            set_events(peer, waits_for_input ? EV_READ : EV_READ | EV_WRITE);
             return;
         }
         if (n < 0) {
@@ -242,17 +256,18 @@ static void send_output(struct peer *peer)
     set_events(peer, EV_READ);
 }
 
-/* ── replies ── */
+/* ── replies ──
+ *
+ * An error from any function in this section closes the connection. */
 
-/* Verifies the peer's handshake reply. An error from any function in this section closes the connection. */
-
-static int handle_handshake(struct peer *peer, const struct proxy_reply *a, struct err *reason)
+/* Verifies the peer's handshake reply. */
+static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, struct err *reason)
 {
     struct peer_pool *p = peer->peers;
 
-    if (a->error.code != 0)
-        return err_set(reason, ERR_NOAUTH, "the peer rejected the handshake: %s", a->error.text);
-    if (!a->is_token || !p->options.verify_token(p->options.arg, a->text))
+    if (reply->error.code != 0)
+        return err_set(reason, ERR_NOAUTH, "the peer rejected the handshake: %s", reply->error.text);
+    if (!reply->is_token || !p->options.verify_token(p->options.arg, reply->text))
         return err_set(reason, ERR_NOAUTH, "the peer did not return this node's authentication token");
     peer->is_verified = true;
     p->counts.connected++;
@@ -263,35 +278,43 @@ static int handle_handshake(struct peer *peer, const struct proxy_reply *a, stru
     return 0;
 }
 
-static int handle_reply(struct peer *peer, const struct proxy_reply *a, struct err *reason)
+static int handle_reply(struct peer *peer, const struct proxy_reply *reply, struct err *reason)
 {
     struct peer_call *q;
 
     if (!peer->is_verified)
-        return handle_handshake(peer, a, reason);
-    if (a->is_token)
+        return handle_handshake(peer, reply, reason);
+    if (reply->is_token)
         return err_set(reason, ERR_FORMAT, "the peer sent a second handshake reply");
-    q = find_request(peer, a->number);
-    if (q != NULL)
-        complete(peer->peers, q, a->error.code, a->lease_ms, a->error.code != 0 ? a->error.text : NULL);
+    q = find_request(peer, reply->number);
+    if (q == NULL)
+        return 0;
+    if (reply->error.code != 0)
+        complete(peer->peers, q, reply->error.code, 0, reply->error.text);
+    else
+        complete(peer->peers, q, 0, reply->lease_ms, NULL);
     return 0;
 }
 
+/* Handles the complete replies in the input buffer, and removes them from it. */
 static int parse_replies(struct peer *peer, struct err *reason)
 {
-    struct proxy_reply a;
-    size_t at = 0;
-    int rc = 0;
+    struct proxy_reply reply;
+    size_t n_parsed = 0;
 
-    while (rc == 0) {
-        int n = proxy_parse_reply((const char *)peer->in.data + at, peer->in.len - at, &a);
-        if (n == ERR_MORE)
+    for (;;) {
+        int len = proxy_parse_reply((const char *)peer->in.data + n_parsed, peer->in.len - n_parsed, &reply);
+        if (len == ERR_MORE)
             break;
-        rc = n > 0 ? handle_reply(peer, &a, reason) : err_set(reason, n, "the peer sent a malformed reply");
-        at += n > 0 ? (size_t)n : 0;
+        if (len < 0)
+            return err_set(reason, len, "the peer sent a malformed reply");
+        int rc = handle_reply(peer, &reply, reason);
+        if (rc != 0)
+            return rc;
+        n_parsed += (size_t)len;
     }
-    buf_consume(&peer->in, at);
-    return rc;
+    buf_consume(&peer->in, n_parsed);
+    return 0;
 }
 
 static int read_replies(struct peer *peer, struct err *reason)
@@ -302,68 +325,90 @@ static int read_replies(struct peer *peer, struct err *reason)
     if (to == NULL)
         return err_set(reason, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
-    if (n <= 0 && n != ERR_MORE)
-        return (int)n;
-    if (n == ERR_MORE && !list_is_empty(&peer->pending))
-        return err_set(reason, ERR_IO, "the peer closed the connection");
-    if (n == ERR_MORE) {
+    bool is_closed = n == ERR_MORE;
+    if (is_closed) {
+        if (!list_is_empty(&peer->pending))
+            return err_set(reason, ERR_IO, "the peer closed the connection");
         disconnect(peer); /* Not a failure: the peer is stopping or restarting, and no request is pending. */
         return 0;
     }
+    if (n <= 0)
+        return (int)n;
     peer->in.len += (size_t)n;
     peer->received_ms = now_ms(peer->peers);
     return parse_replies(peer, reason);
 }
 
+/* Handles the outcome of the non-blocking connect. */
+static void finish_connecting(struct peer *peer)
+{
+    int error = 0;
+    socklen_t len = sizeof(error);
+
+    if (getsockopt(peer->io.fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
+        error = errno;
+    peer->is_host_silent = is_silence(error);
+    if (error != 0)
+        fail_peer(peer, dial_strerror(error));
+    else
+        peer->state = PEER_OPEN;
+}
+
+/* Each step may close the connection. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct peer *peer = CONTAINER_OF(io, struct peer, io);
-    struct peer_pool *p = peer->peers;
     struct err reason;
 
-    if (peer->state == PEER_CONNECTING) {
-        int error = 0;
-        socklen_t len = sizeof(error);
-        if (getsockopt(io->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
-            error = errno;
-        peer->is_host_silent = is_silence(error);
-        if (error != 0)
-            fail_peer(peer, dial_strerror(error));
-        else
-            peer->state = PEER_OPEN;
-    }
+    if (peer->state == PEER_CONNECTING)
+        finish_connecting(peer);
     if (peer->state == PEER_OPEN && (events & EV_WRITE) != 0)
         send_output(peer);
-    if (peer->state == PEER_OPEN && (events & EV_READ) != 0 && read_replies(peer, &reason) != 0)
-        fail_peer(peer, reason.text);
-    run_callbacks(p);
+    if (peer->state == PEER_OPEN && (events & EV_READ) != 0) {
+        if (read_replies(peer, &reason) != 0)
+            fail_peer(peer, reason.text);
+    }
+    run_callbacks(peer->peers);
 }
 
 /* ── requests ── */
+
+/* Starts to connect the socket, and prepares TLS if it is enabled. Returns 0 or ERR_IO. */
+static int start_connecting(struct peer *peer, int fd, const struct config_listen *at, struct err *e)
+{
+    struct tls *tls = peer->peers->options.tls(peer->peers->options.arg);
+    struct listen_address address;
+    char ip[INET6_ADDRSTRLEN];
+
+    listen_address(at, &address);
+    int rc = connect(fd, (const struct sockaddr *)&address.addr, address.len);
+    if (rc != 0 && errno != EINPROGRESS) {
+        peer->is_host_silent = is_silence(errno);
+        return err_set(e, ERR_IO, "%s", dial_strerror(errno));
+    }
+    if (tls == NULL)
+        return 0;
+    inet_ntop(address.addr.ss_family, at->address, ip, sizeof(ip));
+    if (tls_open(tls, fd, ip, &peer->tls) != 0)
+        return err_set(e, ERR_IO, "%s", err_string(ERR_NOMEM));
+    return 0;
+}
 
 /* Starts a non-blocking connect and queues the handshake. Returns 0, ERR_IO or ERR_BADARG (invalid address). */
 static int connect_peer(struct peer *peer, struct err *e)
 {
     struct config_listen at;
-    struct listen_address address;
-    struct tls *tls = peer->peers->options.tls(peer->peers->options.arg);
-    char ip[INET6_ADDRSTRLEN];
-    int fd, rc = config_listen_parse(peer->address, &at, e);
 
-    if (rc != 0 || at.is_unix)
-        return rc != 0 ? rc : err_set(e, ERR_BADARG, "the peer's address is a Unix socket; expected address:port");
-    listen_address(&at, &address);
-    inet_ntop(address.addr.ss_family, at.address, ip, sizeof(ip));
-    fd = socket(address.addr.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int rc = config_listen_parse(peer->address, &at, e);
+    if (rc != 0)
+        return rc;
+    if (at.is_unix)
+        return err_set(e, ERR_BADARG, "the peer's address is a Unix socket; expected address:port");
+    int fd = socket(at.is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return err_set(e, ERR_IO, "%s", dial_strerror(errno));
     tune_connection(fd);
-    if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS) {
-        peer->is_host_silent = is_silence(errno);
-        rc = err_set(e, ERR_IO, "%s", dial_strerror(errno));
-    } else if (tls != NULL && tls_open(tls, fd, ip, &peer->tls) != 0) {
-        rc = err_set(e, ERR_IO, "%s", err_string(ERR_NOMEM));
-    }
+    rc = start_connecting(peer, fd, &at, e);
     if (rc != 0) {
         close(fd);
         return rc;
@@ -409,7 +454,9 @@ static struct peer *find_peer(struct peer_pool *p, const char *node)
             found = peer;
         else if (peer->state == PEER_CLOSED && peer->reconnect_ms <= now_ms(p))
             free_peer(peer);
-    return found != NULL ? found : new_peer(p, node);
+    if (found == NULL)
+        return new_peer(p, node);
+    return found;
 }
 
 /* Connects to `to` if necessary. Returns false if the peer is currently unreachable. */
@@ -428,7 +475,8 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
     }
     if (peer->tls == NULL && p->options.tls(p->options.arg) != NULL)
         disconnect(peer); /* A reload has enabled TLS. */
-    if (!is_ping && !peer->is_verified && peer->reconnect_ms > now_ms(p))
+    bool has_failed_recently = !peer->is_verified && peer->reconnect_ms > now_ms(p);
+    if (has_failed_recently && !is_ping)
         return false;
     if (peer->state != PEER_CLOSED)
         return true;
@@ -445,7 +493,7 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     struct peer_pool *p = pool_of(peers);
     bool is_full = p->n_busy >= PEERS_REQUESTS_MAX - SLOTS_RESERVED;
     struct peer_call *q = alloc_slot(p);
-    struct peer *peer = is_full ? NULL : find_peer(p, to->node);
+    struct peer *peer = NULL;
     size_t mark;
 
     q->done = done;
@@ -453,14 +501,21 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     q->sent_ms = now_ms(p);
     q->deadline_ms = q->sent_ms + timeout_ms;
     q->is_ping = request->kind == PEER_PING;
-    p->counts.requests += !q->is_ping;
-    if (peer == NULL || !ensure_connection(peer, to, q->is_ping)) {
+    if (!q->is_ping)
+        p->counts.requests++;
+    if (!is_full)
+        peer = find_peer(p, to->node);
+    if (peer == NULL) {
+        complete(p, q, ERR_UNAVAILABLE, 0, NULL);
+        return;
+    }
+    if (!ensure_connection(peer, to, q->is_ping)) {
         fail_request(p, q, peer);
         return;
     }
     mark = peer->out.len;
     proxy_write_request(&peer->out, number_of(p, q), request);
-    if (peer->out.failed) {
+    if (peer->out.failed) { /* The buffer is full. Remove the partial request. */
         peer->out.len = mark;
         peer->out.failed = false;
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
@@ -472,6 +527,7 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
 
 /* ── timeouts ── */
 
+/* Fails the requests that have timed out. If the peer has sent nothing since one of them, the connection is broken. */
 static void expire_requests(struct peer *peer)
 {
     while (!list_is_empty(&peer->pending)) {
@@ -480,8 +536,10 @@ static void expire_requests(struct peer *peer)
             return;
         if (peer->received_ms < q->sent_ms) {
             peer->is_host_silent = peer->state == PEER_CONNECTING;
-            fail_peer(peer, peer->state == PEER_CONNECTING ? "timeout while connecting to the peer"
-                                                           : "timeout while waiting for the peer's reply");
+            if (peer->state == PEER_CONNECTING)
+                fail_peer(peer, "timeout while connecting to the peer");
+            else
+                fail_peer(peer, "timeout while waiting for the peer's reply");
             return;
         }
         complete(peer->peers, q, ERR_UNAVAILABLE, 0, NULL);
@@ -498,25 +556,37 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     run_callbacks(p);
 }
 
+/* Makes the timer fire at `deadline_ms`, unless it is already set for that time or an earlier one. */
+static void arm_timer(struct peer_pool *p, uint64_t deadline_ms)
+{
+    uint64_t wait_ms = 0;
+
+    if (p->timer_ms != 0 && p->timer_ms <= deadline_ms)
+        return;
+    if (deadline_ms > now_ms(p))
+        wait_ms = deadline_ms - now_ms(p);
+    ev_timer_stop(p->options.loop, &p->timer);
+    ev_timer_set(&p->timer, (double)wait_ms / 1e3, 0.);
+    ev_timer_start(p->options.loop, &p->timer);
+    p->timer_ms = deadline_ms;
+}
+
 void peers_flush(struct peers *peers)
 {
     struct peer_pool *p = pool_of(peers);
     uint64_t next_ms = UINT64_MAX;
 
     LIST_FOR_EACH (struct peer, peer, &p->peers, link) {
-        if (peer->state == PEER_OPEN && peer->out.len > 0 && (peer->io.events & EV_WRITE) == 0)
+        bool waits_for_socket = (peer->io.events & EV_WRITE) != 0;
+        if (peer->state == PEER_OPEN && peer->out.len > 0 && !waits_for_socket)
             send_output(peer);
         if (!list_is_empty(&peer->pending)) {
-            uint64_t first_ms = CONTAINER_OF(peer->pending.next, struct peer_call, link)->deadline_ms;
-            next_ms = first_ms < next_ms ? first_ms : next_ms;
+            const struct peer_call *oldest = CONTAINER_OF(peer->pending.next, struct peer_call, link);
+            next_ms = MIN(next_ms, oldest->deadline_ms);
         }
     }
-    if (next_ms == UINT64_MAX || (p->timer_ms != 0 && p->timer_ms <= next_ms))
-        return;
-    ev_timer_stop(p->options.loop, &p->timer);
-    ev_timer_set(&p->timer, next_ms > now_ms(p) ? (double)(next_ms - now_ms(p)) / 1e3 : 0., 0.);
-    ev_timer_start(p->options.loop, &p->timer);
-    p->timer_ms = next_ms;
+    if (next_ms != UINT64_MAX)
+        arm_timer(p, next_ms);
 }
 
 /* ── lifecycle ── */

@@ -79,6 +79,8 @@ void node_snapshot_tick(struct local_node *n);
 void node_snapshot_stop(void *self);
 /* Raises or resolves the alerts about etcd and the other nodes. */
 void node_self_check(struct local_node *n);
+/* Returns why etcd is unusable. The result may point into `status`. */
+const char *node_outage_reason(const struct cluster_status *status);
 /* Emits the node's metrics. */
 void node_collect(const struct local_node *n, struct metric_sink *sink);
 

@@ -17,31 +17,37 @@
 #define PROBE_INTERVAL_MS 10000
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
-static void sort_key(const struct cluster_node *x, char out[HOST_NAME_SIZE + 1])
+static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
 {
-    (void)snprintf(out, HOST_NAME_SIZE + 1, "%d%s", !x->is_leader, x->name);
+    (void)snprintf(out, HOST_NAME_SIZE + 1, "%c%s", node->is_leader ? '0' : '1', node->name);
 }
 
 /* Finds the next live node after reporter.after and advances that cursor. Returns false if there is none. */
 static bool next_candidate(struct local_node *n, struct cluster_node *out)
 {
-    char key[HOST_NAME_SIZE + 1], first[HOST_NAME_SIZE + 1] = "";
-    struct cluster_node x;
-    for (const void *at = NULL; cluster_node_next(n->cluster, &at, &x);) {
-        sort_key(&x, key);
-        if (x.is_live && strcmp(key, n->reporter.after) > 0 && (first[0] == '\0' || strcmp(key, first) < 0)) {
-            strcpy(first, key);
-            *out = x;
+    char key[HOST_NAME_SIZE + 1];
+    char lowest_key[HOST_NAME_SIZE + 1] = "";
+    bool is_found = false;
+    struct cluster_node node;
+    const void *cursor = NULL;
+    while (cluster_node_next(n->cluster, &cursor, &node)) {
+        sort_key(&node, key);
+        if (!node.is_live || strcmp(key, n->reporter.after) <= 0)
+            continue;
+        if (!is_found || strcmp(key, lowest_key) < 0) {
+            strcpy(lowest_key, key);
+            *out = node;
+            is_found = true;
         }
     }
-    strcpy(n->reporter.after, first);
-    return first[0] != '\0';
+    strcpy(n->reporter.after, lowest_key);
+    return is_found;
 }
 
+/* A node that replies is the reporter, until the search starts over. After a failure, the search continues. */
 static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct local_node *n = arg;
-    (void)lease_ms, (void)text;
     n->reporter.is_probing = false;
     if (code != ERR_UNAVAILABLE) {
         n->reporter.after[0] = '\0';
@@ -49,72 +55,102 @@ static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *t
     }
 }
 
-static bool is_reporter(struct local_node *n)
+static void probe(struct local_node *n, const struct cluster_node *node)
 {
-    struct outage_reporter *s = &n->reporter;
-    struct cluster_node x = {.name = NULL};
-    if (s->is_self || s->is_probing || n->time->mono_ms < s->probe_ms)
-        return s->is_self;
-    if (!next_candidate(n, &x) || x.is_self) {
-        s->is_self = true;
-        return true;
-    }
     const struct peer_address to = {
-        .node = x.name, .address = x.address, .token = cluster_token_of(n->cluster, x.name)};
+        .node = node->name, .address = node->address, .token = cluster_token_of(n->cluster, node->name)};
     /* Deliberately invalid: the error reply proves that the node is alive. */
     const struct proxy_request q = {.service = "", .id = "", .status = CHECK_NONE};
-    s->is_probing = true;
+    n->reporter.is_probing = true;
     n->peers->vtable->request(n->peers, &to, &q, PROBE_TIMEOUT_MS, on_probe_reply, n);
-    return false;
 }
+
+/* Probes the next candidate if that is due. When none is left before this node, sets reporter.is_self. */
+static void advance_election(struct local_node *n)
+{
+    struct outage_reporter *reporter = &n->reporter;
+    struct cluster_node candidate = {.name = NULL};
+    if (reporter->is_self || reporter->is_probing || n->time->mono_ms < reporter->probe_ms)
+        return;
+    bool is_found = next_candidate(n, &candidate);
+    if (is_found && !candidate.is_self)
+        probe(n, &candidate);
+    else
+        reporter->is_self = true;
+}
+
+/* Raises the alert about an outage. Only the leader sends a cluster-wide alert, so the reporter marks it as its own. */
+static void report_outage(struct local_node *n, const struct cluster_status *status)
+{
+    advance_election(n);
+    const struct condition outage = {.subject = "etcd",
+                                     .severity = SEVERITY_CRITICAL,
+                                     .is_cluster_wide = !n->reporter.is_self,
+                                     .reason = node_outage_reason(status)};
+    alerting_report(n->late.alerting, &outage);
+}
+
+/* The following functions raise an alert, or resolve it by reporting it without a reason. */
 
 static void check_quota(struct local_node *n)
 {
-    struct cluster_member m;
-    char reason[SUBJECT_MAX] = "";
+    struct condition condition = {.subject = "etcd storage", .severity = SEVERITY_WARNING, .is_cluster_wide = true};
+    struct cluster_member member;
+    char reason[SUBJECT_MAX];
     uint64_t threshold = n->config->quota / 100 * CLUSTER_QUOTA_WARN_PERCENT;
-    for (size_t i = 0; reason[0] == '\0' && cluster_member_at(n->cluster, i, &m); i++) {
-        if ((uint64_t)m.db_bytes >= threshold) {
+    for (size_t i = 0; cluster_member_at(n->cluster, i, &member); i++) {
+        if ((uint64_t)member.db_bytes >= threshold) {
             snprintf(reason, sizeof(reason),
                      "%s has used %d %% of its quota and will reject writes at 100 %%; run `etcdctl defrag`",
-                     m.endpoint, CLUSTER_QUOTA_WARN_PERCENT);
+                     member.endpoint, CLUSTER_QUOTA_WARN_PERCENT);
+            condition.reason = reason;
+            break;
         }
     }
-    const struct condition x = {.subject = "etcd storage",
-                                .severity = SEVERITY_WARNING,
-                                .is_cluster_wide = true,
-                                .reason = reason[0] != '\0' ? reason : NULL};
-    alerting_report(n->late.alerting, &x);
+    alerting_report(n->late.alerting, &condition);
+}
+
+static void check_partition(struct local_node *n, const struct cluster_status *status)
+{
+    char subject[SUBJECT_MAX];
+    snprintf(subject, sizeof(subject), "health checks of node %.64s", n->name);
+    struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING};
+    if (status->partition[0] != '\0')
+        condition.reason = status->partition;
+    alerting_report(n->late.alerting, &condition);
+}
+
+static void check_nodes(struct local_node *n)
+{
+    char subject[SUBJECT_MAX];
+    struct cluster_node node;
+    const void *cursor = NULL;
+    while (cluster_node_next(n->cluster, &cursor, &node)) {
+        snprintf(subject, sizeof(subject), "node %s", node.name);
+        struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true};
+        if (!node.is_live)
+            condition.reason = "the node left the cluster or its etcd session expired";
+        alerting_report(n->late.alerting, &condition);
+    }
+}
+
+const char *node_outage_reason(const struct cluster_status *status)
+{
+    if (status->error[0] == '\0')
+        return "etcd is not responding";
+    return status->error;
 }
 
 void node_self_check(struct local_node *n)
 {
-    const struct cluster *c = n->cluster;
-    struct cluster_status st;
-    struct cluster_node node;
-    char subject[SUBJECT_MAX];
-    cluster_status(c, &st);
-    snprintf(subject, sizeof(subject), "health checks of node %.64s", n->name);
-    const struct condition partition = {
-        .subject = subject, .severity = SEVERITY_WARNING, .reason = st.partition[0] != '\0' ? st.partition : NULL};
-    alerting_report(n->late.alerting, &partition);
-    if (st.is_stale || st.is_full) {
-        const struct condition lost = {.subject = "etcd",
-                                       .severity = SEVERITY_CRITICAL,
-                                       .is_cluster_wide = !is_reporter(n),
-                                       .reason = st.error[0] != '\0' ? st.error : "etcd is not responding"};
-        alerting_report(n->late.alerting, &lost);
+    struct cluster_status status;
+    cluster_status(n->cluster, &status);
+    check_partition(n, &status);
+    if (status.is_stale || status.is_full) {
+        report_outage(n, &status);
         return;
     }
     alerting_report(n->late.alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
-    for (const void *at = NULL; cluster_node_next(c, &at, &node);) {
-        snprintf(subject, sizeof(subject), "node %s", node.name);
-        const struct condition x = {.subject = subject,
-                                    .severity = SEVERITY_WARNING,
-                                    .is_cluster_wide = true,
-                                    .reason =
-                                        node.is_live ? NULL : "the node left the cluster or its etcd session expired"};
-        alerting_report(n->late.alerting, &x);
-    }
+    check_nodes(n);
     check_quota(n);
 }

@@ -13,6 +13,8 @@
 #include <string.h>
 
 #define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
+#define MALFORMED        "malformed response from etcd"
+#define CANCELLED        "etcd canceled the watch"
 
 struct etcd_watcher {
     struct etcd_rpc *rpc;
@@ -20,21 +22,20 @@ struct etcd_watcher {
     int64_t next; /* First revision that has not been delivered yet. */
 };
 
+/* Starts a call, or fails it with `code` if that is not 0. `code` is the result of encoding the message. */
 static void start_call(const struct etcd_caller *k, int code, struct etcd_bytes message,
                        const struct etcd_rpc_options *o)
 {
-    if (code == 0 && etcd_rpc_start(k, message, o) == NULL)
-        code = ERR_NOMEM;
     if (code != 0)
         etcd_rpc_reject(k, code);
+    else if (etcd_rpc_start(k, message, o) == NULL)
+        etcd_rpc_reject(k, ERR_NOMEM);
 }
 
 static struct etcd_client *client_of(struct etcd *e)
 {
     return (struct etcd_client *)e;
 }
-
-#define MALFORMED "malformed response from etcd"
 
 /* Maps a decoding error to ERR_UNAVAILABLE, because the outcome of the request is unknown. */
 static int check_decoded(int code, const char **reason)
@@ -106,10 +107,10 @@ static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, 
 
 static void finish_lease(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
-    struct etcd_lease l = {.id = k->lease};
+    struct etcd_lease lease = {.id = k->lease};
     if (code == 0)
-        code = check_decoded(etcd_decode_lease(&k->client->in, response, &l), &reason);
-    ((etcd_lease_done *)k->done)(k->arg, code, reason, l.id, code == 0 ? l.ttl_s : 0);
+        code = check_decoded(etcd_decode_lease(&k->client->in, response, &lease), &reason);
+    ((etcd_lease_done *)k->done)(k->arg, code, reason, lease.id, lease.ttl_s);
 }
 
 static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
@@ -153,7 +154,9 @@ static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd
 static const char *without_endpoint(const char *reason, const char *endpoint)
 {
     size_t len = strlen(endpoint);
-    return strncmp(reason, endpoint, len) == 0 && strncmp(reason + len, ": ", 2) == 0 ? reason + len + 2 : reason;
+    if (strncmp(reason, endpoint, len) != 0 || strncmp(reason + len, ": ", strlen(": ")) != 0)
+        return reason;
+    return reason + len + strlen(": ");
 }
 
 static void finish_status(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
@@ -161,21 +164,26 @@ static void finish_status(const struct etcd_caller *k, int code, const char *rea
     struct etcd_status s = {.endpoint = NULL};
     if (code == 0)
         code = check_decoded(etcd_decode_status(&k->client->in, response, &s), &reason);
+    etcd_status_done *done = (etcd_status_done *)k->done;
     s.endpoint = k->endpoint;
-    if (s.endpoint != NULL)
-        reason = without_endpoint(reason, s.endpoint);
-    ((etcd_status_done *)k->done)(k->arg, code, reason, s.endpoint != NULL ? &s : NULL);
+    if (s.endpoint == NULL) /* There is no such member. */
+        done(k->arg, code, reason, NULL);
+    else
+        done(k->arg, code, without_endpoint(reason, s.endpoint), &s);
 }
 
 static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_status_done *done, void *arg)
 {
     static const struct etcd_method method = {.path = "/etcdserverpb.Maintenance/Status", .finish = finish_status};
     struct etcd_client *c = client_of(e);
-    struct etcd_endpoint *p = endpoint < c->n_endpoints ? &c->endpoints[endpoint] : NULL;
     struct etcd_caller k = {.client = c, .method = &method, .done = (void (*)(void))done, .arg = arg};
-    if (p != NULL)
-        k.endpoint = p->text;
-    int code = p == NULL ? ERR_BADARG : etcd_endpoint_connect(p);
+    if (endpoint >= c->n_endpoints) {
+        etcd_rpc_reject(&k, ERR_BADARG);
+        return;
+    }
+    struct etcd_endpoint *p = &c->endpoints[endpoint];
+    k.endpoint = p->text;
+    int code = etcd_endpoint_connect(p);
     start_call(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
 }
 
@@ -187,7 +195,10 @@ static void finish_watch(const struct etcd_caller *k, int code, const char *reas
     struct etcd_watch_handler handler = w->handler;
     free(w);
     k->client->was_watch_too_large = code == ERR_NOMEM;
-    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? reason : "etcd canceled the watch");
+    if (code == 0) /* A watch has no successful end. */
+        handler.ended(handler.arg, ERR_UNAVAILABLE, CANCELLED);
+    else
+        handler.ended(handler.arg, code, reason);
 }
 
 static void end_watch(const struct etcd_caller *k, int code, const char *reason)
@@ -197,19 +208,25 @@ static void end_watch(const struct etcd_caller *k, int code, const char *reason)
     finish_watch(k, code, reason, (struct etcd_bytes){0});
 }
 
+/* Ends a watch that etcd has cancelled, or restarts it if a new authentication token may help. */
 static void on_watch_cancelled(const struct etcd_caller *k, const struct etcd_watch_response *update)
 {
     struct etcd_watcher *w = k->arg;
-    char reason[ERR_TEXT_MAX];
+    char reason[ERR_TEXT_MAX] = CANCELLED;
     bool is_denied = strstr(update->reason, "permission denied") != NULL || etcd_is_auth_error(GRPC_OK, update->reason);
-    if (is_denied && k->client->user != NULL && etcd_rpc_reauthenticate(w->rpc))
-        return;
-    if (update->compacted != 0)
+    if (is_denied && k->client->user != NULL) {
+        if (etcd_rpc_reauthenticate(w->rpc))
+            return;
+    }
+    if (update->compacted != 0) {
         snprintf(reason, sizeof(reason), "revision %lld is compacted; the oldest available is %lld", (long long)w->next,
                  (long long)update->compacted);
-    else
-        snprintf(reason, sizeof(reason), "%s", update->reason[0] != '\0' ? update->reason : "etcd canceled the watch");
-    end_watch(k, update->compacted != 0 ? ERR_NOTFOUND : is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, reason);
+        end_watch(k, ERR_NOTFOUND, reason);
+        return;
+    }
+    if (update->reason[0] != '\0')
+        snprintf(reason, sizeof(reason), "%s", update->reason);
+    end_watch(k, is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, reason);
 }
 
 static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes message)
@@ -225,6 +242,7 @@ static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes mess
         return;
     }
     etcd_rpc_established(w->rpc);
+    /* Skip the events before `next`, which call_watch has requested in addition. */
     while (update.n > 0 && update.events[0].kv.mod_revision < w->next) {
         update.events++;
         update.n--;
@@ -250,8 +268,10 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
     if (w == NULL)
         return NULL;
     *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
-    /* The earlier revision may be the one that exceeded the buffer, in which case every watch would fail again. */
-    request.from -= request.from > 1 && !k.client->was_watch_too_large;
+    /* Starting one revision early makes etcd report a compaction that has discarded deletes (docs/design/cluster.md).
+     * But that revision may be the one that exceeded the buffer, in which case every watch would fail again. */
+    if (request.from > 1 && !k.client->was_watch_too_large)
+        request.from--;
     k.client->was_watch_too_large = false;
     if (etcd_encode_watch(&k.client->out, &request, &message) == 0)
         w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_TIMEOUT_MS});

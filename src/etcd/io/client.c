@@ -17,12 +17,14 @@
 
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 
 #define CONNECT_MS     2000
 #define STAGGER_MS     300
 #define NO_LEADER_MS   2500
 #define BACKOFF_MIN_MS 100
 #define BACKOFF_MAX_MS 2000
+#define DOUBLINGS_MAX  5           /* Enough to reach BACKOFF_MAX_MS. */
 #define BUFFERED_MAX   (64u << 20) /* Maximum bytes buffered for incomplete responses. */
 
 /* ── member selection ── */
@@ -48,14 +50,16 @@ static void use_endpoint(struct etcd_client *c, struct etcd_endpoint *p)
 /* Selects a connected member, or starts connecting to one more. */
 static void select_endpoint(struct etcd_client *c)
 {
-    uint64_t now_ms = clock_mono_ms(), next_ms = UINT64_MAX;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t next_ms = UINT64_MAX; /* When to call this function again. */
     for (size_t i = 0; i < c->n_endpoints; i++) {
         struct etcd_endpoint *p = &c->endpoints[(c->first + i) % c->n_endpoints];
         if (p->retry_ms > now_ms) {
-            next_ms = p->retry_ms < next_ms ? p->retry_ms : next_ms;
+            next_ms = MIN(next_ms, p->retry_ms);
         } else if (p->grpc == NULL) {
-            uint64_t other_ms = now_ms + (etcd_endpoint_connect(p) == 0 ? STAGGER_MS : BACKOFF_MAX_MS);
-            next_ms = other_ms < next_ms ? other_ms : next_ms;
+            int rc = etcd_endpoint_connect(p);
+            uint32_t wait_ms = rc == 0 ? STAGGER_MS : BACKOFF_MAX_MS;
+            next_ms = MIN(next_ms, now_ms + wait_ms);
             break;
         } else if (grpc_is_ready(p->grpc)) {
             use_endpoint(c, p);
@@ -84,8 +88,8 @@ static void on_dispatch(struct ev_loop *loop, ev_timer *timer, int events)
 static void back_off(struct etcd_endpoint *p, const char *reason)
 {
     struct etcd_client *c = p->client;
-    uint32_t delay_ms = BACKOFF_MIN_MS << (p->failures < 5 ? p->failures : 5);
-    delay_ms = delay_ms < BACKOFF_MAX_MS ? delay_ms : BACKOFF_MAX_MS;
+    uint32_t doubled_ms = BACKOFF_MIN_MS << MIN(p->failures, DOUBLINGS_MAX);
+    uint32_t delay_ms = MIN(doubled_ms, BACKOFF_MAX_MS);
     p->failures++;
     p->retry_ms = clock_mono_ms() + delay_ms / 2 + rng_below(&c->rng, delay_ms / 2 + 1);
     snprintf(c->last_error, sizeof(c->last_error), "%.100s: %s", p->text, reason);
@@ -139,7 +143,10 @@ void etcd_endpoint_succeeded(struct etcd_endpoint *p)
 void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason)
 {
     struct etcd_client *c = p->client;
-    if (p != c->current || c->n_endpoints == 1 || clock_mono_ms() - p->healthy_ms < NO_LEADER_MS)
+    if (p != c->current || c->n_endpoints == 1)
+        return;
+    bool may_be_election = clock_mono_ms() - p->healthy_ms < NO_LEADER_MS;
+    if (may_be_election)
         return;
     back_off(p, reason);
     etcd_rpc_fail_over(p, reason);
@@ -148,65 +155,115 @@ void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason)
 
 /* ── lifecycle ── */
 
-/* Parses an endpoint such as "https://etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
-static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
+/* Advances `*text` past "http://" or "https://", if present. Returns ERR_BADARG if the scheme contradicts `has_tls`. */
+static int skip_scheme(const char **text, bool has_tls, struct err *e)
 {
-    char rest[8] = "", end = '\0';
-    unsigned port = ETCD_PORT;
-    const char *at = text;
-    bool is_https = strncmp(at, "https://", 8) == 0;
-    if (is_https || strncmp(at, "http://", 7) == 0) {
-        if (is_https != has_tls)
-            return err_set(e, ERR_BADARG, "endpoint %s: %s", text,
-                           has_tls ? "uses http://, but TLS is configured"
-                                   : "uses https://, but TLS is not configured");
-        at += is_https ? 8 : 7;
+    if (strncmp(*text, "https://", strlen("https://")) == 0) {
+        if (!has_tls)
+            return err_set(e, ERR_BADARG, "endpoint %s: uses https://, but TLS is not configured", *text);
+        *text += strlen("https://");
+    } else if (strncmp(*text, "http://", strlen("http://")) == 0) {
+        if (has_tls)
+            return err_set(e, ERR_BADARG, "endpoint %s: uses http://, but TLS is configured", *text);
+        *text += strlen("http://");
     }
-    int n = at[0] == '[' ? sscanf(at, "[%255[0-9a-fA-F:.]]%7s", p->host, rest)
-                         : sscanf(at, "%255[^][:/ ]%7s", p->host, rest);
-    if (n < 1 || (n == 2 && (sscanf(rest, ":%5u%c", &port, &end) != 1 || port == 0 || port > 65535)))
-        return err_set(e, ERR_BADARG, "invalid endpoint %s: expected host or host:port", text);
-    p->port = (uint16_t)port;
-    snprintf(p->text, sizeof(p->text), at[0] == '[' ? "[%s]:%u" : "%s:%u", p->host, port);
     return 0;
 }
 
-static int copy_string(const char *from, char **to, struct err *e)
+/* Parses what follows the host: ":PORT", or nothing for the default port. Returns false if it is invalid. */
+static bool parse_port(const char *text, uint16_t *out)
 {
-    *to = from != NULL ? strdup(from) : NULL;
-    return from == NULL || *to != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    unsigned port = ETCD_PORT;
+    char trailing;
+    if (text[0] != '\0' && sscanf(text, ":%5u%c", &port, &trailing) != 1)
+        return false;
+    *out = (uint16_t)port;
+    return port > 0 && port <= UINT16_MAX;
+}
+
+/* Parses an endpoint such as "https://etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
+static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
+{
+    const char *authority = text;
+    int rc = skip_scheme(&authority, has_tls, e);
+    if (rc != 0)
+        return rc;
+    char after_host[8] = "";
+    bool is_ipv6 = authority[0] == '[';
+    int n_fields;
+    if (is_ipv6)
+        n_fields = sscanf(authority, "[%255[0-9a-fA-F:.]]%7s", p->host, after_host);
+    else
+        n_fields = sscanf(authority, "%255[^][:/ ]%7s", p->host, after_host);
+    if (n_fields < 1 || !parse_port(after_host, &p->port))
+        return err_set(e, ERR_BADARG, "invalid endpoint %s: expected host or host:port", text);
+    if (is_ipv6)
+        snprintf(p->text, sizeof(p->text), "[%s]:%u", p->host, p->port);
+    else
+        snprintf(p->text, sizeof(p->text), "%s:%u", p->host, p->port);
+    return 0;
+}
+
+static int create_endpoints(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
+{
+    c->endpoints = calloc(o->n_endpoints, sizeof(*c->endpoints));
+    if (c->endpoints == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    c->n_endpoints = o->n_endpoints;
+    for (size_t i = 0; i < o->n_endpoints; i++) {
+        c->endpoints[i].client = c;
+        int rc = parse_endpoint(o->endpoints[i], o->tls != NULL, &c->endpoints[i], e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Returns 0 or ERR_NOMEM. */
+static int copy_strings(struct etcd_client *c, const struct etcd_client_options *o)
+{
+    if (o->user != NULL) {
+        c->user = strdup(o->user);
+        c->password = strdup(o->password);
+        if (c->user == NULL || c->password == NULL)
+            return ERR_NOMEM;
+    }
+    if (o->server_name != NULL) {
+        c->server_name = strdup(o->server_name);
+        if (c->server_name == NULL)
+            return ERR_NOMEM;
+    }
+    return 0;
 }
 
 static int apply_options(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
 {
-    int rc = o->n_endpoints > 0 ? 0 : err_set(e, ERR_BADARG, "no etcd endpoint is configured");
-    if (rc == 0 && (o->user == NULL) != (o->password == NULL))
-        rc = err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
-    if (rc == 0)
-        rc = copy_string(o->user, &c->user, e);
-    if (rc == 0)
-        rc = copy_string(o->password, &c->password, e);
-    if (rc == 0)
-        rc = copy_string(o->server_name, &c->server_name, e);
-    if (rc == 0 && o->tls != NULL)
-        rc = tls_new(o->tls, &c->tls, e);
-    if (rc == 0 && (c->endpoints = calloc(o->n_endpoints, sizeof(*c->endpoints))) == NULL)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    for (size_t i = 0; rc == 0 && i < o->n_endpoints; i++) {
-        c->endpoints[i].client = c;
-        c->n_endpoints = i + 1;
-        rc = parse_endpoint(o->endpoints[i], o->tls != NULL, &c->endpoints[i], e);
+    if (o->n_endpoints == 0)
+        return err_set(e, ERR_BADARG, "no etcd endpoint is configured");
+    bool has_user = o->user != NULL;
+    bool has_password = o->password != NULL;
+    if (has_user != has_password)
+        return err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
+    if (copy_strings(c, o) != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    if (o->tls != NULL) {
+        int rc = tls_new(o->tls, &c->tls, e);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return create_endpoints(c, o, e);
 }
 
+/* Runs the callbacks of the calls that could not be started. */
 static void on_reject(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_client *c = timer->data;
     size_t n = c->n_rejected; /* The callbacks may append more entries, which the next run handles. */
     for (size_t i = 0; i < n; i++) {
         struct etcd_rejection r = c->rejected[i];
-        int code = r.code == ERR_NOMEM ? ERR_UNAVAILABLE : r.code;
+        int code = r.code;
+        if (code == ERR_NOMEM) /* To the caller, that would mean that the response was too large. */
+            code = ERR_UNAVAILABLE;
         r.caller.method->finish(&r.caller, code, err_string(r.code), (struct etcd_bytes){0});
     }
     c->n_rejected -= n;
@@ -225,7 +282,8 @@ int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, stru
     list_init(&c->sent);
     ev_timer_init(&c->dispatch, on_dispatch, 0., 0.);
     ev_timer_init(&c->reject, on_reject, 0., 0.);
-    c->dispatch.data = c->reject.data = c;
+    c->dispatch.data = c;
+    c->reject.data = c;
     int rc = apply_options(c, o, e);
     if (rc != 0) {
         etcd_client_free(&c->etcd);

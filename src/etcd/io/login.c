@@ -35,6 +35,7 @@ bool etcd_is_auth_error(int status, const char *reason)
            strstr(reason, "revision of auth store is old") != NULL || strstr(reason, "user name is empty") != NULL;
 }
 
+/* Stores the token, or fails the waiting calls if etcd has rejected the login. Without a token, schedules a retry. */
 static void finish(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_client *c = k->client;
@@ -42,8 +43,8 @@ static void finish(const struct etcd_caller *k, int code, const char *reason, st
     c->is_logging_in = false;
     if (code == 0)
         code = etcd_decode_login(&c->in, response, &token);
-    bool is_needed = code == 0 || strstr(reason, "authentication is not enabled") == NULL;
-    if (code == 0 || !is_needed) {
+    bool is_disabled = code != 0 && strstr(reason, "authentication is not enabled") != NULL;
+    if (code == 0 || is_disabled) {
         c->token = strdup(token);
         c->token_serial++;
         etcd_rpc_send_waiting(c);
@@ -72,8 +73,10 @@ void etcd_login_begin(struct etcd_client *c)
         etcd_client_schedule(c, (uint32_t)(c->login_ms - now_ms));
         return;
     }
-    c->is_logging_in = etcd_encode_login(&c->out, c->user, c->password, &message) == 0 &&
-                       etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS}) != NULL;
-    if (!c->is_logging_in)
+    const struct etcd_rpc *rpc = NULL;
+    if (etcd_encode_login(&c->out, c->user, c->password, &message) == 0)
+        rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS});
+    c->is_logging_in = rpc != NULL;
+    if (!c->is_logging_in) /* Out of memory. */
         etcd_client_schedule(c, ETCD_RETRY_MS);
 }

@@ -9,11 +9,12 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "proto/etcd.pb-c.h"
 
 #define REQUEST_MAX (64 << 20)
 
-enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd's enum CompareTarget. */
+enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd'arena enum CompareTarget. */
 enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
@@ -28,24 +29,24 @@ static void pb_free(void *arena, void *p)
     /* Nothing to do: the arena is freed as a whole. */
 }
 
-static void *alloc_message(struct arena *s, const ProtobufCMessageDescriptor *type)
+static void *alloc_message(struct arena *arena, const ProtobufCMessageDescriptor *type)
 {
-    void *m = arena_alloc(s, type->sizeof_message);
+    void *m = arena_alloc(arena, type->sizeof_message);
     if (m != NULL)
         protobuf_c_message_init(type, m);
     return m;
 }
 
 /* Allocates at least one element, so that NULL always means out of memory. */
-static void *alloc_array(struct arena *s, size_t n, size_t size)
+static void *alloc_array(struct arena *arena, size_t n, size_t size)
 {
-    return arena_alloc(s, (n > 0 ? n : 1) * size);
+    return arena_alloc(arena, MAX(n, 1) * size);
 }
 
-static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *out)
+static int pack(struct arena *arena, const ProtobufCMessage *m, struct etcd_bytes *out)
 {
     size_t len = protobuf_c_message_get_packed_size(m);
-    uint8_t *data = alloc_array(s, len, 1);
+    uint8_t *data = alloc_array(arena, len, 1);
     if (data == NULL)
         return ERR_NOMEM;
     *out = (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
@@ -56,14 +57,15 @@ static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *o
  * puts expand 40 times, but there are few of them. */
 static size_t unpacked_max(size_t len)
 {
-    size_t small_limit = 16384 + 64 * len, large_limit = (64 << 20) + 4 * len;
-    return small_limit < large_limit ? small_limit : large_limit;
+    size_t small_limit = 16384 + 64 * len;
+    size_t large_limit = (64 << 20) + 4 * len;
+    return MIN(small_limit, large_limit);
 }
 
-static void *unpack(struct arena *s, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
+static void *unpack(struct arena *arena, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
 {
-    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = s};
-    arena_reset(s, unpacked_max(in.len));
+    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = arena};
+    arena_reset(arena, unpacked_max(in.len));
     return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
 }
 
@@ -77,7 +79,8 @@ static ProtobufCBinaryData bytes_of(const char *data, size_t len)
 static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
 {
     m->key = bytes_of(r->key, r->key_len);
-    m->range_end = bytes_of(r->end, r->end != NULL ? r->end_len : 0);
+    if (r->end != NULL)
+        m->range_end = bytes_of(r->end, r->end_len);
     m->revision = r->revision;
     m->limit = r->limit;
     m->min_mod_revision = r->min_mod_revision;
@@ -86,12 +89,12 @@ static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
     m->count_only = r->count_only;
 }
 
-int etcd_encode_range(struct arena *s, const struct etcd_range *r, struct etcd_bytes *out)
+int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct etcd_bytes *out)
 {
     Pb__RangeRequest m = PB__RANGE_REQUEST__INIT;
-    arena_reset(s, REQUEST_MAX);
+    arena_reset(arena, REQUEST_MAX);
     fill_range(&m, r);
-    return pack(s, &m.base, out);
+    return pack(arena, &m.base, out);
 }
 
 static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
@@ -116,17 +119,19 @@ static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
     }
 }
 
-static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
+static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
 
-static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
+/* `depth` is 0 in the outer transaction. Only that one may contain others. */
+static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
 {
-    Pb__RequestOp *m = *out = alloc_message(s, &pb__request_op__descriptor);
+    Pb__RequestOp *m = alloc_message(arena, &pb__request_op__descriptor);
     if (m == NULL)
         return ERR_NOMEM;
+    *out = m;
     switch (op->type) {
     case ETCD_PUT:
         m->request_case = PB__REQUEST_OP__REQUEST_PUT;
-        m->put = alloc_message(s, &pb__put_request__descriptor);
+        m->put = alloc_message(arena, &pb__put_request__descriptor);
         if (m->put == NULL)
             return ERR_NOMEM;
         m->put->key = bytes_of(op->key, op->key_len);
@@ -135,14 +140,14 @@ static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb
         return 0;
     case ETCD_DELETE:
         m->request_case = PB__REQUEST_OP__REQUEST_DELETE_RANGE;
-        m->delete_range = alloc_message(s, &pb__delete_request__descriptor);
+        m->delete_range = alloc_message(arena, &pb__delete_request__descriptor);
         if (m->delete_range == NULL)
             return ERR_NOMEM;
         m->delete_range->key = bytes_of(op->key, op->key_len);
         return 0;
     case ETCD_GET:
         m->request_case = PB__REQUEST_OP__REQUEST_RANGE;
-        m->range = alloc_message(s, &pb__range_request__descriptor);
+        m->range = alloc_message(arena, &pb__range_request__descriptor);
         if (m->range == NULL)
             return ERR_NOMEM;
         fill_range(m->range, &(struct etcd_range){.key = op->key, .key_len = op->key_len});
@@ -150,26 +155,36 @@ static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb
     case ETCD_TXN:
         break;
     }
+    if (depth > 0)
+        return ERR_BADARG;
     m->request_case = PB__REQUEST_OP__REQUEST_TXN;
-    return depth > 0 ? ERR_BADARG : make_txn(s, op->txn, depth + 1, &m->txn);
+    return make_txn(arena, op->txn, depth + 1, &m->txn);
 }
 
-static int make_ops(struct arena *s, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
+static int make_ops(struct arena *arena, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
 {
-    *out = alloc_array(s, n, sizeof(**out));
-    int rc = *out != NULL ? 0 : ERR_NOMEM;
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        rc = make_op(s, &ops[i], depth, &(*out)[i]);
-    return rc;
+    *out = alloc_array(arena, n, sizeof(**out));
+    if (*out == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < n; i++) {
+        int rc = make_op(arena, &ops[i], depth, &(*out)[i]);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
-static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
+static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
 {
-    Pb__TxnRequest *m = *out = alloc_message(s, &pb__txn_request__descriptor);
-    if (m == NULL || (m->compare = alloc_array(s, t->n_compares, sizeof(*m->compare))) == NULL)
+    Pb__TxnRequest *m = alloc_message(arena, &pb__txn_request__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    *out = m;
+    m->compare = alloc_array(arena, t->n_compares, sizeof(*m->compare));
+    if (m->compare == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < t->n_compares; i++) {
-        m->compare[i] = alloc_message(s, &pb__compare__descriptor);
+        m->compare[i] = alloc_message(arena, &pb__compare__descriptor);
         if (m->compare[i] == NULL)
             return ERR_NOMEM;
         fill_compare(m->compare[i], &t->compares[i]);
@@ -177,66 +192,73 @@ static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, P
     m->n_compare = t->n_compares;
     m->n_success = t->n_then;
     m->n_failure = t->n_otherwise;
-    int rc = make_ops(s, t->then, t->n_then, depth, &m->success);
-    return rc != 0 ? rc : make_ops(s, t->otherwise, t->n_otherwise, depth, &m->failure);
+    int rc = make_ops(arena, t->then, t->n_then, depth, &m->success);
+    if (rc != 0)
+        return rc;
+    return make_ops(arena, t->otherwise, t->n_otherwise, depth, &m->failure);
 }
 
-int etcd_encode_txn(struct arena *s, const struct etcd_txn *t, struct etcd_bytes *out)
+int etcd_encode_txn(struct arena *arena, const struct etcd_txn *t, struct etcd_bytes *out)
 {
     Pb__TxnRequest *m;
-    arena_reset(s, REQUEST_MAX);
-    int rc = make_txn(s, t, 0, &m);
-    return rc != 0 ? rc : pack(s, &m->base, out);
+    arena_reset(arena, REQUEST_MAX);
+    int rc = make_txn(arena, t, 0, &m);
+    if (rc != 0)
+        return rc;
+    return pack(arena, &m->base, out);
 }
 
-int etcd_encode_compact(struct arena *s, int64_t revision, struct etcd_bytes *out)
+int etcd_encode_compact(struct arena *arena, int64_t revision, struct etcd_bytes *out)
 {
     Pb__CompactionRequest m = PB__COMPACTION_REQUEST__INIT;
-    arena_reset(s, REQUEST_MAX);
+    arena_reset(arena, REQUEST_MAX);
     m.revision = revision;
-    return pack(s, &m.base, out);
+    return pack(arena, &m.base, out);
 }
 
-int etcd_encode_watch(struct arena *s, const struct etcd_watch *w, struct etcd_bytes *out)
+int etcd_encode_watch(struct arena *arena, const struct etcd_watch *w, struct etcd_bytes *out)
 {
     Pb__WatchCreateRequest create = PB__WATCH_CREATE_REQUEST__INIT;
     Pb__WatchRequest m = PB__WATCH_REQUEST__INIT;
-    arena_reset(s, REQUEST_MAX);
+    arena_reset(arena, REQUEST_MAX);
     create.key = bytes_of(w->key, w->key_len);
-    create.range_end = bytes_of(w->end, w->end != NULL ? w->end_len : 0);
+    if (w->end != NULL)
+        create.range_end = bytes_of(w->end, w->end_len);
     create.start_revision = w->from;
     m.create_request = &create;
-    return pack(s, &m.base, out);
+    return pack(arena, &m.base, out);
 }
 
-int etcd_encode_grant(struct arena *s, int64_t ttl_s, struct etcd_bytes *out)
+int etcd_encode_grant(struct arena *arena, int64_t ttl_s, struct etcd_bytes *out)
 {
     Pb__LeaseGrantRequest m = PB__LEASE_GRANT_REQUEST__INIT;
-    arena_reset(s, REQUEST_MAX);
+    arena_reset(arena, REQUEST_MAX);
     m.ttl = ttl_s;
-    return pack(s, &m.base, out);
+    return pack(arena, &m.base, out);
 }
 
-int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out)
+int etcd_encode_lease(struct arena *arena, int64_t lease, struct etcd_bytes *out)
 {
     Pb__LeaseRequest m = PB__LEASE_REQUEST__INIT;
-    arena_reset(s, REQUEST_MAX);
+    arena_reset(arena, REQUEST_MAX);
     m.id = lease;
-    return pack(s, &m.base, out);
+    return pack(arena, &m.base, out);
 }
 
-int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out)
+int etcd_encode_login(struct arena *arena, const char *user, const char *password, struct etcd_bytes *out)
 {
-    arena_reset(s, REQUEST_MAX);
-    Pb__AuthenticateRequest *m = alloc_message(s, &pb__authenticate_request__descriptor);
+    arena_reset(arena, REQUEST_MAX);
+    Pb__AuthenticateRequest *m = alloc_message(arena, &pb__authenticate_request__descriptor);
     if (m == NULL)
         return ERR_NOMEM;
     m->name = (char *)(uintptr_t)user;
     m->password = (char *)(uintptr_t)password;
-    return pack(s, &m->base, out);
+    return pack(arena, &m->base, out);
 }
 
-/* ── responses ── */
+/* ── responses ──
+ *
+ * A failed allocation counts as ERR_FORMAT, because the usual cause is a message that exceeds unpacked_max. */
 
 static struct etcd_header header_of(const Pb__Header *h)
 {
@@ -248,7 +270,9 @@ static struct etcd_header header_of(const Pb__Header *h)
 /* protobuf-c represents an empty field as NULL, which memcpy and memchr do not accept even with a length of 0. */
 static const char *text_of(ProtobufCBinaryData bytes)
 {
-    return bytes.data != NULL ? (const char *)bytes.data : "";
+    if (bytes.data == NULL)
+        return "";
+    return (const char *)bytes.data;
 }
 
 static struct etcd_kv kv_of(const Pb__KeyValue *kv)
@@ -262,10 +286,12 @@ static struct etcd_kv kv_of(const Pb__KeyValue *kv)
                             .lease = kv->lease};
 }
 
-int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out)
+int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_range_result *out)
 {
-    const Pb__RangeResponse *m = unpack(s, &pb__range_response__descriptor, in);
-    struct etcd_kv *kvs = m != NULL ? alloc_array(s, m->n_kvs, sizeof(*kvs)) : NULL;
+    const Pb__RangeResponse *m = unpack(arena, &pb__range_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_kv *kvs = alloc_array(arena, m->n_kvs, sizeof(*kvs));
     if (kvs == NULL)
         return ERR_FORMAT;
     for (size_t i = 0; i < m->n_kvs; i++)
@@ -276,57 +302,77 @@ int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_r
 }
 
 /* Converts the result of an ETCD_GET operation, which has at most one key. */
-static int fill_get_result(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
+static int fill_get_result(struct arena *arena, const Pb__RangeResponse *m, struct etcd_op_result *out)
 {
-    struct etcd_kv *kv = m->n_kvs > 0 ? arena_alloc(s, sizeof(*kv)) : NULL;
-    if (kv != NULL)
-        *kv = kv_of(m->kvs[0]);
-    *out = (struct etcd_op_result){.type = ETCD_GET, .kv = kv};
-    return kv != NULL || m->n_kvs == 0 ? 0 : ERR_FORMAT;
+    *out = (struct etcd_op_result){.type = ETCD_GET};
+    if (m->n_kvs == 0)
+        return 0;
+    struct etcd_kv *kv = arena_alloc(arena, sizeof(*kv));
+    if (kv == NULL)
+        return ERR_FORMAT;
+    *kv = kv_of(m->kvs[0]);
+    out->kv = kv;
+    return 0;
 }
 
-static int fill_plain(struct arena *s, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
+/* Converts the result of an operation that is not a transaction. `range` is NULL unless it is an ETCD_GET. */
+static int fill_plain(struct arena *arena, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
 {
     if (range != NULL)
-        return fill_get_result(s, range, out);
+        return fill_get_result(arena, range, out);
     *out = (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
     return 0;
 }
 
-static int fill_inner(struct arena *s, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
+/* Converts the result of a nested transaction. */
+static int fill_inner(struct arena *arena, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
 {
-    struct etcd_txn_result *txn = arena_alloc(s, sizeof(*txn));
-    struct etcd_op_result *ops = alloc_array(s, m->n_responses, sizeof(*ops));
-    int rc = txn != NULL && ops != NULL ? 0 : ERR_FORMAT;
-    for (size_t i = 0; rc == 0 && i < m->n_responses; i++)
-        rc = fill_plain(s, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
-    if (rc == 0)
-        *txn = (struct etcd_txn_result){
-            .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
-    *out = (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
-    return rc;
-}
-
-int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out)
-{
-    const Pb__TxnResponse *m = unpack(s, &pb__txn_response__descriptor, in);
-    struct etcd_op_result *ops = m != NULL ? alloc_array(s, m->n_responses, sizeof(*ops)) : NULL;
-    int rc = ops != NULL ? 0 : ERR_FORMAT;
-    for (size_t i = 0; rc == 0 && i < m->n_responses; i++) {
-        const Pb__ResponseOp *op = m->responses[i];
-        rc = op->txn != NULL ? fill_inner(s, op->txn, &ops[i])
-                             : fill_plain(s, op->range, op->delete_range != NULL, &ops[i]);
+    struct etcd_txn_result *txn = arena_alloc(arena, sizeof(*txn));
+    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
+    if (txn == NULL || ops == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_responses; i++) {
+        int rc = fill_plain(arena, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
+        if (rc != 0)
+            return rc;
     }
-    if (rc == 0)
-        *out = (struct etcd_txn_result){
-            .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
-    return rc;
+    *txn = (struct etcd_txn_result){
+        .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    *out = (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
+    return 0;
 }
 
-int etcd_decode_watch(struct arena *s, struct etcd_bytes in, struct etcd_watch_response *out)
+static int fill_result(struct arena *arena, const Pb__ResponseOp *op, struct etcd_op_result *out)
 {
-    const Pb__WatchResponse *m = unpack(s, &pb__watch_response__descriptor, in);
-    struct etcd_event *events = m != NULL ? alloc_array(s, m->n_events, sizeof(*events)) : NULL;
+    if (op->txn != NULL)
+        return fill_inner(arena, op->txn, out);
+    return fill_plain(arena, op->range, op->delete_range != NULL, out);
+}
+
+int etcd_decode_txn(struct arena *arena, struct etcd_bytes in, struct etcd_txn_result *out)
+{
+    const Pb__TxnResponse *m = unpack(arena, &pb__txn_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
+    if (ops == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_responses; i++) {
+        int rc = fill_result(arena, m->responses[i], &ops[i]);
+        if (rc != 0)
+            return rc;
+    }
+    *out = (struct etcd_txn_result){
+        .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    return 0;
+}
+
+int etcd_decode_watch(struct arena *arena, struct etcd_bytes in, struct etcd_watch_response *out)
+{
+    const Pb__WatchResponse *m = unpack(arena, &pb__watch_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_event *events = alloc_array(arena, m->n_events, sizeof(*events));
     if (events == NULL)
         return ERR_FORMAT;
     for (size_t i = 0; i < m->n_events; i++) {
@@ -343,18 +389,18 @@ int etcd_decode_watch(struct arena *s, struct etcd_bytes in, struct etcd_watch_r
     return 0;
 }
 
-int etcd_decode_lease(struct arena *s, struct etcd_bytes in, struct etcd_lease *out)
+int etcd_decode_lease(struct arena *arena, struct etcd_bytes in, struct etcd_lease *out)
 {
-    const Pb__LeaseResponse *m = unpack(s, &pb__lease_response__descriptor, in);
+    const Pb__LeaseResponse *m = unpack(arena, &pb__lease_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
     *out = (struct etcd_lease){.id = m->id, .ttl_s = m->ttl};
     return 0;
 }
 
-int etcd_decode_status(struct arena *s, struct etcd_bytes in, struct etcd_status *out)
+int etcd_decode_status(struct arena *arena, struct etcd_bytes in, struct etcd_status *out)
 {
-    const Pb__StatusResponse *m = unpack(s, &pb__status_response__descriptor, in);
+    const Pb__StatusResponse *m = unpack(arena, &pb__status_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
     *out = (struct etcd_status){.header = header_of(m->header),
@@ -368,9 +414,9 @@ int etcd_decode_status(struct arena *s, struct etcd_bytes in, struct etcd_status
     return 0;
 }
 
-int etcd_decode_login(struct arena *s, struct etcd_bytes in, const char **token)
+int etcd_decode_login(struct arena *arena, struct etcd_bytes in, const char **token)
 {
-    const Pb__AuthenticateResponse *m = unpack(s, &pb__authenticate_response__descriptor, in);
+    const Pb__AuthenticateResponse *m = unpack(arena, &pb__authenticate_response__descriptor, in);
     if (m == NULL)
         return ERR_FORMAT;
     *token = m->token;

@@ -19,14 +19,14 @@ struct etcd_bytes {
 };
 
 /* The encoders return 0, ERR_NOMEM, or ERR_BADARG if transactions are nested more than one level deep. */
-int etcd_encode_range(struct arena *s, const struct etcd_range *r, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_txn(struct arena *s, const struct etcd_txn *t, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_compact(struct arena *s, int64_t revision, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_watch(struct arena *s, const struct etcd_watch *w, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_grant(struct arena *s, int64_t ttl_s, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_txn(struct arena *arena, const struct etcd_txn *t, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_compact(struct arena *arena, int64_t revision, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_watch(struct arena *arena, const struct etcd_watch *w, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_grant(struct arena *arena, int64_t ttl_s, struct etcd_bytes *out) MUST_CHECK;
 /* For keepalive and revoke. */
-int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_lease(struct arena *arena, int64_t lease, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_login(struct arena *arena, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
 
 struct etcd_watch_response { /* One message of a watch stream. */
     struct etcd_header header;
@@ -42,12 +42,12 @@ struct etcd_lease {
 };
 
 /* The decoders return 0, ERR_FORMAT if the message is malformed, or ERR_NOMEM. */
-int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out) MUST_CHECK;
-int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out) MUST_CHECK;
-int etcd_decode_watch(struct arena *s, struct etcd_bytes in, struct etcd_watch_response *out) MUST_CHECK;
-int etcd_decode_lease(struct arena *s, struct etcd_bytes in, struct etcd_lease *out) MUST_CHECK;
-int etcd_decode_status(struct arena *s, struct etcd_bytes in,
+int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_range_result *out) MUST_CHECK;
+int etcd_decode_txn(struct arena *arena, struct etcd_bytes in, struct etcd_txn_result *out) MUST_CHECK;
+int etcd_decode_watch(struct arena *arena, struct etcd_bytes in, struct etcd_watch_response *out) MUST_CHECK;
+int etcd_decode_lease(struct arena *arena, struct etcd_bytes in, struct etcd_lease *out) MUST_CHECK;
+int etcd_decode_status(struct arena *arena, struct etcd_bytes in,
                        struct etcd_status *out) MUST_CHECK; /* Does not set out->endpoint. */
-int etcd_decode_login(struct arena *s, struct etcd_bytes in, const char **token) MUST_CHECK;
+int etcd_decode_login(struct arena *arena, struct etcd_bytes in, const char **token) MUST_CHECK;
 
 #endif

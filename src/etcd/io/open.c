@@ -11,12 +11,13 @@
 int etcd_load_credentials(const struct config_etcd *c, void **password, struct err *e)
 {
     char *text = NULL;
-    struct tls *t = NULL;
     int rc = password_load(c->password_file, "password_file", &text, e);
     *password = text;
-    if (rc == 0 && c->has_tls)
-        rc = tls_new(&(struct tls_files){.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file}, &t, e);
-    tls_free(t);
+    if (rc != 0 || !c->has_tls)
+        return rc;
+    struct tls *tls = NULL; /* It is only created to verify the files. */
+    rc = tls_new(&(struct tls_files){.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file}, &tls, e);
+    tls_free(tls);
     return rc;
 }
 
@@ -24,11 +25,12 @@ void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_
 {
     char *pem;
     size_t len;
-    if (c->has_tls && c->cert_file != NULL &&
-        secret_load(c->cert_file, "cert_file", CERTIFICATE_FILE_MAX, false, &pem, &len, NULL) == 0) {
-        *expiry_us = tls_certificate_expiry_us(pem);
-        secret_free(pem);
-    }
+    if (!c->has_tls || c->cert_file == NULL)
+        return;
+    if (secret_load(c->cert_file, "cert_file", CERTIFICATE_FILE_MAX, false, &pem, &len, NULL) != 0)
+        return;
+    *expiry_us = tls_certificate_expiry_us(pem);
+    secret_free(pem);
 }
 
 int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out, struct err *e)

@@ -48,11 +48,14 @@ static void finish(struct etcd_rpc *r, int code, const char *reason, struct etcd
     k.method->finish(&k, code, reason, response);
 }
 
+/* Completes the call with an error, whose message names the member if there is one. */
 static void fail(struct etcd_rpc *r, int code, const char *reason)
 {
     char text[ERR_TEXT_MAX];
-    snprintf(text, sizeof(text), "%.100s%s%s", r->endpoint != NULL ? r->endpoint->text : "",
-             r->endpoint != NULL ? ": " : "", reason);
+    if (r->endpoint != NULL)
+        snprintf(text, sizeof(text), "%.100s: %s", r->endpoint->text, reason);
+    else
+        snprintf(text, sizeof(text), "%s", reason);
     finish(r, code, text, (struct etcd_bytes){0});
 }
 
@@ -64,6 +67,7 @@ static void requeue(struct etcd_rpc *r)
 
 /* ── completion ── */
 
+/* Maps a gRPC status to the error codes of etcd/etcd.h. */
 static int code_of(int status, const char *reason)
 {
     switch (status) {
@@ -73,9 +77,13 @@ static int code_of(int status, const char *reason)
     case GRPC_NOT_FOUND:
         return ERR_NOTFOUND;
     case GRPC_OUT_OF_RANGE: /* The revision is compacted or in the future. */
-        return strstr(reason, "compacted") != NULL ? ERR_NOTFOUND : ERR_BADARG;
+        if (strstr(reason, "compacted") != NULL)
+            return ERR_NOTFOUND;
+        return ERR_BADARG;
     case GRPC_RESOURCE_EXHAUSTED: /* "too many requests" is worth a retry, but an exhausted quota is not. */
-        return strstr(reason, "space exceeded") != NULL ? ERR_LIMIT : ERR_UNAVAILABLE;
+        if (strstr(reason, "space exceeded") != NULL)
+            return ERR_LIMIT;
+        return ERR_UNAVAILABLE;
     case GRPC_PERMISSION_DENIED:
     case GRPC_UNAUTHENTICATED:
         return ERR_NOAUTH;
@@ -83,20 +91,32 @@ static int code_of(int status, const char *reason)
     return ERR_UNAVAILABLE;
 }
 
+/* Returns true if a call that has failed with `code` may be sent again, possibly to another member. */
+static bool may_retry(const struct etcd_rpc *r, const struct grpc_end *end, int code)
+{
+    if (r->is_pinned)
+        return false;
+    if (end->is_unprocessed)
+        return true;
+    return code == ERR_UNAVAILABLE && r->caller.method->is_idempotent && !r->is_established;
+}
+
+/* Retries or fails a call that has ended with an error, and counts the error against the member if it may have lost its
+ * leader. */
 static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
 {
-    bool is_auth_error = !r->caller.method->needs_no_token && etcd_is_auth_error(end->status, end->reason);
-    if (is_auth_error && etcd_rpc_reauthenticate(r))
-        return;
     struct etcd_client *c = r->caller.client;
     struct etcd_endpoint *p = r->endpoint;
-    int code = is_auth_error ? ERR_NOAUTH : code_of(end->status, end->reason);
+    int code = code_of(end->status, end->reason);
+    if (!r->caller.method->needs_no_token && etcd_is_auth_error(end->status, end->reason)) {
+        if (etcd_rpc_reauthenticate(r))
+            return;
+        code = ERR_NOAUTH;
+    }
     if (r->caller.method->is_bulk_read && strcmp(end->reason, GRPC_TOO_LARGE) == 0)
         code = ERR_NOMEM;
     bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
-    bool may_retry =
-        end->is_unprocessed || (code == ERR_UNAVAILABLE && r->caller.method->is_idempotent && !r->is_established);
-    if (may_retry && !r->is_pinned) {
+    if (may_retry(r, end, code)) {
         requeue(r);
         etcd_client_schedule(c, ETCD_RETRY_MS);
     } else {
@@ -126,17 +146,20 @@ static void on_message(void *arg, const uint8_t *message, size_t len)
     k.method->on_message(&k, (struct etcd_bytes){message, len});
 }
 
+/* Fails a call that has timed out. If it is still waiting for a member, the latest connection error explains why. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_rpc *r = timer->data;
     struct etcd_client *c = r->caller.client;
-    struct etcd_endpoint *suspect = r->call != NULL && r->needs_leader ? r->endpoint : NULL;
-    if (r->call != NULL || c->last_error[0] == '\0')
-        fail(r, ERR_UNAVAILABLE, "request timed out");
-    else
+    struct etcd_endpoint *p = r->endpoint;
+    bool is_sent = r->call != NULL;
+    bool is_leader_suspect = is_sent && r->needs_leader;
+    if (!is_sent && c->last_error[0] != '\0')
         finish(r, ERR_UNAVAILABLE, c->last_error, (struct etcd_bytes){0});
-    if (suspect != NULL)
-        etcd_endpoint_failed(suspect, "request timed out");
+    else
+        fail(r, ERR_UNAVAILABLE, "request timed out");
+    if (is_leader_suspect)
+        etcd_endpoint_failed(p, "request timed out");
 }
 
 /* ── sending ── */
@@ -146,10 +169,11 @@ static struct etcd_endpoint *ready_endpoint(const struct etcd_rpc *r)
 {
     struct etcd_client *c = r->caller.client;
     struct etcd_endpoint *p = r->is_pinned ? r->endpoint : c->current;
-    return p != NULL && p->grpc != NULL && grpc_is_ready(p->grpc) &&
-                   (r->caller.method->needs_no_token || etcd_login_is_done(c))
-               ? p
-               : NULL;
+    if (p == NULL || p->grpc == NULL || !grpc_is_ready(p->grpc))
+        return NULL;
+    if (!r->caller.method->needs_no_token && !etcd_login_is_done(c))
+        return NULL;
+    return p;
 }
 
 static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
@@ -163,8 +187,10 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
         request.is_stream = true;
         headers[request.n_headers++] =
             (struct grpc_header){"hasleader", "true"}; /* Makes etcd end the stream if it has no leader. */
+    } else if (r->deadline_ms > now_ms) {
+        request.timeout_ms = (uint32_t)(r->deadline_ms - now_ms);
     } else {
-        request.timeout_ms = r->deadline_ms > now_ms ? (uint32_t)(r->deadline_ms - now_ms) : 1;
+        request.timeout_ms = 1; /* 0 would mean no timeout. */
     }
     if (c->token != NULL && c->token[0] != '\0')
         headers[request.n_headers++] = (struct grpc_header){"token", c->token};
@@ -177,6 +203,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     list_push(&c->sent, &r->link);
 }
 
+/* Here and below, the calls pass through a temporary list one by one, because a callback may start or cancel others. */
 void etcd_rpc_send_waiting(struct etcd_client *c)
 {
     struct list all;
