@@ -36,10 +36,17 @@ tests_sim_test_etcd_model_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 
 # One node with a scripted etcd and scripted peers; see tests/sim/lone_node.h
 tests_sim_test_cluster_node_SOURCES = tests/sim/test_cluster_node.c tests/sim/lone_node.c tests/sim/lone_node.h \
+	tests/sim/lone_module.c tests/sim/lone_module.h src/daemon/schema.c \
 	tests/sim/scripted_etcd.c tests/sim/scripted_etcd.h tests/sim/trace.c tests/sim/trace.h tests/sim/transcript.c \
 	tests/sim/transcript.h tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h $(heap)
-tests_sim_test_cluster_node_LDADD = $(PURE_LIBS)
-tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP)
+tests_sim_test_cluster_node_LDADD = $(IO_LIBS)
+tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
+	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_read_certificate_expiry,--wrap=peers_new \
+	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_counts,--wrap=random_u64 \
+	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=netconf_networks,--wrap=main_loop_wake \
+	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=log_event,--wrap=pthread_create \
+	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \
+	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=notify_load
 
 # Cluster simulations; see tests/sim/simulation.h
 simulation_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \

@@ -9,6 +9,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "tests/lib/c/heap.h"
+#include "tests/sim/lone_module.h"
 
 #define POSITIONS      128   /* Public revisions per etcd revision. */
 #define ITERATIONS_MAX 20000 /* More at one time are a busy loop. */
@@ -71,9 +72,8 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     const char *status = check_status_name(q->status);
     switch (q->kind) {
     case PEER_LEASE:
-        trace(&n->trace, TOPIC_SEND, "%s at %s with %s: lease %s/%s %s, note %s, check %s, actor %s", to->node,
-              to->address, to->token, q->service, q->id, status, or_dash(q->note), or_dash(q->check),
-              or_dash(q->actor));
+        trace(&n->trace, TOPIC_PROXY, "%s at %s with %s: %s/%s %s, note %s, check %s, actor %s", to->node, to->address,
+              to->token, q->service, q->id, status, or_dash(q->note), or_dash(q->check), or_dash(q->actor));
         break;
     case PEER_PROBE:
     case PEER_TAKEOVER:
@@ -108,7 +108,7 @@ static void on_request(struct peers *peers, const struct peer_address *to, const
 {
     struct lone_node *n = CONTAINER_OF(peers, struct lone_node, peers);
     must(to->address != NULL && to->token != NULL);
-    must(q->kind == PEER_LEASE || strcmp(q->from, n->options.node) == 0);
+    must(q->kind == PEER_LEASE || strcmp(q->from, cluster_nodes(n->cluster)->self->name) == 0);
     trace_request(n, to, q);
     size_t i = find_behaviour(n, to->node);
     const struct peer_behaviour *b = &n->behaviours[i < n->n_behaviours ? i : 0];
@@ -288,8 +288,12 @@ void lone_node_begin(struct lone_node *n)
     n->time.now_ms = n->time.mono_ms;
     n->time.wall_us = (LONE_WALL_MS + n->trace.now_ms) * 1000;
     heap_resume();
-    cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
-    if (n->core != NULL) {
+    if (n->is_in_module) {
+        lone_module_event(MODULE_BEGIN);
+    } else if (n->core == NULL) {
+        cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
+    } else {
+        cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
         core_begin(n->core, &n->time);
         cluster_run_checks(n->cluster, n->core, &n->time);
     }
@@ -303,6 +307,10 @@ void lone_node_end(struct lone_node *n)
     heap_resume();
     if (n->core != NULL)
         core_tick(n->core, &n->time);
+    if (n->is_in_module) {
+        lone_module_event(MODULE_FLUSH);
+        must(n->n_flushed == n->n_outstanding);
+    }
     poll_store(n);
     heap_suspend();
 }
@@ -312,7 +320,7 @@ static uint64_t wakeup_ms(const struct lone_node *n)
 {
     if (n->is_woken)
         return 0;
-    uint64_t cluster_ms = cluster_next_ms(n->cluster);
+    uint64_t cluster_ms = n->is_in_module ? lone_module_next_ms() : cluster_next_ms(n->cluster);
     uint64_t core_ms = n->core != NULL ? core_next_ms(n->core) : UINT64_MAX;
     uint64_t next_ms = MIN(cluster_ms, core_ms);
     return MAX(next_ms, LONE_BOOT_MS) - LONE_BOOT_MS;
@@ -386,6 +394,8 @@ static void on_change(void *arg, const struct effect *effect)
 {
     struct lone_node *n = arg;
     const struct instance *i = effect->u.change.instance;
+    if (n->is_in_module)
+        lone_module_on_change(effect);
     if (i == NULL || effect->u.change.is_removed || effect->u.change.old_state == effect->u.change.new_state)
         return;
     trace(&n->trace, TOPIC_CHANGE, "%s/%s %s%s", i->service->name, i->spec->id,
@@ -394,7 +404,11 @@ static void on_change(void *arg, const struct effect *effect)
 
 static void create_core(struct lone_node *n)
 {
-    const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .check = n->default_check};
+    const struct service_policy policy = {.ttl_s = 5,
+                                          .max_answers = 8,
+                                          .check = n->default_check,
+                                          .protect_threshold = n->protect_percent,
+                                          .protect_time_ms = 60000};
     const struct registry_options options = {.lease_default_ms = 10000,
                                              .lease_min_ms = 1000,
                                              .lease_max_ms = 60000,
@@ -447,6 +461,18 @@ int lone_node_start(struct lone_node *n, bool has_registry, struct err *e)
     return 0;
 }
 
+int lone_node_start_module(struct lone_node *n, const char *config, struct err *e)
+{
+    n->is_in_module = true;
+    int rc = lone_module_start(n, config, e);
+    if (rc != 0)
+        return rc;
+    create_core(n);
+    lone_module_connect();
+    n->is_woken = true;
+    return 0;
+}
+
 void lone_node_init(struct lone_node *n)
 {
     static const struct peers_vtable peers_vtable = {on_request};
@@ -470,7 +496,10 @@ void lone_node_init(struct lone_node *n)
 void lone_node_fini(struct lone_node *n)
 {
     memset(n->trace.levels, 0, sizeof(n->trace.levels));
-    cluster_stop_checks(n->cluster);
+    if (n->is_in_module)
+        lone_module_stop();
+    else
+        cluster_stop_checks(n->cluster);
     if (n->core != NULL) {
         core_free(n->core);
         changelog_free(n->changelog);
@@ -479,7 +508,10 @@ void lone_node_fini(struct lone_node *n)
         answer_db_free(n->answer_db);
         registry_free(n->registry);
     }
-    cluster_free(n->cluster);
+    if (n->is_in_module)
+        lone_module_free();
+    else
+        cluster_free(n->cluster);
     scripted_etcd_fini(&n->etcd);
     kv_fini(&n->records);
     free(n->default_check);

@@ -44,12 +44,14 @@ struct lone_node {
     struct cluster *cluster; /* NULL until lone_node_start. */
     struct loop_time time;
     bool is_woken;
+    bool is_in_module; /* See lone_module.h. */
     uint64_t nodes_version;
 
     struct peer_behaviour behaviours[LONE_NAMES_MAX]; /* The first is that for "*". */
     size_t n_behaviours;
     struct outstanding outstanding[LONE_CALLS_MAX];
     size_t n_outstanding;
+    size_t n_flushed;                        /* The module has flushed this many of them. */
     struct proxy_request last_probe_request; /* The latest PEER_PROBE or PEER_TAKEOVER; only its numbers are valid. */
     int kv_result;                           /* What the key-value callback returns. */
 
@@ -61,6 +63,7 @@ struct lone_node {
 
     /* With a registry. */
     struct check_spec *default_check; /* Of all services, or NULL. Owned. */
+    uint8_t protect_percent;          /* Of all services. */
     struct running_probe probes[LONE_CALLS_MAX];
     size_t n_probes;
     struct registry *registry;
@@ -79,6 +82,7 @@ struct known_record {
 void lone_node_init(struct lone_node *n);
 void lone_node_fini(struct lone_node *n); /* The caller frees trace.out. */
 int lone_node_start(struct lone_node *n, bool has_registry, struct err *e);
+int lone_node_start_module(struct lone_node *n, const char *config, struct err *e);
 
 /* Begin and end an iteration, in which the caller may call the node. */
 void lone_node_begin(struct lone_node *n);

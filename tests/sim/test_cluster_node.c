@@ -14,7 +14,7 @@
 #include "base/hash.h"
 #include "base/must.h"
 #include "tests/lib/c/heap.h"
-#include "tests/sim/lone_node.h"
+#include "tests/sim/lone_module.h"
 #include "tests/sim/transcript.h"
 
 #define WORDS_MAX     24
@@ -698,13 +698,75 @@ static void run_from(void)
     }
     heap_resume();
     for (uint64_t i = 0; i < number_option("times", 1); i++)
-        cluster_receive(node.cluster, &q);
+        if (node.is_in_module)
+            lone_module_receive(&q);
+        else
+            cluster_receive(node.cluster, &q);
     heap_suspend();
+}
+
+/* ── the module ── */
+
+/* Returns the index of word `index` in the list, which ends with NULL. */
+static unsigned choose(size_t index, const char *const choices[])
+{
+    unsigned i = 0;
+    while (choices[i] != NULL && !is_word(index, choices[i]))
+        i++;
+    must(choices[i] != NULL);
+    return i;
+}
+
+static void run_start_module(void)
+{
+    struct err e;
+    size_t len;
+    node.protect_percent = (uint8_t)number_option("protect", 0);
+    if (lone_node_start_module(&node, expand(words[1], &len), &e) != 0)
+        RESULT("%s", e.text);
+}
+
+static void run_emit(void)
+{
+    static const enum module_event events[] = {
+        MODULE_SELF_CHECK, MODULE_CERTIFICATE_CHECK, MODULE_UPSTREAMS_CHANGED, MODULE_RETAKE, MODULE_FINISH,
+        MODULE_LEAVE};
+    static const char *const names[] = {"self-check", "certificates", "upstreams", "retake", "finish", "leave", NULL};
+    lone_module_event(events[choose(1, names)]);
+}
+
+static void run_upgrade(void)
+{
+    module_world.lifecycle.upgrade =
+        choose(1, (const char *const[]){"none", "taking-over", "settling", "handed-over", NULL});
+}
+
+static void run_stop(void)
+{
+    module_world.lifecycle.stop = is_word(1, "signal") ? STOP_SIGNAL : STOP_REPLACED;
+    lone_module_stop();
+}
+
+static void run_reload(void)
+{
+    size_t len;
+    lone_module_reload(expand(words[1], &len));
+}
+
+static void run_world(void)
+{
+    module_world.is_publishing_failing = is_word(1, "publishing-fails");
+    module_world.is_disk_failing = is_word(1, "disk-fails");
+    module_world.is_disk_slow = is_word(1, "disk-hangs");
+    module_world.are_threads_failing = is_word(1, "threads-fail");
+    module_world.has_snapshot = is_word(1, "snapshot");
+    module_world.snapshot_age_ms = atoi(option("age_ms", "0"));
+    module_world.clock_lead_ms = number_option("clock_lead_ms", 0);
 }
 
 /* ── commands ── */
 
-static const struct command {
+static const struct script_command {
     const char *name;
     void (*run)(void);
     bool is_in_iteration; /* It runs within an iteration of the node. */
@@ -761,6 +823,16 @@ static const struct command {
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS | state|stand-in PATH STATUS REVISION |
      *           behind|ahead REVISION | failed NODE [silent] | ping; all with [serial= times=] */
     {"from", run_from, true},
+
+    {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */
+    {"emit", run_emit, true},        /* emit self-check | certificates | upstreams | retake | finish | leave */
+    {"upgrade", run_upgrade, false}, /* upgrade none | taking-over | settling | handed-over */
+    {"stop", run_stop, false},       /* stop signal | replaced */
+    {"reload", run_reload, false},   /* reload CONFIGURATION */
+    /* world works | publishing-fails | disk-fails | disk-hangs | threads-fail | snapshot [age_ms=] [clock_lead_ms=] */
+    {"world", run_world, false},
+    {"module-status", lone_module_print_status, true},
+    {"metrics", lone_module_print_metrics, true},
 };
 
 /* Splits the line into `words`, and removes the quotes. */
@@ -785,8 +857,8 @@ static void split(const char *line)
 static void run_command(void *arg, const char *line)
 {
     split(line);
-    const struct command *c = commands;
-    const struct command *end = commands + sizeof(commands) / sizeof(commands[0]);
+    const struct script_command *c = commands;
+    const struct script_command *end = commands + sizeof(commands) / sizeof(commands[0]);
     while (c < end && !is_word(0, c->name))
         c++;
     if (c == end) {

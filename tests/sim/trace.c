@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char *const names[N_TOPICS] = {"grant",  "keepalive", "revoke", "txn",    "read",   "range",
-                                            "member", "compact",   "watch",  "log",    "update", "kv",
-                                            "ping",   "send",      "probe",  "change", "nodes",  "="};
+static const char *const names[N_TOPICS] = {
+    "grant", "keepalive", "revoke", "txn",  "read",  "range",  "member", "compact", "watch", "log",  "update",
+    "kv",    "ping",      "proxy",  "send", "probe", "change", "nodes",  "daemon",  "alert", "disk", "="};
 
 enum topic topic_parse(const char *name)
 {

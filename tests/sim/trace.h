@@ -19,10 +19,14 @@ enum topic {
     TOPIC_UPDATE, /* From the store to the registry. */
     TOPIC_KV,
     TOPIC_PING,
+    TOPIC_PROXY,  /* A renewal or report for the owner. */
     TOPIC_SEND,   /* Any other message to a peer. */
     TOPIC_PROBE,  /* A probe on behalf of a peer. */
     TOPIC_CHANGE, /* In the registry. */
     TOPIC_NODES,  /* A change of the public node list. */
+    TOPIC_DAEMON, /* A call from the cluster module to the daemon or to DNS. */
+    TOPIC_ALERT,
+    TOPIC_DISK,
     TOPIC_RESULT, /* The answer to a command. Always shown. */
     N_TOPICS
 };

@@ -202,9 +202,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     rc = make_cluster(n, e);
     if (rc != 0)
         return rc;
-    rc = node_snapshot_init(n);
-    if (rc != 0)
-        return rc;
+    node_snapshot_init(n);
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
     read_own_addresses(n);
     *out = (struct cluster_module_outputs){

@@ -2,6 +2,7 @@
 #ifndef CLUSTER_IO_PRIVATE_H
 #define CLUSTER_IO_PRIVATE_H
 
+#include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -28,8 +29,8 @@ struct outage_reporter {
 /* The node's snapshot file (snapshot.c). Times are on the monotonic clock. */
 struct local_snapshot {
     enum { SAVE_IDLE, SAVE_COLLECTING, SAVE_WRITING, SAVE_RELEASING } stage;
-    char *path; /* NULL if snapshots are disabled. */
-    bool was_read, has_changes, is_failing;
+    char path[PATH_MAX + HOST_NAME_SIZE + 32]; /* A path that is too long fails when it is opened. */
+    bool is_enabled, was_read, has_changes, is_failing;
     uint64_t expiry_ms;               /* When the loaded snapshot becomes too old, or 0 if none is served. */
     uint64_t earliest_ms, refresh_ms; /* Time of the next save with and without changes. */
     uint64_t setting_cursor;
@@ -69,13 +70,13 @@ struct local_node {
     char name[HOST_NAME_SIZE];
 };
 
-/* Determines the snapshot's path. Returns 0 or ERR_NOMEM. */
-int node_snapshot_init(struct local_node *n) MUST_CHECK;
+/* Determines the snapshot's path. */
+void node_snapshot_init(struct local_node *n);
 /* Returns the view to serve until the registry is loaded from etcd. Loads the snapshot when etcd first fails. */
 enum answer_db_view node_snapshot_view(struct local_node *n);
 /* Starts or continues a save if one is due. The cluster's freshness timer ensures regular calls. */
 void node_snapshot_tick(struct local_node *n);
-/* Implements module.stop: saves the remaining changes, waits for the disk and frees the state. */
+/* Implements module.stop: saves the remaining changes, and waits for the disk. */
 void node_snapshot_stop(void *self);
 /* Raises or resolves the alerts about etcd and the other nodes. */
 void node_self_check(struct local_node *n);

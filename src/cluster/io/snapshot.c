@@ -21,21 +21,17 @@
 #define REFRESHES   24   /* Saves of an unchanged registry per snapshot_max_age. */
 
 /* etcd cannot confirm its identity during an outage, so the prefix and the endpoints, in any order, stand for it. */
-int node_snapshot_init(struct local_node *n)
+void node_snapshot_init(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
     const struct config_etcd *c = n->config;
-    char *path;
-    if (c->snapshot_max_age_ms == 0)
-        return 0;
+    s->is_enabled = c->snapshot_max_age_ms != 0;
     s->file.source = hash_bytes(c->prefix, strlen(c->prefix), 0);
     for (size_t i = 0; i < c->n_endpoints; i++)
         s->file.source += hash_bytes(c->endpoints[i], strlen(c->endpoints[i]), 0);
-    if (asprintf(&path, "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir, n->name,
-                 s->file.source) < 0)
-        return ERR_NOMEM;
-    s->file.path = s->path = path;
-    return 0;
+    (void)snprintf(s->path, sizeof(s->path), "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir,
+                   n->name, s->file.source);
+    s->file.path = s->path;
 }
 
 /* ── loading ── */
@@ -61,18 +57,27 @@ static void load(struct local_node *n)
         log_unusable(e.text);
         return;
     }
-    uint64_t wall_ms = n->time->wall_us / 1000, age_ms = wall_ms > s->file.wall_ms ? wall_ms - s->file.wall_ms : 0;
+    uint64_t wall_ms = n->time->wall_us / 1000;
+    uint64_t age_ms = 0;
+    if (wall_ms > s->file.wall_ms)
+        age_ms = wall_ms - s->file.wall_ms;
     s->expiry_ms = n->time->mono_ms + n->config->snapshot_max_age_ms - age_ms;
     log_event(LOG_LEVEL_WARN, "snapshot_loaded", "file", s->path, "age_ms", LOG_NUM(age_ms), "impact",
               "DNS is served from the snapshot until etcd is reachable", NULL);
 }
 
+static bool should_load(const struct local_node *n)
+{
+    if (!n->snapshot.is_enabled || n->snapshot.was_read)
+        return false;
+    /* During an upgrade, the old process keeps serving its replica, which is at least as recent. */
+    return n->deps.lifecycle->upgrade == UPGRADE_NONE && cluster_may_preload(n->cluster);
+}
+
 enum answer_db_view node_snapshot_view(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
-    /* During an upgrade, the old process keeps serving its replica, which is at least as recent. */
-    if (s->path != NULL && !s->was_read && n->deps.lifecycle->upgrade == UPGRADE_NONE &&
-        cluster_may_preload(n->cluster))
+    if (should_load(n))
         load(n);
     if (s->expiry_ms != 0 && n->time->mono_ms >= s->expiry_ms) {
         s->expiry_ms = 0;
@@ -83,12 +88,15 @@ enum answer_db_view node_snapshot_view(struct local_node *n)
 
 /* ── saving ── */
 
+/* Starts to collect the registry, unless the node has nothing worth saving. */
 static void begin_save(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
     struct cluster_status st;
     cluster_status(n->cluster, &st);
-    if (n->role.is_joining || n->deps.lifecycle->upgrade != UPGRADE_NONE || st.age_ms == UINT64_MAX)
+    if (n->role.is_joining || n->deps.lifecycle->upgrade != UPGRADE_NONE)
+        return;
+    if (st.age_ms == UINT64_MAX)
         return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
     s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
     s->file.revision = st.applied_revision;
@@ -136,6 +144,7 @@ static bool collect_next(struct local_snapshot *s)
     return !s->rows.failed && spec_ref(i->spec) != NULL;
 }
 
+/* Runs on the snapshot thread. */
 static void *write_file(void *arg)
 {
     struct local_snapshot *s = arg;
@@ -145,22 +154,37 @@ static void *write_file(void *arg)
     return NULL;
 }
 
-static void collect_slice(struct local_node *n)
+/* Hands the collected rows to a new thread, and schedules the next save. */
+static void start_writing(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
-    for (size_t i = 0; collect_next(s); i++)
-        if (i == SLICE)
-            return;
-    registry_walk_end(&s->cursor);
-    s->earliest_ms = n->time->mono_ms + INTERVAL_MS + s->rows.len / sizeof(struct sqlite_copy_row);
+    size_t n_rows = s->rows.len / sizeof(struct sqlite_copy_row);
+    s->earliest_ms = n->time->mono_ms + INTERVAL_MS + n_rows;
     s->refresh_ms = s->earliest_ms + n->config->snapshot_max_age_ms / REFRESHES;
     s->is_written = false;
-    int rc = s->rows.failed ? ENOMEM : thread_start(&s->thread, NULL, write_file, s);
-    if (rc != 0)
-        err_set(&s->error, ERR_NOMEM, "%s: %s", s->path, strerror(rc));
-    s->stage = rc == 0 ? SAVE_WRITING : SAVE_RELEASING;
+    int error = ENOMEM;
+    if (!s->rows.failed)
+        error = thread_start(&s->thread, NULL, write_file, s);
+    if (error == 0) {
+        s->stage = SAVE_WRITING;
+    } else {
+        err_set(&s->error, ERR_NOMEM, "%s: %s", s->path, strerror(error));
+        s->stage = SAVE_RELEASING;
+    }
 }
 
+static void collect_slice(struct local_node *n)
+{
+    for (size_t i = 0; i < SLICE; i++) {
+        if (!collect_next(&n->snapshot)) {
+            registry_walk_end(&n->snapshot.cursor);
+            start_writing(n);
+            return;
+        }
+    }
+}
+
+/* Releases some of the collected rows. After the last one, ends the save and reports its outcome. */
 static void release_slice(struct local_snapshot *s)
 {
     for (size_t i = 0; i < SLICE && s->rows.len > 0; i++) {
@@ -178,10 +202,12 @@ static void release_slice(struct local_snapshot *s)
         log_event(LOG_LEVEL_WARN, "snapshot_not_saved", "reason", s->error.text, "impact",
                   "after a restart during an etcd outage, this node would serve older services or none", NULL);
     s->is_failing = s->error.code != 0;
-    s->has_changes |= s->is_failing;
+    if (s->is_failing)
+        s->has_changes = true;
     s->stage = SAVE_IDLE;
 }
 
+/* Advances the save as far as one slice of each stage allows. If `may_block`, it waits for the thread. */
 static void continue_save(struct local_node *n, bool may_block)
 {
     struct local_snapshot *s = &n->snapshot;
@@ -198,8 +224,8 @@ static void continue_save(struct local_node *n, bool may_block)
 void node_snapshot_tick(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
-    if (s->path != NULL && s->stage == SAVE_IDLE &&
-        n->time->mono_ms >= (s->has_changes ? s->earliest_ms : s->refresh_ms))
+    uint64_t due_ms = s->has_changes ? s->earliest_ms : s->refresh_ms;
+    if (s->is_enabled && s->stage == SAVE_IDLE && n->time->mono_ms >= due_ms)
         begin_save(n);
     continue_save(n, false);
     if (s->stage == SAVE_COLLECTING || s->stage == SAVE_RELEASING)
@@ -212,10 +238,9 @@ void node_snapshot_stop(void *self)
     struct local_snapshot *s = &n->snapshot;
     while (s->stage != SAVE_IDLE)
         continue_save(n, true);
-    if (s->path != NULL && s->has_changes && n->deps.lifecycle->stop == STOP_SIGNAL)
+    if (s->is_enabled && s->has_changes && n->deps.lifecycle->stop == STOP_SIGNAL)
         begin_save(n);
     while (s->stage != SAVE_IDLE)
         continue_save(n, true);
-    free(s->path);
-    s->path = NULL;
+    s->is_enabled = false;
 }
