@@ -19,6 +19,8 @@
 #include "store/io/sqlite_rows.h"
 #include "store/io/sqlite_schema.h"
 
+#define VERSION_ADVICE "delete the file"
+
 static int os_error(const char *path, struct err *e)
 {
     return err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
@@ -137,15 +139,29 @@ static int sync_and_rename(int fd, const char *from, const char *to, struct err 
     return 0;
 }
 
+/* Returns ERR_FORMAT if the file exists and has an unknown version. A damaged file may be replaced. */
+static int check_replaceable(const char *path, struct err *e)
+{
+    sqlite3 *db;
+    int rc = 0;
+    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK)
+        rc = sqlite_schema_check_version(db, path, VERSION_ADVICE, e);
+    sqlite3_close(db);
+    return rc;
+}
+
 /* Writes PATH.new and renames it to PATH. The caller holds the lock. */
 static int replace_file(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n, struct err *e)
 {
+    int rc = check_replaceable(c->path, e);
+    if (rc != 0)
+        return rc;
     char new_path[PATH_MAX];
     snprintf(new_path, sizeof(new_path), "%s.new", c->path);
     int fd = open(new_path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return os_error(new_path, e);
-    int rc = write_database(new_path, c, rows, n, e);
+    rc = write_database(new_path, c, rows, n, e);
     if (rc == 0)
         rc = sync_and_rename(fd, new_path, c->path, e);
     if (rc != 0)
@@ -193,9 +209,12 @@ static int read_header(sqlite3 *db, struct sqlite_copy *c, struct err *e)
 /* Verifies the format, the source and the age of the file, and sets the time and the revision of `c`. */
 static int check_file(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
 {
+    int rc = sqlite_schema_check_version(db, c->path, VERSION_ADVICE, e);
+    if (rc != 0)
+        return rc;
     if (sqlite_schema_apply(db, c->path, NULL) != 0) /* Its advice is for the store, not for a copy. */
-        return err_set(e, ERR_FORMAT, "%s is damaged, or has the format of another version", c->path);
-    int rc = read_header(db, c, e);
+        return err_set(e, ERR_FORMAT, "%s is damaged", c->path);
+    rc = read_header(db, c, e);
     if (rc != 0)
         return rc;
     uint64_t now_ms = clock_wall_us() / 1000;

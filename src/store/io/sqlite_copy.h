@@ -22,7 +22,8 @@ struct sqlite_copy {
     uint64_t revision; /* The contents include all writes up to this one. */
 };
 
-/* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. */
+/* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. A file
+ * of another schema version is such an error. */
 int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
                       struct err *e) MUST_CHECK;
 /* Sets the time and revision, and calls `each` per record. Fails if the file is missing or damaged, has another

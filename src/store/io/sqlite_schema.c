@@ -169,6 +169,24 @@ static int create_tables(sqlite3 *db, const char *path, struct err *e)
     return 0;
 }
 
+static int unknown_version(const char *path, int version, const char *advice, struct err *e)
+{
+    return err_set(e, ERR_FORMAT,
+                   "%s has schema version %d, but this rollcalld supports only version %d; "
+                   "use the rollcalld that wrote it, or %s",
+                   path, version, SCHEMA_VERSION, advice);
+}
+
+int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advice, struct err *e)
+{
+    struct file_identity file = {0};
+    if (read_identity(db, path, &file, NULL) != 0)
+        return 0;
+    if (file.application_id == APPLICATION_ID && file.version != SCHEMA_VERSION)
+        return unknown_version(path, file.version, advice, e);
+    return 0;
+}
+
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
 {
     struct file_identity file = {0};
@@ -181,9 +199,6 @@ int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
     if (file.application_id != APPLICATION_ID)
         return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
     if (file.version != SCHEMA_VERSION)
-        return err_set(e, ERR_FORMAT,
-                       "%s has schema version %d, but this rollcalld supports only version %d; "
-                       "use the rollcalld that wrote it, or change [store] path",
-                       path, file.version, SCHEMA_VERSION);
+        return unknown_version(path, file.version, "change [store] path", e);
     return check_pages(db, path, e);
 }

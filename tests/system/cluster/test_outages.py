@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import signal
+import sqlite3
 import subprocess
 import urllib.request
 
@@ -258,6 +259,28 @@ def test_unknown_etcd_format_is_refused(cluster, tmp_path):
     assert c.etcd.ctl("get", "--prefix", "/rollcall/", "-w", "json") == before
     c.etcd.ctl("del", "--prefix", "/rollcall/")
     node.wait_ready()
+
+
+def test_snapshot_of_an_unknown_version_is_neither_served_nor_replaced(cluster, tmp_path):
+    c = cluster(nodes=0)
+    node = add_node(c, "a", tmp_path).start()
+    node.call("REGISTER", "web", "10.0.0.1", 80)
+    node.stop()
+    c.etcd.stop()
+    path, = snapshots(tmp_path, "a")
+    db = sqlite3.connect(path)
+    db.execute("PRAGMA user_version = 999")
+    db.close()
+    saved = contents(path)
+    launch_until(node, "event=snapshot_unusable")
+    assert "has schema version 999" in node.wait_log("event=snapshot_unusable")[-1]
+    assert rcode(node, "web") == SERVFAIL
+    c.etcd.start()
+    node.wait_ready()
+    assert "has schema version 999" in node.wait_log("event=snapshot_not_saved")[-1]
+    assert contents(path) == saved
+    os.unlink(path)
+    wait_until(lambda: snapshots(tmp_path, "a"))
 
 
 def test_snapshot_expires_while_it_is_served(cluster, tmp_path):
