@@ -48,7 +48,8 @@ def host(tmp_path):
 
 def start_bind(host, directory, zones):
     config = f"""options {{ directory "{directory}"; listen-on {{ {COMPANY}; }}; listen-on-v6 {{ fd77::53; }};
-        notify no; pid-file none; session-keyfile none; dnssec-validation no; empty-zones-enable no; }}; controls {{ }};"""
+        notify no; pid-file none; session-keyfile none; dnssec-validation no; empty-zones-enable no; }};
+        controls {{ }};"""
     for i, (name, text) in enumerate(zones.items()):
         (directory / f"zone{i}").write_text(APEX + text)
         config += f'zone "{name}" {{ type primary; file "zone{i}"; check-names ignore; }};'
