@@ -99,5 +99,5 @@ int registry_shorten(struct registry *r, const char *service, const char *id, ui
 
 bool registry_is_idle(const struct registry *r)
 {
-    return r->ops.len == 0;
+    return r->ops.len == 0 && r->settings.in_flight.len == 0;
 }

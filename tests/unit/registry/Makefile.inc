@@ -1,11 +1,14 @@
 unit_tests += \
 	tests/unit/registry/test_check \
+	tests/unit/registry/test_override \
 	tests/unit/registry/test_protection \
 	tests/unit/registry/test_reload \
 	tests/unit/registry/test_scale
 
 tests_unit_registry_test_check_SOURCES = tests/unit/registry/test_check.c $(heap)
 tests_unit_registry_test_check_LDFLAGS = $(WRAP_HEAP)
+tests_unit_registry_test_override_SOURCES = tests/unit/registry/test_override.c $(heap) $(registry_fixture)
+tests_unit_registry_test_override_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_protection_SOURCES = tests/unit/registry/test_protection.c $(dns_fixture)
 tests_unit_registry_test_reload_SOURCES = tests/unit/registry/test_reload.c $(heap) $(registry_fixture)
 tests_unit_registry_test_reload_LDFLAGS = $(WRAP_HEAP)
