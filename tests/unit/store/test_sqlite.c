@@ -14,10 +14,12 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
+#include "base/buf.h"
 #include "base/io/clock.h"
 #include "registry/registry.h"
 #include "spec/spec.h"
 #include "store/io/sqlite.h"
+#include "store/io/sqlite_copy.h"
 
 #define POLLS_MAX 100000 /* Polls are 1 ms apart; the limit allows for a busy disk. */
 
@@ -628,6 +630,56 @@ static void test_pending_writes_share_one_commit(void **state)
     assert_int_equal(status.writes, 10);
 }
 
+/* ── copies ── */
+
+/* Appends "KEY=VALUE " or "SERVICE/ID " to the buffer `arg`. */
+static int list_record(const struct store_record *rec, void *arg)
+{
+    if (rec->setting != NULL)
+        buf_printf(arg, "%s=%.*s ", rec->setting->key, (int)rec->setting->len, rec->setting->value);
+    else
+        buf_printf(arg, "%s/%s ", rec->service, rec->id);
+    return 0;
+}
+
+static void assert_copy_is_refused(struct sqlite_copy copy, int code, const char *word)
+{
+    struct err e = {0};
+    assert_int_equal(sqlite_copy_read(&copy, 3600000, reject_record, NULL, &e), code);
+    assert_non_null(strstr(e.text, word));
+}
+
+static void test_copy_has_instances_and_settings(void **state)
+{
+    struct fixture *f = *state;
+    struct registry_setting old = {SETTING_OVERRIDE, "a", "old", 3}, new = {SETTING_OVERRIDE, "a", "new", 3};
+    struct registry_setting empty = {SETTING_OVERRIDE, "b", "", 0};
+    const struct sqlite_copy_row rows[] = {{.service = "web", .spec = make_spec("x"), .state = STATE_PASSING},
+                                           {.setting = &old},
+                                           {.setting = &empty},
+                                           {.setting = &new}};
+    struct sqlite_copy written = {.path = f->path, .source = 7, .wall_ms = clock_wall_us() / 1000, .revision = 9};
+    assert_copy_is_refused(written, ERR_IO, "No such file");
+    assert_int_equal(sqlite_copy_write(&written, rows, 4, NULL), 0);
+
+    struct sqlite_copy read = {.path = f->path, .source = 7};
+    struct buf listed = {0};
+    assert_int_equal(sqlite_copy_read(&read, 3600000, list_record, &listed, NULL), 0);
+    assert_string_equal(buf_cstr(&listed), "b= a=new web/x ");
+    assert_true(read.wall_ms == written.wall_ms && read.revision == 9);
+    buf_fini(&listed);
+
+    assert_copy_is_refused((struct sqlite_copy){.path = f->path, .source = 8}, ERR_FORMAT, "another cluster");
+    for (int64_t hours = -2; hours <= 2; hours += 4) {
+        written.wall_ms = read.wall_ms + (uint64_t)(hours * 3600000);
+        assert_int_equal(sqlite_copy_write(&written, rows, 4, NULL), 0);
+        assert_copy_is_refused(written, ERR_LIMIT, "too old, or the clock is wrong");
+    }
+    sql(f, "PRAGMA user_version = 5");
+    assert_copy_is_refused(written, ERR_FORMAT, "format of another version");
+    spec_unref(rows[0].spec);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -638,6 +690,7 @@ int main(void)
         TEST(test_empty_file_is_initialized),
         TEST(test_foreign_database_is_rejected),
         TEST(test_other_schema_versions_are_rejected),
+        TEST(test_copy_has_instances_and_settings),
         TEST(test_corruption_is_detected),
         TEST(test_truncation_is_detected),
         TEST(test_second_server_is_locked_out),
