@@ -676,7 +676,7 @@ static void test_copy_has_instances_and_settings(void **state)
         assert_copy_is_refused(written, ERR_LIMIT, "too old, or the clock is wrong");
     }
     sql(f, "PRAGMA user_version = 5");
-    assert_copy_is_refused(written, ERR_FORMAT, "format of another version");
+    assert_copy_is_refused(written, ERR_FORMAT, "schema version 5");
     spec_unref(rows[0].spec);
 }
 
