@@ -325,6 +325,11 @@ void lone_module_on_change(const struct effect *change)
     cluster_module.on_change(module, change);
 }
 
+void lone_module_on_setting(const struct registry_setting *setting)
+{
+    cluster_module.on_setting(module, setting);
+}
+
 uint64_t lone_module_next_ms(void)
 {
     return cluster_module.next_ms(module);

@@ -13,7 +13,6 @@
 
 #define POSITIONS      128   /* Public revisions per etcd revision. */
 #define ITERATIONS_MAX 20000 /* More at one time are a busy loop. */
-#define OUTPUT_MAX     (256 * 1024)
 
 static uint64_t offset(const struct lone_node *n)
 {
@@ -185,7 +184,9 @@ static void remember(struct lone_node *n, const char *path, struct known_record 
 
 static void describe_record(const struct store_record *r, struct buf *out)
 {
-    if (r->spec != NULL)
+    if (r->setting != NULL && r->setting->value != NULL)
+        buf_printf(out, "set to %zu bytes", r->setting->len);
+    else if (r->spec != NULL)
         buf_printf(out, "%s, owner %s", instance_state_name(r->state), r->owner != NULL ? r->owner->name : "self");
     else if (r->hold_ms > 0)
         buf_printf(out, "blocked for %" PRIu64 " ms", r->hold_ms);
@@ -205,13 +206,22 @@ static void describe_record(const struct store_record *r, struct buf *out)
         buf_printf(out, ", by %s", r->actor);
 }
 
+/* Returns SERVICE/ID, or the key of a setting. */
+static const char *path_of(const struct store_record *r, char out[2 * LONE_NAME_SIZE])
+{
+    if (r->setting != NULL)
+        return r->setting->key;
+    (void)snprintf(out, 2 * LONE_NAME_SIZE, "%s/%s", r->service, r->id);
+    return out;
+}
+
 static void on_replicated(struct lone_node *n, const struct store_update *u, struct buf *out)
 {
     const struct store_record *r = u->record;
-    char path[2 * LONE_NAME_SIZE];
+    char text[2 * LONE_NAME_SIZE];
+    const char *path = path_of(r, text);
     must(r->revision == u->revision);
-    (void)snprintf(path, sizeof(path), "%s/%s", r->service, r->id);
-    bool exists = r->spec != NULL || r->hold_ms > 0;
+    bool exists = r->spec != NULL || r->hold_ms > 0 || (r->setting != NULL && r->setting->value != NULL);
     remember(n, path, (struct known_record){exists ? r->revision : 0, r->owner});
     buf_printf(out, "%s ", path);
     describe_record(r, out);
@@ -236,12 +246,12 @@ static void on_result(struct lone_node *n, const struct store_update *u, struct 
 static void on_update(struct lone_node *n, const struct store_update *u)
 {
     char revision[LONE_NAME_SIZE];
+    char path[2 * LONE_NAME_SIZE];
     struct buf text = {0};
     if (u->kind == UPDATE_PAUSED || u->kind == UPDATE_RESUMED)
         buf_puts(&text, u->kind == UPDATE_PAUSED ? "paused" : "resumed");
     else if (u->kind == UPDATE_ORPHANED || u->kind == UPDATE_STRANDED)
-        buf_printf(&text, "%s/%s %s", u->record->service, u->record->id,
-                   u->kind == UPDATE_ORPHANED ? "orphaned" : "stranded");
+        buf_printf(&text, "%s %s", path_of(u->record, path), u->kind == UPDATE_ORPHANED ? "orphaned" : "stranded");
     else if (u->kind == UPDATE_REPLICATED)
         on_replicated(n, u, &text);
     else
@@ -402,6 +412,13 @@ static void on_change(void *arg, const struct effect *effect)
           instance_state_name(effect->u.change.new_state), i->overlaid != STATE_NONE ? " in the overlay" : "");
 }
 
+static void on_setting(void *arg, const struct registry_setting *setting)
+{
+    struct lone_node *n = arg;
+    if (n->is_in_module)
+        lone_module_on_setting(setting);
+}
+
 static void create_core(struct lone_node *n)
 {
     const struct service_policy policy = {.ttl_s = 5,
@@ -435,7 +452,8 @@ static void create_core(struct lone_node *n)
                                    .changelog = n->changelog,
                                    .store_vtable = &store_cluster,
                                    .store = cluster_store(n->cluster)};
-    const struct core_callbacks callbacks = {.arg = n, .probe = on_probe, .changed = on_changed, .change = on_change};
+    const struct core_callbacks callbacks = {
+        .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .setting = on_setting};
     must(core_new(&deps, &callbacks, &n->core) == 0);
 }
 
@@ -487,7 +505,7 @@ void lone_node_init(struct lone_node *n)
                                           .grace_ms = 15000,
                                           .imbalance = 100,
                                           .seed = 1};
-    must(buf_reserve(&n->trace.out, OUTPUT_MAX) != NULL);
+    must(buf_reserve(&n->trace.out, LONE_OUTPUT_MAX) != NULL);
     must(kv_init(&n->records) == 0);
     scripted_etcd_init(&n->etcd, &n->trace);
     (void)lone_node_set_peer(n, "*");

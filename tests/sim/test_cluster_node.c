@@ -5,6 +5,7 @@
  * Backoffs and other jitter come from a fixed seed. Keys are relative to the cluster's prefix. In a value, ';' stands
  * for a newline. A word with spaces needs double quotes. `commands` at the end of this file describes the commands. */
 #include <inttypes.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +14,7 @@
 #include "answer/db/db.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
 #include "tests/sim/transcript.h"
@@ -24,6 +26,8 @@
 
 static struct lone_node node;
 static bool is_recording;
+static bool has_allocation_failed;  /* Before the latest `memory` command. */
+static unsigned failing_allocation; /* For `memory fails-anywhere`. */
 
 /* The current command. Missing words are "". */
 static const char *words[WORDS_MAX];
@@ -180,11 +184,13 @@ static void run_poll(void)
 
 static void run_memory(void)
 {
-    (void)heap_reset();
+    has_allocation_failed = heap_reset();
     if (is_word(1, "fails"))
         heap_fail_from((unsigned)number_option("after", 0));
     else if (is_word(1, "fails-once"))
         heap_fail_at((unsigned)number_option("after", 0));
+    else if (is_word(1, "fails-anywhere"))
+        heap_fail_at(failing_allocation);
     heap_suspend();
 }
 
@@ -528,15 +534,38 @@ static uint8_t parse_reason(const char *name)
     return reason;
 }
 
+static uint64_t new_ticket(const char *path)
+{
+    must(node.n_tickets + 1 < LONE_TICKETS_MAX);
+    node.n_tickets++;
+    (void)snprintf(node.tickets[node.n_tickets], LONE_NAME_SIZE, "%s", path);
+    return node.n_tickets;
+}
+
+static void submit_op(const struct store_op *op)
+{
+    heap_resume();
+    int rc = store_cluster.submit(cluster_store(node.cluster), op);
+    heap_suspend();
+    if (rc != 0)
+        RESULT("%s", err_string(rc));
+}
+
+static void preload(const struct store_record *r)
+{
+    heap_resume();
+    int rc = cluster_preload(node.cluster, r, number_option("revision", 0));
+    heap_suspend();
+    if (rc != 0)
+        RESULT("%s", err_string(rc));
+}
+
 static void submit_one(enum store_op_kind kind, const char *path)
 {
     const struct names names = split_path(path);
     const struct known_record known = lone_node_record(&node, path);
-    must(node.n_tickets + 1 < LONE_TICKETS_MAX);
-    node.n_tickets++;
-    (void)snprintf(node.tickets[node.n_tickets], LONE_NAME_SIZE, "%s", path);
     struct store_op op = {.kind = kind,
-                          .ticket = node.n_tickets,
+                          .ticket = new_ticket(path),
                           .service = names.service,
                           .id = names.id,
                           .base = known.revision,
@@ -555,11 +584,7 @@ static void submit_one(enum store_op_kind kind, const char *path)
         op.reason = parse_reason(option("reason", "deregistered"));
     if (kind == STORE_PUT || kind == STORE_STATE)
         op.spec = create_spec(names.id);
-    heap_resume();
-    int rc = store_cluster.submit(cluster_store(node.cluster), &op);
-    heap_suspend();
-    if (rc != 0)
-        RESULT("%s", err_string(rc));
+    submit_op(&op);
     spec_unref(op.spec);
 }
 
@@ -594,17 +619,49 @@ static void run_sync(void)
     submit(STORE_SYNC);
 }
 
+/* Returns the override with the key in the first argument. The second is its value, unless it is to be deleted. */
+static struct registry_setting parse_setting(void)
+{
+    struct registry_setting setting = {.kind = SETTING_OVERRIDE, .key = words[1]};
+    if (!is_word(2, "deleted"))
+        setting.value = expand(words[2], &setting.len);
+    return setting;
+}
+
+static void run_write_setting(void)
+{
+    const struct registry_setting setting = parse_setting();
+    const struct store_op op = {.kind = STORE_SETTING,
+                                .ticket = new_ticket(setting.key),
+                                .setting = &setting,
+                                .base = lone_node_record(&node, setting.key).revision};
+    submit_op(&op);
+}
+
+static void run_preload_setting(void)
+{
+    const struct registry_setting setting = parse_setting();
+    preload(&(struct store_record){.setting = &setting});
+}
+
+static void run_records(void)
+{
+    struct buf text = {0};
+    for (size_t i = 1; !is_word(i, ""); i++) {
+        const struct known_record r = lone_node_record(&node, words[i]);
+        if (r.revision != 0)
+            buf_printf(&text, " %s=%s", words[i], r.owner != NULL ? r.owner->name : "-");
+    }
+    print_result(&text);
+}
+
 static void run_preload(void)
 {
     const struct names names = split_path(words[1]);
     struct store_record r = {.service = names.service, .id = names.id, .state = parse_state(words[2])};
     if (!is_word(3, "without-spec"))
         r.spec = create_spec("x");
-    heap_resume();
-    int rc = cluster_preload(node.cluster, &r, number_option("revision", 0));
-    heap_suspend();
-    if (rc != 0)
-        RESULT("%s", err_string(rc));
+    preload(&r);
     spec_unref(r.spec);
 }
 
@@ -614,7 +671,9 @@ static void run_kv_put(void)
     const char *value = expand(words[2], &len);
     for (uint64_t i = 0; i < number_option("n", 1); i++) {
         const char *key = numbered_path(i);
+        heap_resume();
         int rc = store_cluster.kv_put(cluster_store(node.cluster), key, value, len);
+        heap_suspend();
         if (rc != 0)
             RESULT("%s", err_string(rc));
     }
@@ -780,7 +839,7 @@ static const struct script_command {
     {"at", run_at, false},         /* at SECONDS: runs until then */
     {"skip", run_skip, false},     /* skip SECONDS: the process is stopped until then */
     {"poll", run_poll, true},      /* poll on | off: whether the store's updates are taken */
-    {"memory", run_memory, false}, /* memory fails | fails-once [after=ALLOCATIONS] | works */
+    {"memory", run_memory, false}, /* memory fails | fails-once [after=ALLOCATIONS] | fails-anywhere | works */
     {"leave", run_leave, true},
     {"resign", run_resign, true},
     {"reclaim", run_reclaim, false},
@@ -813,6 +872,9 @@ static const struct script_command {
     {"delete", run_delete, true},
     {"proxy", run_proxy, true},
     {"sync", run_sync, true},
+    {"write-setting", run_write_setting, true}, /* write-setting KEY VALUE|deleted */
+    {"preload-setting", run_preload_setting, true},
+    {"records", run_records, false},         /* records PATH...: those of them that exist, with their owners */
     {"preload", run_preload, true},          /* preload PATH STATE [without-spec] [revision=] */
     {"kv-put", run_kv_put, true},            /* kv-put KEY [VALUE] [n=] */
     {"kv-load", run_kv_load, false},         /* kv-load [stop=KEY] */
@@ -884,32 +946,62 @@ static long count_uncounted_blocks(void)
     return before - heap_live();
 }
 
-static bool replay(const char *path)
+/* Runs the commands of a transcript, and returns the output, which is valid until the next call. Exits after a leak. */
+static const char *play(const char *path, char *text)
 {
-    char *expected = transcript_read(path);
+    static char output[LONE_OUTPUT_MAX];
     long n_blocks = heap_live();
     heap_suspend();
     lone_node_init(&node);
-    transcript_play(expected, &node.trace.out, run_command, NULL);
+    transcript_play(text, &node.trace.out, run_command, NULL);
     (void)heap_reset();
     lone_node_fini(&node);
     arena_fini(&scratch);
-    const char *actual = buf_cstr(&node.trace.out);
-    bool is_same = strcmp(expected, actual) == 0;
-    if (is_recording) {
-        FILE *file = fopen(path, "w");
-        must(file != NULL && fputs(actual, file) >= 0 && fclose(file) == 0);
-    } else if (!is_same) {
-        transcript_print_diff(path, expected, actual);
-    }
+    (void)snprintf(output, sizeof(output), "%s", buf_cstr(&node.trace.out));
     buf_fini(&node.trace.out);
     long n_leaked = heap_live() - n_blocks;
     if (node.core != NULL)
         n_leaked += count_uncounted_blocks();
-    if (n_leaked != 0)
+    if (n_leaked != 0) {
         fprintf(stderr, "%s: %ld blocks of memory have leaked\n", path, n_leaked);
+        exit(1);
+    }
+    return output;
+}
+
+/* Repeats the transcript once for each allocation between `memory fails-anywhere` and `memory works`, which then fails.
+ * The node must recover, so that the rest of the output is always the same. */
+static bool recovers_from_each_failure(const char *path, char *expected)
+{
+    static const char recovery[] = "> memory works\n";
+    for (failing_allocation = 0;; failing_allocation++) {
+        const char *actual = play(path, expected);
+        if (!has_allocation_failed)
+            return true;
+        if (strcmp(strstr(expected, recovery), strstr(actual, recovery)) != 0) {
+            fprintf(stderr, "%s: after a failure of allocation %u:\n%s", path, failing_allocation, actual);
+            return false;
+        }
+    }
+}
+
+static bool replay(const char *path)
+{
+    char *expected = transcript_read(path);
+    failing_allocation = INT_MAX;
+    const char *actual = play(path, expected);
+    bool is_ok = true;
+    if (is_recording) {
+        FILE *file = fopen(path, "w");
+        must(file != NULL && fputs(actual, file) >= 0 && fclose(file) == 0);
+    } else if (strcmp(expected, actual) != 0) {
+        transcript_print_diff(path, expected, actual);
+        is_ok = false;
+    } else if (strstr(expected, "> memory fails-anywhere\n") != NULL) {
+        is_ok = recovers_from_each_failure(path, expected);
+    }
     free(expected);
-    return (is_same || is_recording) && n_leaked == 0;
+    return is_ok;
 }
 
 int main(int argc, char **argv)

@@ -122,26 +122,42 @@ static bool collect_setting(struct local_snapshot *s)
     return !s->rows.failed;
 }
 
+/* Moves to the next service, and copies its name. Returns false at the end, or if out of memory. */
+static bool collect_service(struct local_snapshot *s)
+{
+    const struct service *service = registry_walk_service(&s->cursor);
+    if (service == NULL)
+        return false;
+    s->service = arena_copy(&s->names, service->name, strlen(service->name));
+    if (s->service == NULL)
+        s->rows.failed = true;
+    return !s->rows.failed;
+}
+
+/* Returns false if out of memory. */
+static bool collect_instance(struct local_snapshot *s, const struct instance *i)
+{
+    struct sqlite_copy_row row = {
+        .service = s->service, .spec = i->spec, .state = instance_own_state(i), .is_draining = i->is_draining};
+    /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
+    if (instance_is_served(i) && !instance_state_is_served(i->state))
+        row.state = STATE_PASSING;
+    buf_append(&s->rows, &row, sizeof(row));
+    if (s->rows.failed)
+        return false;
+    (void)spec_ref(i->spec);
+    return true;
+}
+
 /* Collects the next setting, instance or service name. Returns false at the end, or if out of memory. */
 static bool collect_next(struct local_snapshot *s)
 {
     if (collect_setting(s))
         return true;
     const struct instance *i = registry_walk_instance(&s->cursor);
-    if (i == NULL) {
-        const struct service *service = registry_walk_service(&s->cursor);
-        s->service = service != NULL ? arena_copy(&s->names, service->name, strlen(service->name)) : NULL;
-        s->rows.failed |= service != NULL && s->service == NULL;
-        return s->service != NULL;
-    }
-    /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
-    bool is_protected = instance_is_served(i) && !instance_state_is_served(i->state);
-    const struct sqlite_copy_row row = {.service = s->service,
-                                        .spec = i->spec,
-                                        .state = is_protected ? STATE_PASSING : instance_own_state(i),
-                                        .is_draining = i->is_draining};
-    buf_append(&s->rows, &row, sizeof(row));
-    return !s->rows.failed && spec_ref(i->spec) != NULL;
+    if (i == NULL)
+        return collect_service(s);
+    return collect_instance(s, i);
 }
 
 /* Runs on the snapshot thread. */

@@ -215,14 +215,11 @@ static void hasten_scans_of_down_nodes(struct cluster_store *s)
 }
 
 /* Records that etcd is usable. An outage of half a session may have ended the sessions of live owners, even if this
- * node's own has survived, so adoption then waits for them to return. */
+ * node's own has survived, so adoption then waits for them to return. The time before startup counts as one. */
 static void record_usable(struct cluster_store *s)
 {
     struct adoption *a = &s->adoption;
-    uint64_t outage_from_ms = a->usable_ms;
-    if (outage_from_ms == 0)
-        outage_from_ms = s->keys.self->node->dead_ms;
-    if (s->ctx->now_ms - outage_from_ms >= s->ctx->options.session_ms / 2)
+    if (s->ctx->now_ms - a->usable_ms >= s->ctx->options.session_ms / 2)
         a->resume_ms = s->ctx->now_ms + s->ctx->options.session_ms;
     a->usable_ms = s->ctx->now_ms;
 }

@@ -88,8 +88,6 @@ static int apply_block(struct cluster_store *s, struct key *k, const struct reco
     if (r->blocked_until_ms > s->ctx->wall_ms)
         block.hold_ms = r->blocked_until_ms - s->ctx->wall_ms;
     track_key(s, k, NULL, r->blocked_until_ms, txn);
-    k->binding = KEY_MOVABLE;
-    k->is_imported = false;
     return report(s, k->path, &block, txn);
 }
 

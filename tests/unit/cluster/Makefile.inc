@@ -1,5 +1,6 @@
 unit_tests += \
 	tests/unit/cluster/test_faults \
+	tests/unit/cluster/test_fields \
 	tests/unit/cluster/test_memory \
 	tests/unit/cluster/test_peers \
 	tests/unit/cluster/test_record \

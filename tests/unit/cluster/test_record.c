@@ -124,6 +124,46 @@ static void check_output_is_stored_as_reason(void **state)
     spec_unref(d);
 }
 
+static void only_a_failure_on_a_down_node_is_blamed_on_the_node(void **state)
+{
+    struct instance_spec *spec = make_spec(false);
+    for (unsigned i = 0; i < 4; i++) {
+        struct owner owner = {.is_down = i / 2 == 1};
+        struct store_op op = {.kind = STORE_STATE, .service = "web", .id = "x", .spec = spec, .owner = &owner};
+        struct buf value;
+        op.state = i % 2 == 1 ? STATE_CRITICAL : STATE_DRAINING;
+        encode(&op, &value);
+        assert_int_equal(strstr(buf_cstr(&value), "\nreason " NODE_DOWN_REASON "\n") != NULL, i == 3);
+        buf_fini(&value);
+    }
+    spec_unref(spec);
+}
+
+static void check_tags_round_trip(void **state)
+{
+    static const char text[] = "owner node-a\nstate passing\ncheck_tags primary\nservice web\nid x\naddress 10.0.0.1\n"
+                               "port 0\nlease_ms 4294967295\n\ncheck tcp://:80 tag=primary";
+    struct record r;
+    struct buf value;
+    assert_int_equal(decode("web/x", text, &r, NULL), 0);
+    encode(&(struct store_op){.kind = STORE_PUT, .service = "web", .id = "x", .spec = r.spec, .state = r.state},
+           &value);
+    assert_string_equal(buf_cstr(&value), text);
+    buf_fini(&value);
+    spec_unref(r.spec);
+}
+
+static void oversized_values_are_rejected(void **state)
+{
+    static char value[1024 * 1024 + 1] = "service web\nid x\nblocked_until_ms 1\npadding ";
+    struct record r;
+    memset(value + strlen(value), 'x', sizeof(value) - strlen(value));
+    assert_int_equal(record_read(&reader, "web/x", value, sizeof(value) - 1, &r, NULL), 0);
+    assert_int_equal(record_read(&reader, "web/x", value, sizeof(value), &r, NULL), ERR_FORMAT);
+    value[100] = '\0';
+    assert_int_equal(record_read(&reader, "web/x", value, 200, &r, NULL), ERR_FORMAT);
+}
+
 static void region_only_attributes_round_trip(void **state)
 {
     (void)state;
@@ -183,6 +223,8 @@ static void invalid_values_are_rejected(void **state)
         {"{\"json\":1}", "invalid field \"{\"json\":1}\": expected a name, a space and a value"},
         {"service web\n", "id is missing"},
         {"service web\nid y\n", "the record does not match its etcd key; expected the key web/y"},
+        {"service web\nid x y\n", "invalid id"},
+        {"owner a\nservice web\nid x\nport 80\n", "address, port or lease_ms is missing or too large"},
         {"service w b\nid x\n", "invalid service \"w b\": expected 1 to 62 letters"},
         {"service web\nid x\nblocked_until_ms soon\n", "invalid blocked_until_ms \"soon\": expected a number"},
         {"service web\nid x\nblocked_until_ms 99999999999999999999\n",
@@ -247,6 +289,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(instance_round_trips),
         cmocka_unit_test(check_output_is_stored_as_reason),
+        cmocka_unit_test(only_a_failure_on_a_down_node_is_blamed_on_the_node),
+        cmocka_unit_test(check_tags_round_trip),
+        cmocka_unit_test(oversized_values_are_rejected),
         cmocka_unit_test(region_only_attributes_round_trip),
         cmocka_unit_test(blocked_id_round_trips),
         cmocka_unit_test(unknown_fields_are_ignored),
