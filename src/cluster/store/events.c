@@ -63,12 +63,15 @@ static const char *find_actor(struct transaction *txn, const char *path)
     return NULL;
 }
 
-/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. */
+/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction.
+ * If out of memory, it leaves the change to the resync that follows. */
 static int report(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
 {
     r->actor = find_actor(txn, path);
     int rc = updates_add(s, path, r, txn->revision, txn->position);
     txn->position++;
+    if (rc != 0)
+        key_invalidate(key_find(s, path));
     return rc;
 }
 
@@ -210,6 +213,18 @@ static int track_invalid_key(struct cluster_store *s, const char *path, const st
     return 0;
 }
 
+/* The key stays until the removal is queued, so that a resync would repeat it. */
+static int apply_delete(struct cluster_store *s, const char *path, struct transaction *txn)
+{
+    if (key_path_is_valid(path)) {
+        int rc = report_removed(s, path, txn);
+        if (rc != 0)
+            return rc;
+    }
+    key_free(s, key_find(s, path));
+    return 0;
+}
+
 /* Applies a change of the instance or setting at `path`. */
 static int event_for_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
                           struct transaction *txn)
@@ -221,14 +236,9 @@ static int event_for_path(struct cluster_store *s, const char *path, const struc
         txn->position++;
         return rc;
     }
-    bool is_valid = key_path_is_valid(path);
-    if (is_delete) {
-        key_free(s, key_find(s, path));
-        if (!is_valid)
-            return 0;
-        return report_removed(s, path, txn);
-    }
-    if (!is_valid)
+    if (is_delete)
+        return apply_delete(s, path, txn);
+    if (!key_path_is_valid(path))
         return track_invalid_key(s, path, txn);
     if (path_is_setting(path))
         return apply_setting(s, path, kv, txn);

@@ -136,10 +136,16 @@ bool key_path_is_valid(const char *path)
     return record_path_is_valid(path);
 }
 
+void key_invalidate(struct key *k)
+{
+    if (k != NULL)
+        k->revision = -1;
+}
+
 void keys_mark_lost(struct cluster_store *s)
 {
     MAP_FOR_EACH (struct key, k, &s->keys.by_path, by_path) {
-        k->revision = -1;
+        key_invalidate(k);
         k->is_lost = true;
     }
     s->keys.n_lost = s->keys.by_path.len;

@@ -68,7 +68,9 @@ struct key *key_find_or_add(struct cluster_store *s, const char *path); /* NULL 
 void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the key. Accepts NULL. */
 bool key_path_is_valid(const char *path);              /* False if the registry cannot know a key with this path. */
-/* Marks all keys as lost, and invalidates their revisions, so that a resync delivers them to the registry again. */
+/* Forgets the key's revision, so that a resync delivers it to the registry again. Accepts NULL. */
+void key_invalidate(struct key *k);
+/* Marks all keys as lost, and invalidates them. */
 void keys_mark_lost(struct cluster_store *s);
 
 /* Classifies a stored instance. `spec` is NULL for any other value. */
