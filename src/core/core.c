@@ -136,8 +136,11 @@ static void queue_reply(struct effect *to, const struct effect *from)
 /* Passes a change to the probe scheduler and to host name resolution. */
 static void update_monitoring(struct core *c, const struct effect *change, const struct loop_time *t)
 {
-    int rc = c->deps.host_instances != NULL ? host_instances_effect(c->deps.host_instances, change, t->mono_ms) : 0;
-    if (health_effect(c->deps.health, change, t->now_ms) != 0 || rc != 0) {
+    int hosts_rc = 0;
+    if (c->deps.host_instances != NULL)
+        hosts_rc = host_instances_effect(c->deps.host_instances, change, t->mono_ms);
+    int health_rc = health_effect(c->deps.health, change, t->now_ms);
+    if (hosts_rc != 0 || health_rc != 0) {
         c->must_resync = true;
         schedule_retry(c, t);
     }
@@ -207,10 +210,12 @@ static void apply_change(struct core *c, const struct effect *x, const struct lo
  * vector. Returns the number of rejected operations. */
 static size_t execute_effects(struct core *c, struct effects *x, size_t from, const struct loop_time *t)
 {
-    size_t n_queued = from, rejected = 0;
+    size_t n_queued = from;
+    size_t rejected = 0;
     for (size_t i = from; i < x->n; i++) {
         const struct effect *e = &x->items[i];
-        c->n_writes += e->type == EFFECT_PERSIST || e->type == EFFECT_CHANGE;
+        if (e->type == EFFECT_PERSIST || e->type == EFFECT_CHANGE)
+            c->n_writes++;
         switch (e->type) {
         case EFFECT_REPLY:
             queue_reply(&x->items[n_queued++], e);
@@ -251,24 +256,27 @@ static void mark_outcome_unknown(struct effect *reply)
 }
 
 /* Publishes changes, then delivers the queued replies. Replies to events that a handler submits wait for the next
- * call. */
+ * call. Returns false, without delivering any reply, if memory ran out. */
 static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
     size_t from = c->queue.n;
     int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
     (void)execute_effects(c, &c->queue, from, t);
-    if (rc != 0 || publish_flush(c->deps.publisher, t->now_ms, t->mono_ms) != 0) {
+    if (rc == 0)
+        rc = publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+    if (rc != 0) {
         schedule_retry(c, t);
         return false;
     }
-    size_t n = c->queue.n, left = 0;
+    size_t n = c->queue.n;
+    size_t n_kept = 0;                           /* Rejected store operations stay at the front of the queue. */
     struct effect_texts *texts = c->queue.texts; /* Detach these replies' messages; new replies get a new block. */
     c->queue.texts = NULL;
     bool is_stalled = n > 0 && c->callbacks.is_stalled != NULL && c->callbacks.is_stalled(c->callbacks.arg);
     for (size_t i = 0; i < n; i++) {
         struct effect x = c->queue.items[i]; /* Copied, because the handler may reallocate the vector. */
         if (x.type != EFFECT_REPLY) {
-            c->queue.items[left++] = x;
+            c->queue.items[n_kept++] = x;
             continue;
         }
         if (is_stalled)
@@ -277,12 +285,14 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
         spec_unref(x.u.reply.spec);
     }
     effect_texts_free(texts);
-    memmove(&c->queue.items[left], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
-    c->queue.n -= n - left;
+    /* Close the gap before the effects that the handlers have added. */
+    memmove(&c->queue.items[n_kept], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
+    c->queue.n -= n - n_kept;
     return true;
 }
 
-/* Ensures space for one more queued effect. If the queue cannot grow, delivers the pending replies early. */
+/* Ensures space for one more queued effect. If the queue cannot grow, delivers the pending replies early.
+ * Returns false if there is still no space. */
 static bool reserve_slot(struct core *c, const struct loop_time *t)
 {
     if (c->queue.n < c->queue.cap)
@@ -294,9 +304,12 @@ static bool reserve_slot(struct core *c, const struct loop_time *t)
         return true;
     }
     schedule_retry(c, t);
-    return deliver_replies(c, t) && c->queue.n < c->queue.cap;
+    if (!deliver_replies(c, t))
+        return false;
+    return c->queue.n < c->queue.cap;
 }
 
+/* Passes an event to the registry and executes its effects. On failure nothing changes, and a retry is scheduled. */
 static int step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     size_t from = c->queue.n;
@@ -323,8 +336,13 @@ void core_event(struct core *c, const struct event *ev, const struct loop_time *
 {
     c->has_work = true;
     bool has_room = reserve_slot(c, t);
-    if (!(c->is_replica_stale && ev->request != 0) && step_registry(c, ev, t) == 0)
-        return;
+    bool must_reject = c->is_replica_stale && ev->request != 0;
+    if (!must_reject) {
+        int rc = step_registry(c, ev, t);
+        if (rc == 0)
+            return;
+    }
+    /* Memory ran out, in this step or for the updates of the replica. */
     if (ev->type == EVENT_SESSION_CLOSED) {
         queue_closed_session(c, ev->u.closed.session);
     } else if (ev->request != 0) {
@@ -399,20 +417,35 @@ void core_start_probe(struct core *c, struct probe_job *job)
     c->callbacks.probe(c->callbacks.arg, job);
 }
 
+/* Submits the result of one of this server's own probes, unless it is obsolete or the confirmer withholds it. */
+static void submit_result(struct core *c, uint64_t probe, enum check_status status, const char *output,
+                          const struct loop_time *t)
+{
+    struct event ev;
+    bool has_event = health_done(c->deps.health, probe, status, output, t->now_ms, &ev);
+    if (!has_event)
+        return;
+    if (c->confirmer.intercept != NULL) {
+        bool is_withheld = c->confirmer.intercept(c->confirmer.arg, &ev);
+        if (is_withheld)
+            return;
+    }
+    core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
+}
+
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct loop_time *t)
 {
-    struct event ev;
     if ((probe & CORE_PEER_PROBE) != 0)
         c->confirmer.peer_probe_done(c->confirmer.arg, probe, status);
-    else if (health_done(c->deps.health, probe, status, output, t->now_ms, &ev) &&
-             (c->confirmer.intercept == NULL || !c->confirmer.intercept(c->confirmer.arg, &ev)))
-        core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
+    else
+        submit_result(c, probe, status, output, t);
     c->has_work = true;
 }
 
 /* ── end of an iteration ── */
 
+/* Reports the closed sessions that core_event had to postpone. Returns false if memory ran out. */
 static bool report_closed_sessions(struct core *c, const struct loop_time *t)
 {
     while (c->closed_n > 0) {
@@ -425,11 +458,11 @@ static bool report_closed_sessions(struct core *c, const struct loop_time *t)
 }
 
 /* Reports the operations that the store rejected to the registry as failed. If the registry retries one and it is
- * rejected again, it waits for the next iteration. */
+ * rejected again, it waits for the next iteration. Returns false if memory ran out. */
 static bool report_all_rejected(struct core *c, const struct loop_time *t)
 {
-    size_t n = c->n_rejected;
-    for (size_t i = 0; n > 0 && i < c->queue.n; n--) {
+    size_t i = 0; /* Entries before this one are replies. */
+    for (size_t remaining = c->n_rejected; remaining > 0 && i < c->queue.n; remaining--) {
         while (c->queue.items[i].type != EFFECT_PERSIST)
             i++;
         if (report_rejected(c, c->queue.items[i].u.persist.ticket, t) != 0)
@@ -458,8 +491,10 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
                 return true;
         }
         const struct event ev = {.type = EVENT_STORE, .u.update = &c->updates[c->updates_at]};
-        if (!is_untracked(ev.u.update) && step_registry(c, &ev, t) != 0)
-            return false;
+        if (!is_untracked(ev.u.update)) {
+            if (step_registry(c, &ev, t) != 0)
+                return false;
+        }
         c->updates_at++;
     }
     return false;
@@ -469,20 +504,31 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
 static bool process_resolved_hosts(struct core *c, const struct loop_time *t)
 {
     struct event ev;
-    for (int n = 0; c->deps.host_instances != NULL && host_instances_peek(c->deps.host_instances, &ev); n++) {
-        if (n == HOSTS_PER_TICK || step_registry(c, &ev, t) != 0)
+    if (c->deps.host_instances == NULL)
+        return true;
+    for (int n = 0; host_instances_peek(c->deps.host_instances, &ev); n++) {
+        if (n == HOSTS_PER_TICK)
+            return false;
+        if (step_registry(c, &ev, t) != 0)
             return false;
         host_instances_pop(c->deps.host_instances);
     }
     return true;
 }
 
+/* Brings the probe scheduler and host name resolution up to date with the registry. Returns 0 or ERR_NOMEM. */
+static int resync_monitoring(struct core *c, const struct loop_time *t)
+{
+    int rc = health_resync(c->deps.health, c->deps.registry, t->now_ms);
+    if (rc != 0 || c->deps.host_instances == NULL)
+        return rc;
+    return host_instances_resync(c->deps.host_instances, c->deps.registry, t->mono_ms);
+}
+
 static void start_probes(struct core *c, const struct loop_time *t)
 {
     if (c->must_resync && c->retry_ms == 0) {
-        c->must_resync = health_resync(c->deps.health, c->deps.registry, t->now_ms) != 0 ||
-                         (c->deps.host_instances != NULL &&
-                          host_instances_resync(c->deps.host_instances, c->deps.registry, t->mono_ms) != 0);
+        c->must_resync = resync_monitoring(c, t) != 0;
         if (c->must_resync)
             schedule_retry(c, t);
     }
@@ -512,17 +558,30 @@ void core_begin(struct core *c, const struct loop_time *t)
     c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
 }
 
+/* Passes the inputs that have accumulated to the registry. Returns true if none remain. */
+static bool process_inputs(struct core *c, const struct loop_time *t)
+{
+    if (!report_closed_sessions(c, t))
+        return false;
+    if (!report_all_rejected(c, t))
+        return false;
+    if (!process_updates(c, UPDATES_PER_TICK, t))
+        return false;
+    return process_resolved_hosts(c, t);
+}
+
 void core_tick(struct core *c, const struct loop_time *t)
 {
     c->has_work = false;
     c->retry_ms = 0;
-    bool is_done = report_closed_sessions(c, t) && report_all_rejected(c, t) &&
-                   process_updates(c, UPDATES_PER_TICK, t) && process_resolved_hosts(c, t);
+    bool is_done = process_inputs(c, t);
     if (c->retry_ms == 0 && registry_next_ms(c->deps.registry) <= t->now_ms) {
         /* Run one batch of timers even if store updates remain, so that leases expire on time; core_next_ms reports
          * whether more are due. Polling again lets the memory store commit these writes in the same iteration. */
-        is_done = step_registry(c, &(struct event){.type = EVENT_TIME}, t) == 0 && is_done &&
-                  process_updates(c, UPDATES_PER_TICK, t);
+        if (step_registry(c, &(struct event){.type = EVENT_TIME}, t) != 0)
+            is_done = false;
+        if (is_done)
+            is_done = process_updates(c, UPDATES_PER_TICK, t);
     }
     if (!is_done || c->n_rejected > 0)
         c->has_work = true;
@@ -542,7 +601,9 @@ uint64_t core_next_ms(const struct core *c)
     if (c->retry_ms != 0)
         return c->retry_ms; /* Memory is short, so any earlier attempt would fail again. */
     struct event ev;
-    if (c->has_work || (c->deps.host_instances != NULL && host_instances_peek(c->deps.host_instances, &ev)))
+    if (c->has_work)
+        return 0;
+    if (c->deps.host_instances != NULL && host_instances_peek(c->deps.host_instances, &ev))
         return 0;
     uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));
     return clock_earlier(next, health_next_ms(c->deps.health));

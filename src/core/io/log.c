@@ -23,18 +23,22 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
 {
     if (x->u.change.instance->is_draining)
         return "DRAIN";
-    if ((x->u.change.old_state == STATE_MAINTENANCE) != (x->u.change.new_state == STATE_MAINTENANCE))
+    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
+    bool is_in_maintenance = x->u.change.new_state == STATE_MAINTENANCE;
+    if (was_in_maintenance != is_in_maintenance)
         return x->u.change.instance->is_host_drained ? "HOST DRAIN" : "HOST OFF";
     if (x->u.change.instance->owner != NULL)
         return effect_health_reason(x, out);
     if (x->u.change.new_state == STATE_LOST) {
-        return instance_is_retained(x->u.change.instance)
-                   ? "lease expired; the instance is retained for protect_time"
-                   : "lease expired, but the removal could not be written to the store";
+        if (instance_is_retained(x->u.change.instance))
+            return "lease expired; the instance is retained for protect_time";
+        return "lease expired, but the removal could not be written to the store";
     }
     if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
         return suppression_reason(x, out);
-    return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : effect_health_reason(x, out);
+    if (x->u.change.old_state == STATE_DRAINING)
+        return "DRAIN OFF";
+    return effect_health_reason(x, out);
 }
 
 static void log_state(const struct effect *x, struct actor_fields by)
@@ -72,18 +76,19 @@ static const char *protection_end_reason(const struct service *s)
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
     if (s->policy.protect_threshold == 0)
         return "protect_threshold was set to 0";
-    return (uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold ? "no longer below protect_threshold"
-                                                                            : "protect_time elapsed";
+    if ((uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold)
+        return "no longer below protect_threshold";
+    return "protect_time elapsed";
 }
 
 static void log_protection(enum change_kind kind, const struct service *s)
 {
+    const char *reason =
+        "the share of healthy instances is below protect_threshold, so failed instances are also served";
+    if (kind == CHANGE_PROTECTION_ENDED)
+        reason = protection_end_reason(s);
     log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
-              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason",
-              kind == CHANGE_PROTECTION_STARTED
-                  ? "the share of healthy instances is below protect_threshold, so failed instances are also served"
-                  : protection_end_reason(s),
-              NULL);
+              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
 }
 
 /* Logs the target and all values of an override. A value that is not overridden appears as "-". */
@@ -118,7 +123,8 @@ void core_log_change(void *arg, const struct effect *x)
         return;
     }
     const struct service *s = x->u.change.service;
-    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !service_name_is_in_dns(s->name))
+    bool is_first_instance = x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1;
+    if (is_first_instance && !service_name_is_in_dns(s->name))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)

@@ -30,7 +30,8 @@ struct probes {
     bool has_warned_connections;
 };
 
-/* One cause usually affects many probes, so the warnings are rate limited. */
+/* One cause usually affects many probes, so the warnings are rate limited. Returns true, and records the time in
+ * *warned_ms, if a warning may be logged now. */
 static bool may_warn(const struct probes *p, uint64_t *warned_ms)
 {
     uint64_t now_ms = p->deps.time->mono_ms;
@@ -71,21 +72,35 @@ static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
     health_set_cost(p->health, probe, cost);
 }
 
+static void warn_share_reached(struct probes *p, const struct probe_job *job)
+{
+    if (!may_warn(p, &p->share_warned_ms))
+        return;
+    const char *token = spec_token(job->spec);
+    const char *token_key = token != NULL ? "token" : NULL; /* NULL ends the list of fields. */
+    log_event(LOG_LEVEL_WARN, "probe_share_reached", "service", job->service, "remedy",
+              "shorten the timeout of hanging checks, or raise [health] max_probes", token_key, token, NULL);
+}
+
+static void warn_late(struct probes *p, const struct probe_job *job, const struct health_counts *n)
+{
+    if (!may_warn(p, &p->late_warned_ms))
+        return;
+    const char *reason = "health checks became due faster than the server could start them";
+    if (job->fills_share)
+        reason = "a share of [health] max_probes is reached; many health checks may be timing out";
+    log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
+              LOG_NUM((long long)n->running), "waiting", LOG_NUM((long long)n->waiting), "reason", reason, NULL);
+}
+
 static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
     health_counts(p->health, &n);
-    if (job->fills_share && may_warn(p, &p->share_warned_ms))
-        log_event(LOG_LEVEL_WARN, "probe_share_reached", "service", job->service, "remedy",
-                  "shorten the timeout of hanging checks, or raise [health] max_probes",
-                  spec_token(job->spec) != NULL ? "token" : NULL, spec_token(job->spec), NULL);
-    if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
-        log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
-                  LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "reason",
-                  job->fills_share ? "a share of [health] max_probes is reached; many health checks may be timing out"
-                                   : "health checks became due faster than the server could start them",
-                  NULL);
-    }
+    if (job->fills_share)
+        warn_share_reached(p, job);
+    if (job->late_ms > PROBE_LATE_MS)
+        warn_late(p, job, &n);
     if (n.checks > p->deps.max_idle_connections && !p->has_warned_connections) {
         p->has_warned_connections = true;
         log_event(
@@ -102,19 +117,24 @@ static void add_own(void *own, const struct config_network *network, const uint8
     buf_append(own, &a, sizeof(a));
 }
 
+/* Adds the IP addresses among `at` to the endpoints that the guard protects. `kind` is GUARD_*. */
 static void add_endpoints(struct guard *g, unsigned kind, const struct config_listen *at, size_t n)
 {
-    for (; n > 0; n--, at++) {
-        struct guard_endpoint x = {guard_address(at->is_v6, at->address), at->port, kind};
-        buf_append(&g->endpoints, &x, at->is_unix ? 0 : sizeof(x));
+    for (size_t i = 0; i < n; i++) {
+        if (at[i].is_unix)
+            continue;
+        struct guard_endpoint endpoint = {guard_address(at[i].is_v6, at[i].address), at[i].port, kind};
+        buf_append(&g->endpoints, &endpoint, sizeof(endpoint));
     }
 }
 
 static void add_nodes(struct guard *g, const struct probes_module_deps *deps)
 {
     const void *cursor = NULL;
-    const char *address;
-    while ((address = deps->next_node_address(deps->node_arg, &cursor)) != NULL) {
+    for (;;) {
+        const char *address = deps->next_node_address(deps->node_arg, &cursor);
+        if (address == NULL)
+            return;
         struct config_listen at;
         if (config_listen_parse(address, &at, NULL) == 0)
             add_endpoints(g, GUARD_PEER, &at, 1);
@@ -144,31 +164,44 @@ static void add_cluster(struct guard *g, const struct probes *p)
         add_etcd(g, etcd);
 }
 
-/* On failure, running probes keep the previous guard. */
+static void guard_fini(struct guard *g)
+{
+    buf_fini(&g->own);
+    buf_fini(&g->endpoints);
+}
+
+/* Lists the addresses of this host, its listeners, its peers and etcd again, at most once per GUARD_TTL_MS. On failure,
+ * running probes keep the previous guard. */
 static int refresh_guard(struct probes *p, struct err *e)
 {
     if (p->deps.time->mono_ms < p->guard_expiry_ms)
         return 0;
     const struct sockets *s = p->deps.sockets;
-    struct guard next = {.config = p->guard.config}, unused = p->guard;
+    struct guard next = {.config = p->guard.config};
     add_endpoints(&next, GUARD_LISTENER, s->dns, s->n_dns);
     add_endpoints(&next, GUARD_LISTENER, s->registry.at, s->registry.n);
     add_endpoints(&next, GUARD_LISTENER, s->http.at, s->http.n);
     add_endpoints(&next, GUARD_LISTENER, s->http_tls.at, s->http_tls.n);
     add_cluster(&next, p);
-    bool is_complete = netconf_networks(add_own, &next.own) == 0 && !next.own.failed && !next.endpoints.failed;
-    *(is_complete ? &p->guard : &unused) = next;
-    p->guard_expiry_ms = is_complete ? p->deps.time->mono_ms + GUARD_TTL_MS : 0;
-    buf_fini(&unused.own);
-    buf_fini(&unused.endpoints);
-    return is_complete ? 0 : err_set(e, ERR_IO, "cannot list the addresses of this host");
+    int rc = netconf_networks(add_own, &next.own);
+    if (rc != 0 || next.own.failed || next.endpoints.failed) {
+        guard_fini(&next);
+        return err_set(e, ERR_IO, "cannot list the addresses of this host");
+    }
+    guard_fini(&p->guard);
+    p->guard = next;
+    p->guard_expiry_ms = p->deps.time->mono_ms + GUARD_TTL_MS;
+    return 0;
 }
 
 void probes_run(struct probes *p, const struct probe_job *job)
 {
     struct err e;
     warn_if_overloaded(p, job);
-    if (refresh_guard(p, &e) != 0 || prober_start(p->prober, job, &e) != 0)
+    int rc = refresh_guard(p, &e);
+    if (rc == 0)
+        rc = prober_start(p->prober, job, &e);
+    if (rc != 0)
         on_done(p, job->probe, CHECK_NONE, e.text);
 }
 
@@ -181,10 +214,13 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
     char label[CHECK_LABEL_MAX];
     for (size_t k = 0; k < job.spec->n_checks; k++) {
         job.check_spec = &job.spec->more->checks[k];
-        if (job.check_spec->type == CHECK_TTL || refresh_guard(p, NULL) != 0)
+        if (job.check_spec->type == CHECK_TTL)
             continue;
+        if (refresh_guard(p, NULL) != 0)
+            continue; /* The check is judged when it is probed. */
         target_init(&t, &job, &p->guard);
         const char *address = target_address(&t, t.host);
+        /* localhost is denied only if both of its addresses are. */
         if (strcasecmp(address, "localhost") == 0 && target_denial(&t, "::1", t.port) != NULL)
             address = "127.0.0.1";
         const char *denial = target_denial(&t, address, t.port);
@@ -238,8 +274,7 @@ static void stop(void *self)
 {
     struct probes *p = self;
     prober_free(p->prober);
-    buf_fini(&p->guard.own);
-    buf_fini(&p->guard.endpoints);
+    guard_fini(&p->guard);
 }
 
 const struct module probes_module = {
