@@ -1,10 +1,12 @@
 noinst_LIBRARIES += libdaemon.a
 libdaemon_a_SOURCES = \
+	src/daemon/apply.c \
 	src/daemon/args.c \
 	src/daemon/args.h \
 	src/daemon/confine.c \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
+	src/daemon/limits.c \
 	src/daemon/metrics.c \
 	src/daemon/modules.c \
 	src/daemon/modules.h \

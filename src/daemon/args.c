@@ -69,12 +69,16 @@ void options_help(FILE *to)
     fprintf(to, "usage: rollcalld [OPTION]...\n\nA service discovery server: services register, "
                 "and clients find them through DNS.\n\n");
     for (size_t i = 0; i < ROWS; i++) {
-        char left[48], letter[5] = "    ";
-        if (rows[i].letter != 0)
-            snprintf(letter, sizeof(letter), "-%c, ", rows[i].letter);
-        snprintf(left, sizeof(left), "%s--%s%s%s", letter, rows[i].name, rows[i].arg != NULL ? " " : "",
-                 rows[i].arg != NULL ? rows[i].arg : "");
-        fprintf(to, "  %-31s %s\n", left, rows[i].help);
+        const struct row *row = &rows[i];
+        char left[48];
+        char letter[5] = "    ";
+        if (row->letter != 0)
+            snprintf(letter, sizeof(letter), "-%c, ", row->letter);
+        if (row->arg != NULL)
+            snprintf(left, sizeof(left), "%s--%s %s", letter, row->name, row->arg);
+        else
+            snprintf(left, sizeof(left), "%s--%s", letter, row->name);
+        fprintf(to, "  %-31s %s\n", left, row->help);
     }
     if (!WITH_HTTP)
         fprintf(to, "\nHTTP is not available, because rollcalld was built with --without-http.\n");
@@ -106,22 +110,26 @@ static int add_variable(struct options *o, const char *variable, struct err *e)
 {
     char key[64] = "";
     const char *name = variable + strlen(OPTIONS_ENV_PREFIX);
-    size_t len = strcspn(name, "="), dot = strcspn(name, "_");
+    size_t len = strcspn(name, "=");
+    size_t dot = strcspn(name, "_"); /* The first underscore ends the section. */
     if (dot + 1 >= len || len >= sizeof(key) || name[len] != '=')
         return err_set(e, ERR_BADARG, "invalid variable %.*s: expected " OPTIONS_ENV_PREFIX "SECTION_KEY",
                        (int)strcspn(variable, "="), variable);
     for (size_t i = 0; i < len; i++)
-        key[i] = (char)(i == dot ? '.' : tolower((unsigned char)name[i]));
+        key[i] = (char)tolower((unsigned char)name[i]);
+    key[dot] = '.';
     o->has_variables = true;
     return add_override(o, key, len, name + len + 1, e);
 }
 
+/* Parses the positive argument of rows[row]. `expected` describes it in the error. */
 static int parse_number(size_t row, const char *text, const char *expected, int *out, struct err *e)
 {
     char *end;
     errno = 0;
     long n = strtol(text, &end, 10);
-    if (errno != 0 || *end != '\0' || end == text || n < 1 || n > INT_MAX)
+    bool is_number = errno == 0 && end != text && *end == '\0';
+    if (!is_number || n < 1 || n > INT_MAX)
         return err_set(e, ERR_BADARG, "invalid --%s \"%s\": expected %s", rows[row].name, text, expected);
     *out = (int)n;
     return 0;
@@ -177,11 +185,13 @@ static size_t row_of(int value)
     return ROWS;
 }
 
-int options_parse(int argc, char **argv, struct options *out, struct err *e)
+#define SHORTS_SIZE (2 * ROWS + 2)
+
+/* Builds the two tables of getopt_long from `rows`. `longs` must be zeroed. */
+static void getopt_tables(struct option longs[ROWS + 1], char shorts[SHORTS_SIZE])
 {
-    struct option longs[ROWS + 1] = {0};
-    char shorts[2 * ROWS + 2] = ":"; /* The leading colon suppresses getopt's own error messages. */
-    size_t n = 1;
+    size_t n = 0;
+    shorts[n++] = ':'; /* The leading colon suppresses getopt's own error messages. */
     for (size_t i = 0; i < ROWS; i++) {
         longs[i] = (struct option){
             .name = rows[i].name,
@@ -195,21 +205,43 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
         }
     }
     shorts[n] = '\0';
+}
+
+static int read_environment(struct options *o, struct err *e)
+{
+    for (char **variable = environ; *variable != NULL; variable++) {
+        if (strncmp(*variable, OPTIONS_ENV_PREFIX, strlen(OPTIONS_ENV_PREFIX)) != 0)
+            continue;
+        int rc = add_variable(o, *variable, e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+int options_parse(int argc, char **argv, struct options *out, struct err *e)
+{
+    struct option longs[ROWS + 1] = {0};
+    char shorts[SHORTS_SIZE];
+    getopt_tables(longs, shorts);
     memset(out, 0, sizeof(*out));
     out->ready_fd = -1;
     out->source.schema = &daemon_schema;
     out->source.overrides = out->overrides;
-    for (char **v = environ; *v != NULL; v++)
-        if (strncmp(*v, OPTIONS_ENV_PREFIX, strlen(OPTIONS_ENV_PREFIX)) == 0 && add_variable(out, *v, e) != 0)
-            return e->code;
+    int rc = read_environment(out, e);
+    if (rc != 0)
+        return rc;
     optind = 1;
-    for (int value; (value = getopt_long(argc, argv, shorts, longs, NULL)) != -1;) {
+    for (;;) {
+        int value = getopt_long(argc, argv, shorts, longs, NULL);
+        if (value == -1)
+            break;
+        if (value == ':')
+            return err_set(e, ERR_BADARG, "%s: needs a value", argv[optind - 1]);
         size_t row = row_of(value);
-        if (row == ROWS) {
-            return err_set(e, ERR_BADARG, "%s: %s", argv[optind - 1],
-                           value == ':' ? "needs a value" : "unknown option; see --help");
-        }
-        int rc = apply_option(out, row, optarg, e);
+        if (row == ROWS)
+            return err_set(e, ERR_BADARG, "%s: unknown option; see --help", argv[optind - 1]);
+        rc = apply_option(out, row, optarg, e);
         if (rc != 0)
             return rc;
     }

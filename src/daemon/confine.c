@@ -19,15 +19,17 @@ static int drop_privileges(const struct server *s, struct err *e)
                   "the user rollcall does not exist, or a [script] section sets its own user", "remedy",
                   "set [server] user to an unprivileged user, or to root to suppress this warning", NULL);
     }
-    return user != NULL ? privileges_drop(user, e) : 0;
+    if (user == NULL)
+        return 0;
+    return privileges_drop(user, e);
 }
 
 bool server_runs_programs(const struct config *c)
 {
-    size_t i = 0;
-    while (i < notify_config_count(c) && !notifier_runs_programs(&notify_config(c)[i]))
-        i++;
-    return c->n_scripts > 0 || i < notify_config_count(c);
+    for (size_t i = 0; i < notify_config_count(c); i++)
+        if (notifier_runs_programs(&notify_config(c)[i]))
+            return true;
+    return c->n_scripts > 0;
 }
 
 /* A failure only logs a warning, because missing seccomp support should not prevent the server from serving DNS. */

@@ -75,25 +75,42 @@ static const struct doc_block *block_starting_at(const char *line)
     return NULL;
 }
 
+/* Prints `page`, with the lines between the markers of each block generated again. `text` is scratch space. Returns 1
+ * if the page has no block or an unterminated one, or after a write error, and 0 otherwise. */
 static int splice_page(FILE *page, struct buf *text)
 {
     char line[4096];
     const struct doc_block *inside = NULL;
-    bool was_inside = false;
+    bool has_block = false;
     while (fgets(line, sizeof(line), page) != NULL) {
-        if (inside != NULL && strncmp(line, inside->end, strlen(inside->end)) == 0)
-            inside = NULL;
+        if (inside != NULL && strncmp(line, inside->end, strlen(inside->end)) != 0)
+            continue; /* Skip the old contents. */
+        fputs(line, stdout);
+        inside = block_starting_at(line);
         if (inside == NULL)
-            fputs(line, stdout);
-        if (inside == NULL && (inside = block_starting_at(line)) != NULL) {
-            was_inside = true;
-            buf_reset(text);
-            inside->write(text);
-            if (write_text(text) != 0)
-                return 1;
-        }
+            continue;
+        has_block = true;
+        buf_reset(text);
+        inside->write(text);
+        if (write_text(text) != 0)
+            return 1;
     }
-    return was_inside && inside == NULL && fflush(stdout) == 0 ? 0 : 1;
+    if (!has_block || inside != NULL)
+        return 1;
+    return fflush(stdout) != 0;
+}
+
+static int write_page(const char *path, struct buf *text)
+{
+    int status = 1;
+    FILE *page = fopen(path, "re");
+    if (page != NULL) {
+        status = splice_page(page, text);
+        fclose(page);
+    }
+    if (status != 0)
+        fprintf(stderr, "docgen: %s cannot be read, or lacks its markers\n", path);
+    return status;
 }
 
 int main(int argc, char **argv)
@@ -105,12 +122,7 @@ int main(int argc, char **argv)
         config_write_sample(&daemon_schema, &text);
         status = write_text(&text);
     } else if (argc == 3 && strcmp(argv[1], "man") == 0) {
-        FILE *page = fopen(argv[2], "re");
-        status = page != NULL ? splice_page(page, &text) : 1;
-        if (status != 0)
-            fprintf(stderr, "docgen: %s cannot be read, or lacks its markers\n", argv[2]);
-        if (page != NULL)
-            fclose(page);
+        status = write_page(argv[2], &text);
     } else {
         fprintf(stderr, "usage: docgen sample | man FILE\n");
     }

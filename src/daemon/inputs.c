@@ -23,6 +23,7 @@
 
 #define TOKEN_FILE_MAX (1024 * 1024)
 
+/* Reads the token file and the password. Leaves *out NULL if there is no access control. */
 static int load_tokens(const struct config *c, struct access_tokens **out, struct err *e)
 {
     struct access_sources from = {.path = c->access.tokens, .anonymous = c->access.anonymous};
@@ -32,7 +33,8 @@ static int load_tokens(const struct config *c, struct access_tokens **out, struc
         rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, true, &text, &from.len, e);
     from.text = text;
     from.password = password;
-    if (rc == 0 && (text != NULL || password != NULL || from.anonymous != NULL))
+    bool has_access_control = text != NULL || password != NULL || from.anonymous != NULL;
+    if (rc == 0 && has_access_control)
         rc = access_tokens_new(&from, out, e);
     secret_free(text);
     secret_free(password);
@@ -48,21 +50,30 @@ static int check_scripts(const struct config *c, struct err *e)
     return rc;
 }
 
+static bool has_script_user(const struct config *c)
+{
+    for (size_t i = 0; i < c->n_scripts; i++)
+        if (c->scripts[i].user != NULL)
+            return true;
+    return false;
+}
+
 /* Sets [server] user to the default, so that a server started by root drops its privileges. Skipped with --dev, whose
  * files belong to the developer, and if a script has its own user, because only root can switch users. */
 static int default_user(struct config *c, bool is_dev, struct err *e)
 {
-    const char *user = !is_dev ? privileges_default_user() : NULL;
-    for (size_t i = 0; i < c->n_scripts; i++)
-        user = c->scripts[i].user == NULL ? user : NULL;
-    if (user != NULL) {
-        c->server.user = strdup(user);
-        return c->server.user != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    }
+    if (is_dev || has_script_user(c))
+        return 0;
+    const char *user = privileges_default_user();
+    if (user == NULL)
+        return 0;
+    c->server.user = strdup(user);
+    if (c->server.user == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     return 0;
 }
 
-/* Appends the fix to a permission error. */
+/* Appends the fix to `e` if it is a permission error. Returns `rc`. */
 static int explain(int rc, struct err *e)
 {
     const struct group *group = getgrgid(getegid());
@@ -74,24 +85,36 @@ static int explain(int rc, struct err *e)
     return rc;
 }
 
+/* Fills in `in`, which the caller frees also after a failure. */
+static int load_all(const struct config_source *src, struct inputs *in, struct err *e)
+{
+    int rc = config_load(src, &in->config, e);
+    if (rc != 0)
+        return rc;
+    rc = zones_load(in->config, &in->names, e);
+    if (rc != 0)
+        return rc;
+    rc = load_tokens(in->config, &in->tokens, e);
+    if (rc != 0)
+        return rc;
+    rc = modules_load(in->config, &in->files, e);
+    if (rc != 0)
+        return rc;
+    if (in->config->server.user != NULL)
+        rc = privileges_check_user(in->config->server.user, e);
+    else
+        rc = default_user(in->config, src->is_dev, e);
+    if (rc != 0)
+        return rc;
+    return check_scripts(in->config, e);
+}
+
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e)
 {
     struct inputs *in = calloc(1, sizeof(*in));
     if (in == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    int rc = config_load(src, &in->config, e);
-    if (rc == 0)
-        rc = zones_load(in->config, &in->names, e);
-    if (rc == 0)
-        rc = load_tokens(in->config, &in->tokens, e);
-    if (rc == 0)
-        rc = modules_load(in->config, &in->files, e);
-    if (rc == 0 && in->config->server.user != NULL)
-        rc = privileges_check_user(in->config->server.user, e);
-    else if (rc == 0)
-        rc = default_user(in->config, src->is_dev, e);
-    if (rc == 0)
-        rc = check_scripts(in->config, e);
+    int rc = load_all(src, in, e);
     if (rc != 0) {
         inputs_free(in);
         return explain(rc, e);
@@ -100,19 +123,35 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
     return 0;
 }
 
+/* Checks that the first word of `command` is executable. */
 static int check_program(const char *command, struct err *e)
 {
     char path[PATH_MAX];
     snprintf(path, sizeof(path), "%.*s", (int)strcspn(command, " \t"), command);
-    return access(path, X_OK) == 0 ? 0 : explain(err_set(e, ERR_IO, "command %s: %s", path, strerror(errno)), e);
+    if (access(path, X_OK) == 0)
+        return 0;
+    int rc = err_set(e, ERR_IO, "command %s: %s", path, strerror(errno));
+    return explain(rc, e);
 }
 
+/* Checks that a file of CA certificates can be loaded. `path` may be NULL. */
 static int check_ca(const char *path, struct err *e)
 {
+    if (path == NULL)
+        return 0;
     struct tls *t = NULL;
-    int rc = path != NULL ? tls_new(&(struct tls_files){.ca = path}, &t, e) : 0;
+    int rc = tls_new(&(struct tls_files){.ca = path}, &t, e);
     tls_free(t);
-    return rc == 0 ? 0 : explain(rc, e);
+    if (rc != 0)
+        return explain(rc, e);
+    return 0;
+}
+
+static int check_notifier(const struct config_notify *n, struct err *e)
+{
+    if (n->command != NULL)
+        return check_program(n->command, e);
+    return check_ca(n->ca_file, e);
 }
 
 /* Checks the files that the server opens only after inputs_load. */
@@ -121,23 +160,33 @@ static int check_late_files(const struct config *c, struct err *e)
     int rc = check_ca(health_config(c)->ca_file, e);
     for (size_t i = 0; rc == 0 && i < c->n_scripts; i++)
         rc = check_program(c->scripts[i].command, e);
-    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
-        const struct config_notify *n = &notify_config(c)[i];
-        rc = n->command != NULL ? check_program(n->command, e) : check_ca(n->ca_file, e);
-    }
-    return rc == 0 && c->server.user != NULL && privileges_uid(c->server.user) == geteuid() ? server_store_check(c, e)
-                                                                                            : rc;
+    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++)
+        rc = check_notifier(&notify_config(c)[i], e);
+    if (rc != 0)
+        return rc;
+    bool runs_as_server_user = c->server.user != NULL && privileges_uid(c->server.user) == geteuid();
+    if (!runs_as_server_user)
+        return 0; /* Our access to the store says nothing about the server's. */
+    return server_store_check(c, e);
 }
 
 int inputs_test(const struct config_source *src, struct inputs **out, struct err *e)
 {
     int rc = inputs_load(src, out, e);
-    if (rc == 0 && geteuid() == 0 && privileges_uid((*out)->config->server.user) != 0) {
-        rc = privileges_drop((*out)->config->server.user, e);
+    if (rc != 0)
+        return rc;
+    const char *user = (*out)->config->server.user;
+    if (geteuid() == 0 && privileges_uid(user) != 0) { /* A reload reads the files as that user, so do the same. */
+        rc = privileges_drop(user, e);
         inputs_free(*out);
-        rc = rc == 0 ? inputs_load(src, out, e) : rc;
+        if (rc != 0)
+            return rc;
+        rc = inputs_load(src, out, e);
+        if (rc != 0)
+            return rc;
     }
-    if (rc == 0 && (rc = check_late_files((*out)->config, e)) != 0)
+    rc = check_late_files((*out)->config, e);
+    if (rc != 0)
         inputs_free(*out);
     return rc;
 }

@@ -28,27 +28,47 @@ static void print_error(const char *text)
     fprintf(stderr, "rollcalld: %s\n", text);
 }
 
+/* Reports readiness, and serves until the server shuts down. `background_fd` is -1 without --background. */
+static void serve(struct server *s, const struct options *o, int background_fd)
+{
+    server_reload_listen(s);
+    server_report_ready(s, o->ready_fd);
+    if (background_fd >= 0)
+        daemonize_ready(background_fd);
+    server_run(s);
+    server_hosts_save(s);
+}
+
+static int exit_status(int start_rc, enum stop_reason stop)
+{
+    if (stop == STOP_SUPERSEDED)
+        return EXIT_SUPERSEDED; /* Must not trigger a restart, or the two processes would keep evicting each other. */
+    if (start_rc != 0 || stop == STOP_FAILED)
+        return EXIT_FAILURE;
+    return EXIT_SUCCESS;
+}
+
+/* Runs the server from start to exit, and returns the exit status. Takes ownership of `in`. */
 static int run(const struct options *o, struct inputs *in, bool is_init)
 {
     struct server s;
     struct err e;
     int background_fd = -1;
-    if (o->is_background && daemonize_begin(&background_fd, &e) != 0) {
-        inputs_free(in);
-        return report_failure(&e);
+    if (o->is_background) {
+        if (daemonize_begin(&background_fd, &e) != 0) {
+            inputs_free(in);
+            return report_failure(&e);
+        }
     }
     int rc = server_start(&s, &o->source, in, o->replaces, &e);
     s.main_pid = is_init ? 1 : getpid();
-    if (rc == 0 && server_join(&s))
-        rc = server_take_over(&s, &e);
-    if (rc == 0 && s.lifecycle.stop == STOP_NONE) {
-        server_reload_listen(&s);
-        server_report_ready(&s, o->ready_fd);
-        if (background_fd >= 0)
-            daemonize_ready(background_fd);
-        server_run(&s);
-        server_hosts_save(&s);
+    if (rc == 0) {
+        bool has_joined = server_join(&s);
+        if (has_joined)
+            rc = server_take_over(&s, &e);
     }
+    if (rc == 0 && s.lifecycle.stop == STOP_NONE)
+        serve(&s, o, background_fd);
     if (rc == 0)
         server_leave(&s);
     else
@@ -58,43 +78,57 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
-    if (s.lifecycle.stop == STOP_SUPERSEDED)
-        return EXIT_SUPERSEDED; /* Must not trigger a restart, or the two processes would keep evicting each other. */
-    return rc == 0 && s.lifecycle.stop != STOP_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
+    return exit_status(rc, s.lifecycle.stop);
 }
 
+static void open_log(const struct config *c)
+{
+    if (strcmp(c->server.log, "syslog") == 0)
+        log_open_syslog("rollcalld");
+    log_set_level(c->server.log_level);
+    log_set_format(c->server.log_format);
+}
+
+/* Completes -t with the service files, and returns the exit status. Frees `in`. */
+static int finish_test(const struct options *o, struct inputs *in)
+{
+    int rc = services_check(in->config, &in->names, print_error);
+    inputs_free(in);
+    if (rc != 0)
+        return EXIT_FAILURE;
+    printf("rollcalld: %s is valid\n", o->source.path != NULL ? o->source.path : "the built-in configuration");
+    return EXIT_SUCCESS;
+}
+
+/* Loads the files, and then tests them or runs the server. Returns the exit status. */
 static int test_or_run(struct options *o)
 {
     struct inputs *in;
     struct err e;
-    bool is_test = o->action == OPTIONS_TEST, is_init = getpid() == 1;
+    bool is_test = o->action == OPTIONS_TEST;
+    bool is_init = getpid() == 1;
     signal(SIGCHLD, SIG_DFL); /* If the parent ignored it, the kernel would discard the exit status of each child. */
     if (!is_test)
         server_defer_signals(SIG_BLOCK);
-    if (is_init && daemonize_under_init(&e) != 0)
-        return report_failure(&e);
+    if (is_init) {
+        if (daemonize_under_init(&e) != 0)
+            return report_failure(&e);
+    }
     if (!o->has_config_path && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
         o->source.path = ROLLCALL_CONFIG;
-    int rc = is_test ? inputs_test(&o->source, &in, &e) : inputs_load(&o->source, &in, &e);
-    if (rc != 0 && o->has_variables && strncmp(e.text, "-o", 2) == 0)
-        print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
-    if (rc == 0 && !is_test) {
-        if (strcmp(in->config->server.log, "syslog") == 0)
-            log_open_syslog("rollcalld");
-        log_set_level(in->config->server.log_level);
-        log_set_format(in->config->server.log_format);
-    }
-    if (rc != 0)
+    int rc;
+    if (is_test)
+        rc = inputs_test(&o->source, &in, &e);
+    else
+        rc = inputs_load(&o->source, &in, &e);
+    if (rc != 0) {
+        if (o->has_variables && strncmp(e.text, "-o", 2) == 0)
+            print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
         return report_failure(&e);
-    if (is_test && services_check(in->config, &in->names, print_error) != 0) {
-        inputs_free(in);
-        return EXIT_FAILURE;
     }
-    if (is_test) {
-        printf("rollcalld: %s is valid\n", o->source.path != NULL ? o->source.path : "the built-in configuration");
-        inputs_free(in);
-        return EXIT_SUCCESS;
-    }
+    if (is_test)
+        return finish_test(o, in);
+    open_log(in->config);
     return run(o, in, is_init);
 }
 
@@ -117,7 +151,8 @@ int main(int argc, char **argv)
         printf("rollcalld %s\n", PACKAGE_VERSION);
         break;
     case OPTIONS_RELOAD:
-        status = server_reload_request(o.reload_pid, &e) == 0 ? EXIT_SUCCESS : report_failure(&e);
+        if (server_reload_request(o.reload_pid, &e) != 0)
+            status = report_failure(&e);
         break;
     case OPTIONS_TEST:
     case OPTIONS_RUN:

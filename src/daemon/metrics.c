@@ -88,13 +88,21 @@ static const struct metric domain_rows[] = {
 };
 const struct metric_table domain_metrics = METRIC_TABLE(INFO_DNS, domain_rows);
 
+/* Lists the CPUs to which the workers are pinned, separated by commas. */
+static void write_cpus(const struct nameserver *ns, struct buf *out)
+{
+    for (unsigned i = 0; i < ns->n_workers; i++) {
+        int cpu = worker_cpu(ns->workers[i]);
+        if (cpu != WORKER_ANY_CPU)
+            buf_printf(out, "%s%d", i > 0 ? "," : "", cpu);
+    }
+}
+
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
     struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
-    const struct nameserver *ns = s->nameserver;
-    for (unsigned i = 0; ns != NULL && i < ns->n_workers; i++)
-        if (worker_cpu(ns->workers[i]) != WORKER_ANY_CPU)
-            buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(ns->workers[i]));
+    if (s->nameserver != NULL)
+        write_cpus(s->nameserver, &cpus);
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);

@@ -11,25 +11,18 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "core/io/log.h"
 #include "core/io/probes.h"
 #include "forward/io/module.h"
-#include "health/options.h"
-#include "http/options.h"
 #include "resolver/io/cares.h"
-#include "net/admission.h"
-#include "sys/privileges.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 
-#define FDS_PER_PROBE     2     /* descriptors per probe: a script's pipe and pidfd, or sockets for two addresses */
-#define IDLE_PROBES_MAX   16384 /* maximum number of connections kept open between probes */
-#define RESERVED_FDS      512   /* descriptors reserved for uses other than connections and probes */
 #define HOST_NAME_MAX_LEN 256
 
 static const struct cluster_role standalone_role = {.is_joining = false, .is_leader = true};
@@ -37,8 +30,10 @@ static const struct cluster_role standalone_role = {.is_joining = false, .is_lea
 static unsigned usable_cores(void)
 {
     cpu_set_t set;
-    int n = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set) : (int)sysconf(_SC_NPROCESSORS_ONLN);
-    return n > 0 ? (unsigned)n : 1;
+    if (sched_getaffinity(0, sizeof(set), &set) == 0)
+        return (unsigned)CPU_COUNT(&set);
+    long n = sysconf(_SC_NPROCESSORS_ONLN);
+    return (unsigned)MAX(n, 1);
 }
 
 /* ── callbacks of the modules, the core and the event loop ── */
@@ -126,7 +121,9 @@ static uint64_t on_next_ms(void *arg)
 {
     const struct server *s = arg;
     const struct loop_time *t = s->time;
-    return clock_earlier(core_next_ms(s->core), clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms));
+    /* The modules use the monotonic clock; the core and the event loop use the lease clock. */
+    uint64_t modules_ms = clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms);
+    return clock_earlier(core_next_ms(s->core), modules_ms);
 }
 
 static bool is_full(void *arg)
@@ -149,75 +146,74 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
 
 /* ── startup ── */
 
-/* Limits each kind of connection to about `share` descriptors. Returns the number that they need together. */
-static uint64_t set_limits(struct server *s, const struct config *c, uint64_t share)
+static unsigned count_workers(const struct config *c)
 {
-    s->limits.registry_clients = (uint32_t)MIN(c->registry.clients, share);
-    s->limits.http_clients = (uint32_t)MIN(http_config(c)->clients, share);
-    s->limits.tcp_clients = (uint32_t)MIN(c->dns.tcp_clients, share / s->n_workers + 1);
-    s->limits.max_probes = (uint32_t)MIN(health_config(c)->max_probes, share / FDS_PER_PROBE + 1);
-    uint64_t clients = s->limits.registry_clients + s->limits.http_clients;
-    return clients + ADMISSION_RESERVE(clients) + (uint64_t)s->n_workers * s->limits.tcp_clients +
-           FDS_PER_PROBE * (uint64_t)s->limits.max_probes;
+    if (c->server.workers > 0)
+        return c->server.workers;
+    if (c->server.n_cpus > 0)
+        return (unsigned)c->server.n_cpus;
+    return usable_cores();
 }
 
-/* Eviction protects clients only if each listener reaches its own limit before the process runs out of descriptors. */
-void server_fit_limits(struct server *s, const struct config *c)
-{
-    uint64_t wanted = set_limits(s, c, UINT32_MAX), used = wanted;
-    uint64_t required = RESERVED_FDS + wanted + IDLE_PROBES_MAX, limit = privileges_raise_files(required);
-    uint64_t available = limit - MIN(RESERVED_FDS, limit / 4), idle_min = MIN(IDLE_PROBES_MAX, limit / 8);
-    for (uint64_t share = available; share > 0 && used + idle_min > available; share -= share / 256 + 1)
-        used = set_limits(s, c, share);
-    if (s->probes == NULL) /* The first call, as root. The prober keeps this value. */
-        s->max_idle_probe_connections = MIN(IDLE_PROBES_MAX, available - MIN(used, available));
-    else if (used < wanted)
-        log_event(LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(limit), "required", LOG_NUM(required),
-                  "registry_clients", LOG_NUM(s->limits.registry_clients), "http_clients",
-                  LOG_NUM(s->limits.http_clients), "tcp_clients", LOG_NUM(s->limits.tcp_clients), "max_probes",
-                  LOG_NUM(s->limits.max_probes), "reason",
-                  "connection limits were reduced to fit the open file limit; raise LimitNOFILE or ulimit -n", NULL);
-}
-
-static void size_resources(struct server *s)
-{
-    const struct config *c = s->inputs->config;
-    unsigned n_cpus = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
-    s->n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
-    server_fit_limits(s, c);
-}
-
+/* Sets the server's name: [server] id, or else the host name. */
 static int set_id(struct server *s)
 {
     char host[HOST_NAME_MAX_LEN] = "";
     const char *id = s->inputs->config->server.id;
-    if (id == NULL && gethostname(host, sizeof(host) - 1) == 0)
+    if (id == NULL) {
+        if (gethostname(host, sizeof(host) - 1) != 0)
+            host[0] = '\0';
         id = host;
-    s->node.name = s->id = strdup(id != NULL ? id : "");
-    return s->id != NULL ? 0 : ERR_NOMEM;
+    }
+    s->id = strdup(id);
+    if (s->id == NULL)
+        return ERR_NOMEM;
+    s->node.name = s->id; /* A cluster node replaces it with its node name. */
+    return 0;
 }
 
-/* Creates the components that do no I/O, and the core that connects them. */
-static int make_core(struct server *s)
+/* Returns the revision that the registry continues from. It must not be lower than one that clients have seen. */
+static uint64_t first_revision(const struct server *s)
 {
-    const struct config *c = s->inputs->config;
-    uint64_t now_ms = s->time->now_ms, revision = s->store_vtable->revision(s->store);
-    s->registry_id = random_u64();
-    struct registry_options options;
-    server_registry_options(s, c, &options);
+    uint64_t revision = s->store_vtable->revision(s->store);
     if (revision == 0 && !s->store_vtable->is_shared)
         revision = s->time->wall_us; /* keeps revisions increasing across restarts without a durable store */
-    if (s->upgrade_in.fd >= 0) {
+    if (s->upgrade_in.fd >= 0)
+        revision = MAX(revision, s->upgrade_in.revision);
+    return revision;
+}
+
+/* Creates the components that do no I/O. server_free frees them, also after a failure. */
+static int make_core_parts(struct server *s, uint64_t revision)
+{
+    const struct config *c = s->inputs->config;
+    uint64_t now_ms = s->time->now_ms;
+    struct registry_options options;
+    server_registry_options(s, c, &options);
+    int rc = answer_db_new(s->n_workers + 1, random_u64(), &s->answer_db); /* The last reader is the control thread. */
+    if (rc == 0)
+        rc = registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry);
+    if (rc == 0)
+        rc = publisher_new(s->answer_db, s->registry, &s->publisher);
+    if (rc == 0)
+        rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);
+    if (rc == 0)
+        rc = host_instances_new(s->host_cache, &s->host_instances);
+    if (rc == 0)
+        rc = changelog_new(c->registry.history, revision, &s->changelog);
+    return rc;
+}
+
+static int make_core(struct server *s)
+{
+    if (s->upgrade_in.fd >= 0)
         s->registry_id = s->upgrade_in.registry_id;
-        revision = revision > s->upgrade_in.revision ? revision : s->upgrade_in.revision;
-    }
-    if (answer_db_new(s->n_workers + 1, random_u64(), &s->answer_db) != 0 ||
-        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry) != 0 ||
-        publisher_new(s->answer_db, s->registry, &s->publisher) != 0 ||
-        health_new(s->limits.max_probes, random_u64(), now_ms, &s->health) != 0 ||
-        host_instances_new(s->host_cache, &s->host_instances) != 0 ||
-        changelog_new(c->registry.history, revision, &s->changelog) != 0)
-        return ERR_NOMEM;
+    else
+        s->registry_id = random_u64();
+    uint64_t revision = first_revision(s);
+    int rc = make_core_parts(s, revision);
+    if (rc != 0)
+        return rc;
     struct core_deps deps = {
         .registry = s->registry,
         .publisher = s->publisher,
@@ -241,7 +237,9 @@ static int make_core(struct server *s)
 int server_start_workers(struct server *s, struct err *e)
 {
     int rc = sockets_fill(&s->sockets, e);
-    return rc == 0 ? modules_start(s, MODULE_STAGE_DNS, e) : rc;
+    if (rc != 0)
+        return rc;
+    return modules_start(s, MODULE_STAGE_DNS, e);
 }
 
 /* Log rotation scripts often send SIGUSR1, whose default action would terminate the server. */
@@ -285,38 +283,70 @@ static int make_loop(struct server *s)
     struct main_loop_callbacks callbacks = {
         .arg = s, .begin = on_iteration_begin, .end = on_iteration_end, .next_ms = on_next_ms, .is_full = is_full};
     s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
-    if (s->loop == NULL || main_loop_new(s->loop, &callbacks, &s->main_loop) != 0 ||
-        host_cache_new(random_u64(), clock_mono_ms(), &s->host_cache) != 0 ||
-        resolver_new(s->loop, s->host_cache, &s->resolver) != 0)
+    if (s->loop == NULL)
         return ERR_NOMEM;
+    int rc = main_loop_new(s->loop, &callbacks, &s->main_loop);
+    if (rc != 0)
+        return rc;
     s->time = main_loop_time(s->main_loop);
     return 0;
 }
 
-/* Starts everything but the workers. */
-static int start_components(struct server *s, struct err *e)
+static int make_resolver(struct server *s)
 {
-    int rc = make_loop(s);
-    if (rc == 0)
-        rc = set_id(s);
-    if (rc == 0)
-        rc = server_store_open(s, e);
-    if (rc == 0)
-        rc = modules_start(s, MODULE_STAGE_STORE, e);
-    if (rc == 0 && s->node.store != NULL)
+    int rc = host_cache_new(random_u64(), clock_mono_ms(), &s->host_cache);
+    if (rc != 0)
+        return rc;
+    return resolver_new(s->loop, s->host_cache, &s->resolver);
+}
+
+/* Does what may need root, and then drops the privileges. */
+static int start_privileged(struct server *s, bool replaces, struct err *e)
+{
+    server_fit_limits(s, s->inputs->config);
+    int rc = server_open_sockets(s, replaces, e);
+    if (rc != 0)
+        return rc;
+    rc = server_store_select(s);
+    if (rc != 0)
+        return rc;
+    return server_confine(s, e);
+}
+
+/* Opens the local store, or starts the cluster module, which provides a shared one. */
+static int start_store(struct server *s, struct err *e)
+{
+    int rc = server_store_open(s, e);
+    if (rc != 0)
+        return rc;
+    rc = modules_start(s, MODULE_STAGE_STORE, e);
+    if (rc != 0)
+        return rc;
+    if (s->store_vtable->is_shared)
         s->store = s->node.store;
-    if (rc == 0)
-        rc = make_core(s);
-    if (rc == 0)
-        rc = modules_start(s, MODULE_STAGE_CORE, e);
-    if (rc == 0)
-        server_connect_cluster(s);
-    if (rc == 0)
-        rc = server_apply(s, s->inputs, e);
-    if (rc == 0)
-        rc = server_store_load(s, e);
-    if (rc == 0)
-        rc = modules_start(s, MODULE_STAGE_RESTORED, e);
+    return 0;
+}
+
+/* Creates the core with an empty registry, starts the modules that must see all its changes, and configures them. */
+static int start_core(struct server *s, struct err *e)
+{
+    int rc = make_core(s);
+    if (rc != 0)
+        return rc;
+    rc = modules_start(s, MODULE_STAGE_CORE, e);
+    if (rc != 0)
+        return rc;
+    server_connect_cluster(s);
+    return server_apply(s, s->inputs, e);
+}
+
+/* Fills the registry from the store and the service files. The contents of etcd arrive later, in server_join. */
+static int restore_registry(struct server *s, struct err *e)
+{
+    int rc = server_store_load(s, e);
+    if (rc != 0)
+        return rc;
+    rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
     if (modules_status(&s->modules).is_syncing)
@@ -327,38 +357,59 @@ static int start_components(struct server *s, struct err *e)
     return 0;
 }
 
-int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces, struct err *e)
+/* Starts everything but the workers. */
+static int start_components(struct server *s, struct err *e)
 {
-    memset(s, 0, sizeof(*s));
-    s->lifecycle.upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE;
-    s->node.role = &standalone_role;
-    s->upgrade_in.fd = s->reload_client = -1;
-    list_init(&s->saved_health);
-    e->text[0] = '\0';
-    s->source = *src;
-    s->inputs = s->initial = in;
-    s->started_ms = clock_mono_ms();
-    size_resources(s);
-    int rc = server_open_sockets(s, replaces, e);
+    int rc = modules_init(&s->modules, s->inputs->config);
     if (rc == 0)
-        rc = modules_init(&s->modules, in->config);
+        rc = make_loop(s);
     if (rc == 0)
-        rc = server_store_select(s);
+        rc = make_resolver(s);
     if (rc == 0)
-        rc = server_confine(s, e);
+        rc = set_id(s);
     if (rc == 0)
-        rc = start_components(s, e);
-    if (rc == 0) {
-        core_tick(s->core, s->time); /* publish a snapshot before the first query arrives */
-        watch_signals(s);
-    }
-    if (rc == 0 && !replaces)
-        server_hosts_restore(s);
-    if (rc == 0 && replaces)
+        rc = start_store(s, e);
+    if (rc == 0)
+        rc = start_core(s, e);
+    if (rc == 0)
+        rc = restore_registry(s, e);
+    return rc;
+}
+
+/* Starts the workers. In an upgrade, server_take_over starts them instead. */
+static int start_serving(struct server *s, bool replaces, struct err *e)
+{
+    core_tick(s->core, s->time); /* publish a snapshot before the first query arrives */
+    watch_signals(s);
+    if (replaces) {
         /* Accept no writes while the old process still serves DNS, because its responses would not reflect them. */
         server_pause(s, true);
-    else if (rc == 0)
-        rc = server_start_workers(s, e);
+        return 0;
+    }
+    server_hosts_restore(s);
+    return server_start_workers(s, e);
+}
+
+int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces, struct err *e)
+{
+    *s = (struct server){
+        .lifecycle.upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE,
+        .source = *src,
+        .inputs = in,
+        .initial = in,
+        .n_workers = count_workers(in->config),
+        .upgrade_in.fd = -1,
+        .reload_client = -1,
+        .node.role = &standalone_role,
+        .started_ms = clock_mono_ms(),
+    };
+    list_init(&s->saved_health);
+    e->text[0] = '\0';
+    int rc = start_privileged(s, replaces, e);
+    if (rc == 0)
+        rc = start_components(s, e);
+    if (rc == 0)
+        rc = start_serving(s, replaces, e);
     if (rc != 0 && e->text[0] == '\0')
         err_set(e, rc, "%s", err_string(rc));
     return rc;
@@ -367,11 +418,12 @@ int server_start(struct server *s, const struct config_source *src, struct input
 bool server_join(struct server *s)
 {
     if (modules_status(&s->modules).is_syncing) {
-        if (s->lifecycle.upgrade == UPGRADE_TAKING_OVER)
+        if (s->lifecycle.upgrade == UPGRADE_TAKING_OVER) /* The forward module starts later, with the workers. */
             forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
         main_loop_begin(s->main_loop);
         while (modules_status(&s->modules).is_syncing && s->lifecycle.stop == STOP_NONE)
             ev_run(s->loop, 0);
+        /* The resolver cache restores only host names that are in use, and a node has just learned which those are. */
         if (s->lifecycle.upgrade == UPGRADE_NONE && s->local_node != NULL)
             server_hosts_restore(s);
     }

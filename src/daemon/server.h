@@ -108,8 +108,14 @@ void server_reload_tick(struct server *s); /* Reports successful reloads once al
 /* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
 void server_reload_listen(struct server *s);
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
+
+/* ── limits.c ── */
+
 /* Raises the open file limit to fit `c`, and sets s->limits to fit the result. */
 void server_fit_limits(struct server *s, const struct config *c);
+
+/* ── apply.c ── */
+
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */

@@ -31,16 +31,35 @@ static char *store_path(const struct config *c)
     char *path;
     if (store_config(c)->path != NULL)
         return strdup(store_config(c)->path);
-    return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
+    if (asprintf(&path, "%s/registry.db", c->server.state_dir) < 0)
+        return NULL;
+    return path;
+}
+
+/* Returns true, with errno set, if `path` exists or cannot be reached, and access(2) denies `mode`. */
+static bool is_denied(const char *path, int mode)
+{
+    return access(path, mode) != 0 && errno != ENOENT;
 }
 
 int server_store_check(const struct config *c, struct err *e)
 {
-    char *path = strcmp(store_config(c)->type, store_sqlite.name) == 0 ? store_path(c) : NULL;
+    if (strcmp(store_config(c)->type, store_sqlite.name) != 0)
+        return 0;
+    char *path = store_path(c);
+    if (path == NULL)
+        return 0;
+    const char *denied = NULL;
+    if (is_denied(path, R_OK | W_OK)) {
+        denied = path;
+    } else {
+        const char *dir = dirname(path); /* modifies `path` */
+        if (is_denied(dir, W_OK))
+            denied = dir;
+    }
     int rc = 0;
-    if (path != NULL &&
-        ((access(path, R_OK | W_OK) != 0 && errno != ENOENT) || (access(dirname(path), W_OK) != 0 && errno != ENOENT)))
-        rc = err_set(e, ERR_IO, "cannot write %s: %s; it must belong to %s", path, strerror(errno), c->server.user);
+    if (denied != NULL)
+        rc = err_set(e, ERR_IO, "cannot write %s: %s; it must belong to %s", denied, strerror(errno), c->server.user);
     free(path);
     return rc;
 }
@@ -66,9 +85,13 @@ int server_store_select(struct server *s)
 
 int server_store_open(struct server *s, struct err *e)
 {
-    int rc = s->upgrade_in.fd >= 0 ? new_process_take_registry(s, e) : 0;
-    if (rc != 0 || s->store_vtable->is_shared)
-        return rc;
+    if (s->upgrade_in.fd >= 0) {
+        int rc = new_process_take_registry(s, e);
+        if (rc != 0)
+            return rc;
+    }
+    if (s->store_vtable->is_shared)
+        return 0; /* The cluster module provides it. */
     return s->store_vtable->open(s->store_path, main_loop_wake, s->main_loop, &s->store, e);
 }
 
@@ -94,27 +117,27 @@ struct saved_health_entry {
 
 static int push_saved_health(struct server *s, const struct store_record *rec)
 {
-    size_t service = strlen(rec->service) + 1, id = strlen(rec->id) + 1;
-    size_t tags = strlen(rec->check_tags) + 1;
-    struct saved_health_entry *n = malloc(sizeof(*n) + service + id + tags);
-    if (n == NULL)
+    size_t service_size = strlen(rec->service) + 1;
+    size_t id_size = strlen(rec->id) + 1;
+    size_t tags_size = strlen(rec->check_tags) + 1;
+    struct saved_health_entry *entry = malloc(sizeof(*entry) + service_size + id_size + tags_size);
+    if (entry == NULL)
         return ERR_NOMEM;
-    n->record = *rec;
-    n->record.service = memcpy(n->names, rec->service, service);
-    n->record.id = memcpy(n->names + service, rec->id, id);
-    n->record.check_tags = memcpy(n->names + service + id, rec->check_tags, tags);
-    list_init(&n->link);
-    list_push(&s->saved_health, &n->link);
+    entry->record = *rec;
+    entry->record.service = memcpy(entry->names, rec->service, service_size);
+    entry->record.id = memcpy(entry->names + service_size, rec->id, id_size);
+    entry->record.check_tags = memcpy(entry->names + service_size + id_size, rec->check_tags, tags_size);
+    list_init(&entry->link);
+    list_push(&s->saved_health, &entry->link);
     return 0;
 }
 
+/* Removes the first entry from the list, which must not be empty. The caller frees it. */
 static struct saved_health_entry *pop_saved_health(struct server *s)
 {
-    struct saved_health_entry *n =
-        !list_is_empty(&s->saved_health) ? CONTAINER_OF(s->saved_health.next, struct saved_health_entry, link) : NULL;
-    if (n != NULL)
-        list_remove(&n->link);
-    return n;
+    struct saved_health_entry *entry = CONTAINER_OF(s->saved_health.next, struct saved_health_entry, link);
+    list_remove(&entry->link);
+    return entry;
 }
 
 void server_restore_health(struct server *s)
@@ -122,18 +145,21 @@ void server_restore_health(struct server *s)
     const struct loop_time *t = s->time;
     struct effects x;
     effects_init(&x);
-    for (struct saved_health_entry *n; (n = pop_saved_health(s)) != NULL; free(n)) {
-        if (registry_restore_health(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
-            core_delete_saved_health(s->core, n->record.service, n->record.id);
+    while (!list_is_empty(&s->saved_health)) {
+        struct saved_health_entry *entry = pop_saved_health(s);
+        int rc = registry_restore_health(s->registry, &entry->record, t->now_ms, &x);
+        if (rc == ERR_NOTFOUND) /* No file defines the instance any more. */
+            core_delete_saved_health(s->core, entry->record.service, entry->record.id);
         core_effects(s->core, &x, t);
+        free(entry);
     }
     effects_fini(&x);
 }
 
 void server_store_free(struct server *s)
 {
-    for (struct saved_health_entry *n; (n = pop_saved_health(s)) != NULL;)
-        free(n);
+    while (!list_is_empty(&s->saved_health))
+        free(pop_saved_health(s));
     free(s->store_path);
 }
 
@@ -149,8 +175,10 @@ static int restore_one(const struct store_record *rec, void *arg)
         return push_saved_health(r->server, rec);
     if (rec->setting != NULL)
         return core_restore(r->server->core, rec, r->server->time);
-    r->instances += rec->spec != NULL;
-    r->blocked += rec->spec == NULL;
+    if (rec->spec != NULL)
+        r->instances++;
+    else
+        r->blocked++; /* a re-registration block */
     r->downtime_ms = rec->downtime_ms;
     return core_restore(r->server->core, rec, r->server->time);
 }
@@ -186,23 +214,28 @@ int server_store_load(struct server *s, struct err *e)
     uint64_t begin_ms = clock_mono_ms();
     if (s->store_vtable->is_shared)
         return 0; /* The contents of a shared store arrive later, as store updates. */
-    int rc = s->upgrade_in.saved_path[0] != '\0' ? load_saved(s, &r, e)
-                                                 : s->store_vtable->load(s->store, restore_one, &r, e);
-    if (rc == 0 && s->upgrade_in.fd >= 0 && s->upgrade_in.leases_fd >= 0)
+    int rc;
+    if (s->upgrade_in.saved_path[0] != '\0')
+        rc = load_saved(s, &r, e);
+    else
+        rc = s->store_vtable->load(s->store, restore_one, &r, e);
+    if (rc != 0)
+        return rc;
+    if (s->upgrade_in.fd >= 0 && s->upgrade_in.leases_fd >= 0)
         server_leases_read(s, s->upgrade_in.leases_fd);
-    if (rc == 0 && r.instances + r.blocked > 0) {
+    if (r.instances + r.blocked > 0) {
         log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.blocked),
                   "downtime_ms", r.downtime_ms != UINT64_MAX ? LOG_NUM(r.downtime_ms) : "unknown", "duration_ms",
                   LOG_NUM(clock_mono_ms() - begin_ms), NULL);
     }
-    return rc;
+    return 0;
 }
 
 /* ── saving the registry for a graceful upgrade ── */
 
 struct save_ctx {
     struct store *store;
-    size_t n_waiting;
+    size_t n_waiting; /* writes that were submitted and have not completed */
 };
 
 /* Collects completed writes, or sleeps for 1 ms if there are none. Returns ERR_IO if a write has failed. */
@@ -220,17 +253,23 @@ static int poll_writes(struct save_ctx *to)
     return 0;
 }
 
+/* Submits one write, and waits while the store's queue is full. */
 static int save_one(const struct store_op *op, void *arg)
 {
     struct save_ctx *to = arg;
-    int rc;
-    while ((rc = store_sqlite.submit(to->store, op)) == ERR_UNAVAILABLE && (rc = poll_writes(to)) == 0) {
-        /* The store's write queue is full, so retry. */
+    for (;;) {
+        int rc = store_sqlite.submit(to->store, op);
+        if (rc == 0)
+            to->n_waiting++;
+        if (rc != ERR_UNAVAILABLE)
+            return rc;
+        rc = poll_writes(to);
+        if (rc != 0)
+            return rc;
     }
-    to->n_waiting += rc == 0;
-    return rc;
 }
 
+/* Writes the whole registry to an SQLite store, and waits until it is committed. */
 static int save_all(const struct server *s, struct store *store)
 {
     struct save_ctx to = {.store = store};
@@ -272,12 +311,13 @@ void server_store_discard(char **path)
 {
     static const char *const suffixes[] = {"", "-wal", "-shm", ".lock"};
     char name[PATH_MAX];
-    for (size_t i = 0; *path != NULL && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+    if (*path == NULL)
+        return;
+    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
         snprintf(name, sizeof(name), "%s%s", *path, suffixes[i]);
         (void)unlink(name);
     }
-    if (*path != NULL)
-        parent_dir_remove(*path);
+    parent_dir_remove(*path);
     free(*path);
     *path = NULL;
 }

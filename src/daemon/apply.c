@@ -1,0 +1,195 @@
+/* Applies a configuration to the modules, the registry and the publisher, at startup and on reload. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "daemon/server.h"
+#include "etcd/options.h"
+#include "forward/io/module.h"
+
+/* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
+struct ns_addresses {
+    uint8_t v4[CONFIG_LIST_MAX][4], v6[CONFIG_LIST_MAX][16];
+    size_t n_v4, n_v6;
+};
+
+/* Returns true if an earlier DNS listener has the same IP address as listener `i`. */
+static bool is_duplicate_address(const struct sockets *s, size_t i)
+{
+    const struct config_listen *at = &s->dns[i];
+    size_t len = at->is_v6 ? 16 : 4;
+    for (size_t k = 0; k < i; k++)
+        if (s->dns[k].is_v6 == at->is_v6 && memcmp(s->dns[k].address, at->address, len) == 0)
+            return true;
+    return false;
+}
+
+static void ns_from_sockets(const struct sockets *s, struct ns_addresses *out)
+{
+    for (size_t i = 0; i < s->n_dns; i++) {
+        if (listen_is_wildcard(&s->dns[i]) || is_duplicate_address(s, i))
+            continue;
+        if (s->dns[i].is_v6)
+            memcpy(out->v6[out->n_v6++], s->dns[i].address, 16);
+        else
+            memcpy(out->v4[out->n_v4++], s->dns[i].address, 4);
+    }
+}
+
+/* Returns true if the domain's zone file names its own name servers, or has an address for `ns`. */
+static bool zone_has_name_server(const struct publish_domain *d, const struct dns_name *ns)
+{
+    if (d->zone == NULL)
+        return false;
+    return zone_find(d->zone, &d->apex, DNS_NS) != NULL || zone_find(d->zone, ns, DNS_A) != NULL ||
+           zone_find(d->zone, ns, DNS_AAAA) != NULL;
+}
+
+/* Warns about each domain whose name server has no address, because resolvers that follow a delegation need one. */
+static void warn_missing_ns_address(const struct zones *n)
+{
+    for (size_t i = 0; i < n->n_domains; i++) {
+        const struct publish_domain *d = &n->domains[i];
+        struct dns_name ns = d->apex;
+        char text[DNS_NAME_TEXT_MAX];
+        if (dns_name_prepend(&ns, "ns", 2) != 0)
+            continue;
+        if (zone_has_name_server(d, &ns))
+            continue;
+        log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "reason",
+                  "the name server has no address record because [dns] listen has only wildcard addresses; set [dns] "
+                  "ns_address if other servers delegate to this one",
+                  NULL);
+    }
+}
+
+/* Returns true if any service can fail over to another cluster. */
+static bool has_failover(const struct config *c)
+{
+    for (size_t i = 0; i < c->n_services; i++)
+        if (c->services[i].policy.failover[0] != 0)
+            return true;
+    return c->dns.policy.failover[0] != 0;
+}
+
+/* The networks of [dns] client_subnet_from. */
+struct resolvers {
+    struct config_network networks[ACL_MAX];
+    size_t n;
+};
+
+static bool add_resolver(void *arg, const struct config_network *network)
+{
+    struct resolvers *r = arg;
+    if (r->n == ACL_MAX)
+        return false;
+    r->networks[r->n++] = *network;
+    return true;
+}
+
+/* Applies the domains, zone files, regions and response options to the publisher. */
+static int apply_names(struct server *s, const struct inputs *in)
+{
+    const struct config *c = in->config;
+    struct ns_addresses ns = {.n_v4 = c->dns.n_ns_v4, .n_v6 = c->dns.n_ns_v6};
+    memcpy(ns.v4, c->dns.ns_v4, sizeof(ns.v4));
+    memcpy(ns.v6, c->dns.ns_v6, sizeof(ns.v6));
+    if (ns.n_v4 + ns.n_v6 == 0)
+        ns_from_sockets(&s->sockets, &ns);
+    if (ns.n_v4 + ns.n_v6 == 0)
+        warn_missing_ns_address(&in->names);
+    char folded[REGION_NAME_MAX + 1];
+    const char *local_region = NULL;
+    if (c->dns.region != NULL)
+        local_region = label_fold(c->dns.region, folded);
+    struct resolvers resolvers = {.n = 0};
+    forwarding_networks(&c->dns.client_subnet_from, add_resolver, &resolvers);
+    struct publish_options o = {
+        .domains = in->names.domains,
+        .n_domains = in->names.n_domains,
+        .negative_ttl_s = c->dns.negative_ttl_s,
+        .ttl_min_s = c->dns.ttl_min_s,
+        .ttl_s = c->dns.policy.ttl_s,
+        .ns_v4 = ns.v4,
+        .n_ns_v4 = ns.n_v4,
+        .ns_v6 = ns.v6,
+        .n_ns_v6 = ns.n_v6,
+        .answer = {.is_ra_always = c->dns.ra_always,
+                   .has_chaos = c->dns.chaos,
+                   .version = "rollcall " PACKAGE_VERSION,
+                   .server_id = s->id},
+        .clusters = in->names.clusters,
+        .n_clusters = in->names.n_clusters,
+        .has_failover = has_failover(c),
+        .serial_clock = s->time,
+        .regions = {.regions = c->regions,
+                    .n = c->n_regions,
+                    .local = local_region,
+                    .threshold = (uint8_t)c->dns.region_threshold,
+                    .resolvers = resolvers.networks,
+                    .n_resolvers = resolvers.n},
+    };
+    memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
+    return publish_configure(s->publisher, &o, s->time->now_ms);
+}
+
+void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
+{
+    *out = c->registry.options;
+    out->domains = c->dns.domains;
+    out->n_domains = c->dns.n_domains;
+    out->is_shared = s->store_vtable->is_shared;
+    out->lease_slack_ms = 0;
+    if (out->is_shared)
+        out->lease_slack_ms = etcd_config(s->initial->config)->max_staleness_ms;
+}
+
+/* Applies the policies, [service] sections and reserved names. The effects of each step run before the next step. */
+static int apply_registry(struct server *s, const struct inputs *in)
+{
+    const struct config *c = in->config;
+    const struct loop_time *t = s->time;
+    struct effects x;
+    struct registry_options options;
+    server_registry_options(s, c, &options);
+    struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections));
+    if (sections == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < c->n_services; i++)
+        sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
+    effects_init(&x);
+    int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
+    if (rc == 0) {
+        core_effects(s->core, &x, t);
+        rc =
+            registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
+    }
+    if (rc == 0)
+        core_effects(s->core, &x, t);
+    effects_fini(&x);
+    free(sections);
+    return rc;
+}
+
+int server_apply(struct server *s, const struct inputs *in, struct err *e)
+{
+    if (s->is_exec_denied && server_runs_programs(in->config)) {
+        return err_set(e, ERR_BADARG,
+                       "adding the first [script NAME], or [notify NAME] with a command, requires a restart: the "
+                       "current sandbox does not allow running programs");
+    }
+    server_fit_limits(s, in->config);
+    int rc = modules_configure(&s->modules, in, &s->limits, e);
+    if (rc != 0)
+        return rc;
+    rc = apply_registry(s, in);
+    if (rc == 0)
+        rc = apply_names(s, in);
+    if (rc != 0)
+        return err_set(e, rc, "%s", err_string(rc));
+    log_set_level(in->config->server.log_level);
+    log_set_format(in->config->server.log_format);
+    return 0;
+}
