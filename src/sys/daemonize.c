@@ -13,13 +13,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+/* Runs in the foreground process. Exits with success if a byte arrives on `fd`, and with failure if it is closed. */
 static _Noreturn void wait_for(pid_t child, int fd)
 {
     char byte;
     ssize_t n;
-    while ((n = read(fd, &byte, 1)) < 0 && errno == EINTR) {
-        /* Retry after a signal. */
-    }
+    do {
+        n = read(fd, &byte, 1);
+    } while (n < 0 && errno == EINTR);
     (void)waitpid(child, NULL, 0);
     _exit(n > 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }
@@ -27,7 +28,9 @@ static _Noreturn void wait_for(pid_t child, int fd)
 int daemonize_begin(int *fd, struct err *e)
 {
     int ends[2];
-    pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
+    if (pipe2(ends, O_CLOEXEC) != 0)
+        return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
+    pid_t child = fork();
     if (child < 0)
         return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
     if (child > 0) {
@@ -38,7 +41,8 @@ int daemonize_begin(int *fd, struct err *e)
     (void)setsid();
     /* Become a child of init now. Otherwise systemd does not wait for the server to stop, and sends SIGKILL. */
     pid_t parent = getpid();
-    if ((child = fork()) > 0)
+    child = fork();
+    if (child > 0)
         _exit(EXIT_SUCCESS);
     while (child == 0 && getppid() == parent)
         usleep(1000);
@@ -52,28 +56,53 @@ void daemonize_ready(int fd)
     close(fd);
 }
 
+/* Reaps all children that have exited. If `server` is among them, exits with its status, as a shell reports it. */
+static void reap_children(pid_t server)
+{
+    for (;;) {
+        int status;
+        pid_t pid = waitpid(-1, &status, WNOHANG);
+        if (pid <= 0)
+            return;
+        if (pid != server)
+            continue;
+        if (WIFEXITED(status))
+            _exit(WEXITSTATUS(status));
+        _exit(128 + WTERMSIG(status));
+    }
+}
+
+/* Forwards the signals in `blocked` to the server and reaps orphans, until the server exits. */
+static _Noreturn void act_as_init(pid_t server, const sigset_t *blocked)
+{
+    for (;;) {
+        int signo = sigwaitinfo(blocked, NULL);
+        if (signo > 0 && signo != SIGCHLD)
+            (void)kill(server, signo);
+        reap_children(server);
+    }
+}
+
 int daemonize_under_init(struct err *e)
 {
     sigset_t all, before;
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, &before);
     pid_t child = fork();
-    while (child > 0) {
-        int status, signo = sigwaitinfo(&all, NULL);
-        if (signo > 0 && signo != SIGCHLD)
-            (void)kill(child, signo);
-        for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
-            if (pid == child)
-                _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
-    }
+    if (child > 0)
+        act_as_init(child, &all);
     signal(SIGTSTP, SIG_IGN); /* No shell could resume the server after Ctrl-Z. */
     sigprocmask(SIG_SETMASK, &before, NULL);
-    return child == 0 ? 0 : err_set(e, ERR_IO, "cannot fork the server from PID 1: %s", strerror(errno));
+    if (child < 0)
+        return err_set(e, ERR_IO, "cannot fork the server from PID 1: %s", strerror(errno));
+    return 0;
 }
 
 pid_t daemonize_server_pid(pid_t pid)
 {
-    FILE *children = pid == 1 ? fopen("/proc/1/task/1/children", "re") : NULL;
+    if (pid != 1)
+        return pid;
+    FILE *children = fopen("/proc/1/task/1/children", "re");
     if (children == NULL)
         return pid;
     int child;

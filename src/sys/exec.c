@@ -26,6 +26,7 @@
 
 #include "base/duration.h"
 #include "base/list.h"
+#include "base/minmax.h"
 #include "sys/exec_child.h"
 
 /* musl and glibc before 2.36 have no wrapper for pidfds (Linux 5.4), and older headers also lack the numbers. */
@@ -68,7 +69,7 @@ char *program_describe(const struct program_result *r, char *out, size_t cap)
 {
     const char *first = r->output + strspn(r->output, " \t\r\n");
     size_t len = strcspn(first, "\r\n");
-    snprintf(out, cap, "%s%s%.*s", r->summary, len > 0 ? ": " : "", (int)(len < SHOWN_MAX ? len : SHOWN_MAX), first);
+    snprintf(out, cap, "%s%s%.*s", r->summary, len > 0 ? ": " : "", (int)MIN(len, SHOWN_MAX), first);
     for (char *c = out; *c != '\0'; c++)
         if ((unsigned char)*c < ' ' || *c == 0x7f)
             *c = '?';
@@ -103,6 +104,7 @@ static void job_free(struct child_process *j)
     free(j);
 }
 
+/* Calls the runner's callback. Frees `j` first, unless it is dying and still has to be reaped. */
 static void report_result(struct child_process *j, int status, const char *summary)
 {
     char output[CAPTURE_MAX + 1];
@@ -137,18 +139,22 @@ static void kill_and_report(struct child_process *j, const char *summary)
 static bool read_output(struct child_process *j)
 {
     char scratch[READ_SIZE];
-    ssize_t n;
-    while ((n = read(j->pipe, scratch, sizeof(scratch))) > 0) {
-        size_t room = CAPTURE_MAX - j->captured_len, take = (size_t)n < room ? (size_t)n : room;
+    for (;;) {
+        ssize_t n = read(j->pipe, scratch, sizeof(scratch));
+        if (n < 0 && (errno == EAGAIN || errno == EINTR))
+            return true;
+        if (n <= 0) {
+            close_pipe(j);
+            return true;
+        }
+        size_t room = CAPTURE_MAX - j->captured_len;
+        size_t take = MIN((size_t)n, room);
         memcpy(j->captured + j->captured_len, scratch, take);
         j->captured_len += take;
         j->read_len += (size_t)n;
         if (j->read_len > OUTPUT_MAX)
             return false;
     }
-    if (n == 0 || (errno != EAGAIN && errno != EINTR))
-        close_pipe(j);
-    return true;
 }
 
 static void on_output(struct ev_loop *loop, ev_io *io, int revents)
@@ -169,6 +175,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
     kill_and_report(j, summary);
 }
 
+/* Returns the exit status or PROGRAM_KILLED, and describes it in `summary`. */
 static int decode_status(const siginfo_t *end, char *summary, size_t cap)
 {
     if (end->si_code != CLD_EXITED) {
@@ -193,7 +200,9 @@ static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
     if (j->pipe >= 0)
         (void)read_output(j);
     char summary[64] = "exit status unknown: the child process was already reaped";
-    int status = rc == 0 ? decode_status(&end, summary, sizeof(summary)) : PROGRAM_LOST;
+    int status = PROGRAM_LOST;
+    if (rc == 0)
+        status = decode_status(&end, summary, sizeof(summary));
     report_result(j, status, summary);
 }
 
@@ -215,9 +224,13 @@ static void start_watchers(struct child_process *j)
 /* Opens the program's standard input: a memfd with job->input, or /dev/null. Returns the descriptor or -errno. */
 static int open_input(const struct program_job *job)
 {
-    int fd = job->input != NULL ? memfd_create("input", MFD_CLOEXEC) : open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || job->input == NULL)
-        return fd < 0 ? -errno : fd;
+    if (job->input == NULL) {
+        int null = open("/dev/null", O_RDONLY | O_CLOEXEC);
+        return null >= 0 ? null : -errno;
+    }
+    int fd = memfd_create("input", MFD_CLOEXEC);
+    if (fd < 0)
+        return -errno;
     ssize_t n = pwrite(fd, job->input, job->input_len, 0); /* pwrite leaves the file offset at 0 */
     if (n == (ssize_t)job->input_len)
         return fd;
@@ -226,10 +239,23 @@ static int open_input(const struct program_job *job)
     return rc;
 }
 
+/* Sets j->pidfd. On failure, kills and reaps the child and returns -errno. */
+static int open_pidfd(struct child_process *j)
+{
+    j->pidfd = (int)syscall(SYS_pidfd_open, j->pid, 0);
+    if (j->pidfd >= 0)
+        return 0;
+    int rc = -errno;
+    kill_group(j);
+    waitpid(j->pid, NULL, 0);
+    return rc;
+}
+
 /* Forks the child and sets j->pid, j->pipe and j->pidfd. On failure, releases them all and returns -errno. */
 static int spawn(struct child_process *j, const struct program_job *job)
 {
-    int ends[2], input = open_input(job);
+    int ends[2];
+    int input = open_input(job);
     if (input < 0)
         return input;
     if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
@@ -241,14 +267,8 @@ static int spawn(struct child_process *j, const struct program_job *job)
     int rc = j->pid < 0 ? -errno : 0;
     close(input);
     close(ends[1]);
-    if (rc == 0) {
-        j->pidfd = (int)syscall(SYS_pidfd_open, j->pid, 0);
-        if (j->pidfd < 0) {
-            rc = -errno;
-            kill_group(j);
-            waitpid(j->pid, NULL, 0);
-        }
-    }
+    if (rc == 0)
+        rc = open_pidfd(j);
     if (rc != 0) {
         close(ends[0]);
         return rc;
@@ -297,6 +317,7 @@ int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct progr
     return 0;
 }
 
+/* Kills and frees all jobs of a list without reporting them. Waits up to REAP_MS for each to exit. */
 static void kill_all(struct list *jobs)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next)

@@ -28,7 +28,7 @@
 
 static void write_stderr(const char *text)
 {
-    if (text != NULL && write(STDERR_FILENO, text, strlen(text)) < 0)
+    if (write(STDERR_FILENO, text, strlen(text)) < 0)
         _exit(EXIT_CANNOT_RUN); /* The error message cannot be delivered. */
 }
 
@@ -48,28 +48,41 @@ static _Noreturn void fail(const char *what, const char *object)
     _exit(EXIT_CANNOT_RUN);
 }
 
+struct kernel_dirent { /* see getdents64(2) */
+    uint64_t inode, offset;
+    uint16_t size;
+    char type, name[];
+};
+
+/* Closes the descriptors that `len` bytes of directory entries name, except the standard ones and `directory`. */
+static void close_entries(const char *entries, long len, int directory)
+{
+    for (long at = 0; at < len;) {
+        const struct kernel_dirent *entry = (const void *)(entries + at);
+        int fd = atoi(entry->name);
+        if (fd > STDERR_FILENO && fd != directory)
+            close(fd);
+        at += entry->size;
+    }
+}
+
 /* Replaces close_range where the C library, the kernel (before 5.9) or a container's seccomp filter lacks it. Trying
  * every number could take a billion calls, and opendir allocates memory. */
 static void close_listed_descriptors(void)
 {
-    struct kernel_dirent { /* see getdents64(2) */
-        uint64_t inode, offset;
-        uint16_t size;
-        char type, name[];
-    } * entry;
     _Alignas(struct kernel_dirent) char entries[4096];
     close(STDERR_FILENO + 1); /* The descriptor table may be full. */
     int directory = open("/proc/self/fd", O_RDONLY | O_CLOEXEC);
-    long n = -1;
-    while (directory >= 0 && (n = syscall(SYS_getdents64, directory, entries, sizeof(entries))) > 0)
-        for (long at = 0; at < n; at += entry->size) {
-            entry = (void *)(entries + at);
-            int fd = atoi(entry->name);
-            if (fd > STDERR_FILENO && fd != directory)
-                close(fd);
-        }
-    if (n < 0)
+    if (directory < 0)
         fail("close the descriptors in /proc/self/fd", "");
+    for (;;) {
+        long len = syscall(SYS_getdents64, directory, entries, sizeof(entries));
+        if (len < 0)
+            fail("close the descriptors in /proc/self/fd", "");
+        if (len == 0)
+            return;
+        close_entries(entries, len, directory);
+    }
 }
 
 static void set_descriptors(int input, int output)
@@ -138,7 +151,8 @@ pid_t program_child_fork(const struct program *p, char *const *env, int input, i
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    pid_t parent = getpid(), pid = fork();
+    pid_t parent = getpid();
+    pid_t pid = fork();
     if (pid == 0)
         child_main(p, env, input, output, parent);
     int saved_errno = errno;

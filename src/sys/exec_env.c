@@ -24,6 +24,7 @@ void exec_env_put_number(struct exec_env *e, const char *name, const char *suffi
     exec_env_put(e, name, suffix, text);
 }
 
+/* Returns a NULL-terminated array of the variables, in one allocation with their texts, or NULL if out of memory. */
 static char **build_array(const struct exec_env *e)
 {
     char **out = malloc((e->n + 1) * sizeof(*out) + e->text.len);
@@ -48,7 +49,9 @@ void exec_env_init(struct exec_env *e)
 
 char **exec_env_finish(struct exec_env *e)
 {
-    char **out = e->text.failed ? NULL : build_array(e);
+    char **out = NULL;
+    if (!e->text.failed)
+        out = build_array(e);
     buf_fini(&e->text);
     return out;
 }

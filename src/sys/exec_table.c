@@ -15,6 +15,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+
 #define WHITESPACE " \t"
 #define GROUPS_MAX 1024
 #define PASSWD_MAX 65536 /* buffer size for one passwd entry, in bytes */
@@ -37,7 +39,8 @@ static size_t count_words(const char *s)
 /* Splits a command into an argv array. The pointers and the strings share one allocation. */
 static char **split(const char *command)
 {
-    size_t n = count_words(command), at = 0;
+    size_t n = count_words(command);
+    size_t at = 0;
     char **argv = malloc((n + 1) * sizeof(*argv) + strlen(command) + 1);
     if (argv == NULL)
         return NULL;
@@ -57,38 +60,45 @@ static int lookup_groups(struct program *p, const struct passwd *pw)
     if (getgrouplist(pw->pw_name, pw->pw_gid, p->groups, &n) < 0)
         n = GROUPS_MAX; /* Truncate the list. Linux allows more groups, but real users do not have so many. */
     p->n_groups = n;
-    gid_t *smaller = realloc(p->groups, (size_t)(n > 0 ? n : 1) * sizeof(*p->groups));
+    gid_t *smaller = realloc(p->groups, (size_t)MAX(n, 1) * sizeof(*p->groups));
     if (smaller != NULL)
         p->groups = smaller;
     return 0;
 }
 
-static int lookup_user(struct program *p, const char *user, struct err *e)
+/* Makes the program run as `pw`, unless that is the current user. */
+static int set_user(struct program *p, const char *user, const struct passwd *pw, struct err *e)
 {
-    struct passwd pw, *found = NULL;
-    char *text = malloc(PASSWD_MAX);
-    if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    int rc = getpwnam_r(user, &pw, text, PASSWD_MAX, &found), code = 0;
-    if (rc == ENOMEM) {
-        code = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    } else if (found == NULL) {
-        code = err_set(e, ERR_BADARG, "[script %s] user: unknown user \"%s\"", p->name, user);
-    } else if (pw.pw_uid == geteuid()) {
-        p->switches_user = false;
-    } else if (geteuid() != 0) {
-        code = err_set(e, ERR_BADARG,
+    if (pw->pw_uid == geteuid())
+        return 0;
+    if (geteuid() != 0)
+        return err_set(e, ERR_BADARG,
                        "[script %s] user: only root can switch to \"%s\"; under systemd, add the drop-in "
                        "script-users.conf",
                        p->name, user);
-    } else {
-        p->switches_user = true;
-        p->uid = pw.pw_uid;
-        p->gid = pw.pw_gid;
-        code = lookup_groups(p, &pw);
-    }
+    p->switches_user = true;
+    p->uid = pw->pw_uid;
+    p->gid = pw->pw_gid;
+    return lookup_groups(p, pw);
+}
+
+static int lookup_user(struct program *p, const char *user, struct err *e)
+{
+    struct passwd pw;
+    struct passwd *found = NULL;
+    char *text = malloc(PASSWD_MAX);
+    if (text == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    int error = getpwnam_r(user, &pw, text, PASSWD_MAX, &found);
+    int rc;
+    if (error == ENOMEM)
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    else if (found == NULL)
+        rc = err_set(e, ERR_BADARG, "[script %s] user: unknown user \"%s\"", p->name, user);
+    else
+        rc = set_user(p, user, found, e);
     free(text);
-    return code;
+    return rc;
 }
 
 int program_init(struct program *p, const struct config_script *from, struct err *e)
@@ -97,7 +107,9 @@ int program_init(struct program *p, const struct config_script *from, struct err
     memcpy(p->name, from->name, sizeof(p->name));
     if (p->argv == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    return from->user != NULL ? lookup_user(p, from->user, e) : 0;
+    if (from->user == NULL)
+        return 0;
+    return lookup_user(p, from->user, e);
 }
 
 void program_fini(struct program *p)
@@ -114,7 +126,7 @@ int program_table_new(const struct config_script *scripts, size_t n, struct prog
     int rc = 0;
     while (rc == 0 && t->n < n) {
         rc = program_init(&t->items[t->n], &scripts[t->n], e);
-        t->n++;
+        t->n++; /* also after a failure, so that the program is freed */
     }
     if (rc != 0) {
         program_table_free(t);
@@ -126,7 +138,9 @@ int program_table_new(const struct config_script *scripts, size_t n, struct prog
 
 void program_table_free(struct program_table *t)
 {
-    for (size_t i = 0; t != NULL && i < t->n; i++)
+    if (t == NULL)
+        return;
+    for (size_t i = 0; i < t->n; i++)
         program_fini(&t->items[i]);
     free(t);
 }

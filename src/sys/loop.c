@@ -11,6 +11,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/minmax.h"
 
 #define SLEEP_MAX_MS      (LEASE_CLOCK_STEP_MS * 9 / 10)
 #define MINUTE_MS         60000
@@ -58,23 +59,32 @@ static void on_check(struct ev_loop *loop, struct ev_check *check, int events)
     main_loop_begin(CONTAINER_OF(check, struct main_loop, check));
 }
 
+/* Starts a new minute of the statistics if the current one is over. */
+static void advance_minute(struct main_loop *t, uint64_t now_ms)
+{
+    uint64_t elapsed_ms = now_ms - t->minute_ms;
+    if (elapsed_ms < MINUTE_MS)
+        return;
+    bool was_previous_minute = elapsed_ms < 2 * MINUTE_MS;
+    t->prev_max_ms = was_previous_minute ? t->cur_max_ms : 0;
+    t->cur_max_ms = 0;
+    t->minute_ms = now_ms;
+}
+
 static void record_duration(struct main_loop *t, uint64_t spent_ms)
 {
     uint64_t now_ms = t->time.mono_ms;
-    if (now_ms - t->minute_ms >= MINUTE_MS) {
-        t->prev_max_ms = now_ms - t->minute_ms < 2 * MINUTE_MS ? t->cur_max_ms : 0;
-        t->cur_max_ms = 0;
-        t->minute_ms = now_ms;
-    }
+    advance_minute(t, now_ms);
     size_t bucket = 0;
     while (spent_ms > main_loop_buckets_ms[bucket])
         bucket++;
     t->buckets[bucket]++;
     t->sum_ms += spent_ms;
     t->iterations++;
-    t->longest_ms = spent_ms > t->longest_ms ? spent_ms : t->longest_ms;
-    t->cur_max_ms = spent_ms > t->cur_max_ms ? spent_ms : t->cur_max_ms;
-    if (spent_ms > SLOW_ITERATION_MS && (t->logged_ms == 0 || now_ms - t->logged_ms >= LOG_INTERVAL_MS)) {
+    t->longest_ms = MAX(t->longest_ms, spent_ms);
+    t->cur_max_ms = MAX(t->cur_max_ms, spent_ms);
+    bool may_log = t->logged_ms == 0 || now_ms - t->logged_ms >= LOG_INTERVAL_MS;
+    if (spent_ms > SLOW_ITERATION_MS && may_log) {
         t->logged_ms = now_ms;
         log_event(
             LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM((long long)spent_ms), "reason",
@@ -89,11 +99,31 @@ void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out)
         .iterations = t->iterations,
         .sum_ms = t->sum_ms,
         .longest_ms = t->longest_ms,
-        .recent_ms = t->cur_max_ms > t->prev_max_ms ? t->cur_max_ms : t->prev_max_ms,
+        .recent_ms = MAX(t->cur_max_ms, t->prev_max_ms),
     };
     memcpy(out->buckets, t->buckets, sizeof(out->buckets));
 }
 
+static bool has_waiting_slices(const struct main_loop *t)
+{
+    for (int kind = 0; kind < N_SLICES_KINDS; kind++)
+        if (t->slices[kind].n_waiting > 0)
+            return true;
+    return false;
+}
+
+/* Returns how long the next poll may block. The lease clock has stood at the start of the iteration for `spent_ms`. */
+static uint64_t time_to_sleep_ms(const struct main_loop *t, uint64_t deadline_ms, uint64_t spent_ms)
+{
+    if (has_waiting_slices(t) || deadline_ms <= t->time.now_ms)
+        return 0;
+    uint64_t from_start_ms = MIN(deadline_ms - t->time.now_ms, SLEEP_MAX_MS);
+    if (from_start_ms <= spent_ms)
+        return 0;
+    return from_start_ms - spent_ms;
+}
+
+/* Ends the iteration, and sets the timer that ends the next poll. */
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct main_loop *t = CONTAINER_OF(prepare, struct main_loop, prepare);
@@ -102,14 +132,9 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     slices_run(&t->slices[SLICES_OUTPUT]);
     slices_run(&t->slices[SLICES_HANDSHAKE]);
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
-    for (int kind = 0; kind < N_SLICES_KINDS; kind++)
-        next_ms = t->slices[kind].n_waiting > 0 ? 0 : next_ms;
-    uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* Deadlines are relative to the iteration's start. */
+    uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms;
     record_duration(t, spent_ms);
-    uint64_t sleep_ms = next_ms > t->time.now_ms ? next_ms - t->time.now_ms : 0;
-    if (sleep_ms > SLEEP_MAX_MS)
-        sleep_ms = SLEEP_MAX_MS;
-    sleep_ms = sleep_ms > spent_ms ? sleep_ms - spent_ms : 0;
+    uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
     ev_timer_stop(loop, &t->timer);
     ev_now_update(loop);
     ev_timer_set(&t->timer, (double)sleep_ms / 1e3, 0);

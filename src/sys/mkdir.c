@@ -20,7 +20,9 @@
 static bool parent_dir(const char *path, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
-    size_t len = slash != NULL ? (size_t)(slash - path) : 0;
+    if (slash == NULL)
+        return false;
+    size_t len = (size_t)(slash - path);
     if (len == 0 || len >= PATH_MAX)
         return false;
     memcpy(out, path, len);
@@ -28,17 +30,32 @@ static bool parent_dir(const char *path, char out[PATH_MAX])
     return true;
 }
 
+/* Gives a directory DIR_MODE, whatever the umask. Root also gives it to `user`, if that user exists. */
+static bool set_mode_and_owner(int fd, const char *user)
+{
+    if (fchmod(fd, DIR_MODE) != 0)
+        return false;
+    if (user == NULL || geteuid() != 0)
+        return true;
+    const struct passwd *pw = getpwnam(user);
+    if (pw == NULL)
+        return true;
+    return fchown(fd, pw->pw_uid, pw->pw_gid) == 0;
+}
+
 bool parent_dir_create(const char *path, const char *user)
 {
     char dir[PATH_MAX];
-    if (!parent_dir(path, dir) || mkdir(dir, DIR_MODE) != 0)
+    if (!parent_dir(path, dir))
         return false;
-    const struct passwd *pw = user != NULL ? getpwnam(user) : NULL;
+    if (mkdir(dir, DIR_MODE) != 0)
+        return false;
+    bool is_ready = false;
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool is_ready = fd >= 0 && fchmod(fd, DIR_MODE) == 0 && /* override the umask */
-                    (pw == NULL || geteuid() != 0 || fchown(fd, pw->pw_uid, pw->pw_gid) == 0);
-    if (fd >= 0)
+    if (fd >= 0) {
+        is_ready = set_mode_and_owner(fd, user);
         close(fd);
+    }
     if (!is_ready)
         (void)rmdir(dir);
     return is_ready;

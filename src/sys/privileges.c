@@ -8,11 +8,14 @@
 #include <grp.h>
 #include <linux/capability.h>
 #include <pwd.h>
+#include <stdbool.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "base/minmax.h"
 
 #define DEFAULT_USER "rollcall"
 
@@ -20,11 +23,11 @@ static int lookup_user(const char *user, const struct passwd **out, struct err *
 {
     errno = 0;
     *out = getpwnam(user);
-    if (*out == NULL) {
-        return err_set(e, ERR_BADARG, "[server] user: unknown user \"%s\"%s%s", user, errno != 0 ? ": " : "",
-                       errno != 0 ? strerror(errno) : "");
-    }
-    return 0;
+    if (*out != NULL)
+        return 0;
+    if (errno != 0)
+        return err_set(e, ERR_BADARG, "[server] user: unknown user \"%s\": %s", user, strerror(errno));
+    return err_set(e, ERR_BADARG, "[server] user: unknown user \"%s\"", user);
 }
 
 int privileges_check_user(const char *user, struct err *e)
@@ -35,15 +38,31 @@ int privileges_check_user(const char *user, struct err *e)
 
 uid_t privileges_uid(const char *user)
 {
-    const struct passwd *pw;
-    struct err e;
-    return user != NULL && lookup_user(user, &pw, &e) == 0 ? pw->pw_uid : geteuid();
+    if (user == NULL)
+        return geteuid();
+    const struct passwd *pw = getpwnam(user);
+    if (pw == NULL)
+        return geteuid();
+    return pw->pw_uid;
 }
 
 const char *privileges_default_user(void)
 {
     const struct passwd *pw = getpwnam(DEFAULT_USER);
-    return pw != NULL && (geteuid() == 0 || geteuid() == pw->pw_uid) ? DEFAULT_USER : NULL;
+    if (pw == NULL)
+        return NULL;
+    bool can_run_as_user = geteuid() == 0 || geteuid() == pw->pw_uid;
+    return can_run_as_user ? DEFAULT_USER : NULL;
+}
+
+/* Changes the groups first, because that needs root. Returns 0, or -1 with errno set. */
+static int switch_user(const struct passwd *pw)
+{
+    if (initgroups(pw->pw_name, pw->pw_gid) != 0)
+        return -1;
+    if (setresgid(pw->pw_gid, pw->pw_gid, pw->pw_gid) != 0)
+        return -1;
+    return setresuid(pw->pw_uid, pw->pw_uid, pw->pw_uid);
 }
 
 int privileges_drop(const char *user, struct err *e)
@@ -54,11 +73,12 @@ int privileges_drop(const char *user, struct err *e)
         return rc;
     if (pw->pw_uid == geteuid() && pw->pw_uid == getuid())
         return 0;
-    if (initgroups(pw->pw_name, pw->pw_gid) != 0 || setresgid(pw->pw_gid, pw->pw_gid, pw->pw_gid) != 0 ||
-        setresuid(pw->pw_uid, pw->pw_uid, pw->pw_uid) != 0)
+    if (switch_user(pw) != 0)
         return err_set(e, ERR_IO, "[server] user: cannot switch to \"%s\": %s; start the server as root", user,
                        strerror(errno));
-    if (pw->pw_uid != 0 && setuid(0) == 0)
+    if (pw->pw_uid == 0)
+        return 0;
+    if (setuid(0) == 0)
         return err_set(e, ERR_IO, "[server] user: root privileges could still be regained after switching to \"%s\"",
                        user);
     return 0;
@@ -68,7 +88,10 @@ int privileges_seal(struct err *e)
 {
     struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
     const struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {{0}};
-    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || (geteuid() != 0 && syscall(SYS_capset, &self, none) != 0))
+    long rc = prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    if (rc == 0 && geteuid() != 0)
+        rc = syscall(SYS_capset, &self, none);
+    if (rc != 0)
         return err_set(e, ERR_IO, "cannot drop capabilities: %s", strerror(errno));
     return 0;
 }
@@ -80,11 +103,13 @@ uint64_t privileges_raise_files(uint64_t target)
         return 0;
     struct rlimit raised = limit;
     if (limit.rlim_cur < target)
-        raised.rlim_cur = limit.rlim_max < target ? limit.rlim_max : target;
+        raised.rlim_cur = MIN(limit.rlim_max, target);
     if (raised.rlim_max < target) {
         struct rlimit root = {.rlim_cur = target, .rlim_max = target}; /* Only root may raise the hard limit. */
         if (setrlimit(RLIMIT_NOFILE, &root) == 0)
             return target;
     }
-    return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
+    if (setrlimit(RLIMIT_NOFILE, &raised) != 0)
+        return limit.rlim_cur;
+    return raised.rlim_cur;
 }

@@ -107,8 +107,10 @@ static void on_sigsys(int number, siginfo_t *info, void *context)
 {
     unsigned call = (unsigned)info->si_syscall;
     char text[24];
-    log_event(LOG_LEVEL_ERROR, "system_call_refused", "call",
-              call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "reason",
+    const char *name = log_num(text, call);
+    if (call < CALLS_MAX && call_names[call] != NULL)
+        name = call_names[call];
+    log_event(LOG_LEVEL_ERROR, "system_call_refused", "call", name, "reason",
               "the system call is not allowed and [server] sandbox is strict, so the server exits", NULL);
     signal(SIGSYS, SIG_DFL);
     raise(SIGSYS); /* delivered when this handler returns */
@@ -118,20 +120,24 @@ static int install_sigsys_handler(void)
 {
     struct sigaction action = {.sa_sigaction = on_sigsys, .sa_flags = SA_SIGINFO};
     resolve_call_names();
-    return sigaction(SIGSYS, &action, NULL) == 0 ? 0 : -errno;
+    if (sigaction(SIGSYS, &action, NULL) != 0)
+        return -errno;
+    return 0;
 }
 
 /* ── the filter ── */
 
 static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const *calls)
 {
-    int rc = 0;
-    for (; rc == 0 && *calls != NULL; calls++) {
+    for (; *calls != NULL; calls++) {
         int number = seccomp_syscall_resolve_name(*calls);
-        rc = number == __NR_SCMP_ERROR ? 0 : seccomp_rule_add(filter, action, number, 0);
-        rc = rc == -EDOM ? 0 : rc; /* Ignore calls that exist only on other architectures. */
+        if (number == __NR_SCMP_ERROR)
+            continue; /* This libseccomp does not know the call. */
+        int rc = seccomp_rule_add(filter, action, number, 0);
+        if (rc != 0 && rc != -EDOM) /* EDOM: the call exists only on other architectures. */
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 static int add_allowlist(scmp_filter_ctx filter)
@@ -172,7 +178,9 @@ static int load(scmp_filter_ctx filter, bool is_logged)
     }
     if (rc == 0)
         rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_OPTIMIZE, 2); /* use a binary tree for the long rule list */
-    return rc == 0 ? seccomp_load(filter) : rc;
+    if (rc != 0)
+        return rc;
+    return seccomp_load(filter);
 }
 
 /* Makes clone3 fail with ENOSYS, because seccomp cannot inspect its flags, which are passed in memory. libc then falls
@@ -195,7 +203,11 @@ static int filter_calls(const struct sandbox_options *o)
     scmp_filter_ctx filter = seccomp_init(o->runs_programs ? SCMP_ACT_ALLOW : deny);
     if (filter == NULL)
         return -ENOMEM;
-    int rc = o->runs_programs ? add_denylist(filter, deny) : add_allowlist(filter);
+    int rc;
+    if (o->runs_programs)
+        rc = add_denylist(filter, deny);
+    else
+        rc = add_allowlist(filter);
     if (rc == 0 && o->is_strict)
         rc = install_sigsys_handler();
     if (rc == 0)
@@ -209,7 +221,9 @@ static int load_filter(const struct sandbox_options *o, struct err *e)
     int rc = disable_clone3();
     if (rc == 0)
         rc = filter_calls(o);
-    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot filter system calls: %s", strerror(-rc));
+    if (rc != 0)
+        return err_set(e, ERR_IO, "cannot filter system calls: %s", strerror(-rc));
+    return 0;
 }
 #else
 static int load_filter(const struct sandbox_options *o, struct err *e)
@@ -221,5 +235,7 @@ static int load_filter(const struct sandbox_options *o, struct err *e)
 int sandbox_enter(const struct sandbox_options *o, struct err *e)
 {
     int rc = privileges_seal(e);
-    return rc == 0 ? load_filter(o, e) : rc;
+    if (rc != 0)
+        return rc;
+    return load_filter(o, e);
 }

@@ -16,7 +16,9 @@ void sd_notify_send(const char *state)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un un = {.sun_family = AF_UNIX};
-    if (path == NULL || (path[0] != '/' && path[0] != '@') || strlen(path) >= sizeof(un.sun_path))
+    if (path == NULL || strlen(path) >= sizeof(un.sun_path))
+        return;
+    if (path[0] != '/' && path[0] != '@')
         return;
     memcpy(un.sun_path, path, strlen(path));
     if (path[0] == '@')

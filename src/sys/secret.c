@@ -35,6 +35,7 @@ static int fail(const char *path, const char *option, struct err *e)
     return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
 }
 
+/* secret_load for a file that is already open. */
 static int load_fd(int fd, const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
                    struct err *e)
 {
@@ -43,16 +44,20 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, boo
         return fail(path, option, e);
     if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
         return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
-    char *text = malloc(max + 2);
+    char *text = malloc(max + 2); /* one byte to detect a larger file, and one for the NUL */
     if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     ssize_t n = read_some(fd, text, max + 1);
-    text[n > 0 ? n : 0] = '\0';
-    if (n < 0 || (size_t)n > max) {
-        int rc = n < 0 ? fail(path, option, e)
-                       : err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
-        secret_free(text);
+    if (n < 0) {
+        int rc = fail(path, option, e);
+        explicit_bzero(text, max + 1);
+        free(text);
         return rc;
+    }
+    text[n] = '\0';
+    if ((size_t)n > max) {
+        secret_free(text);
+        return err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
     }
     *out = text;
     *len = (size_t)n;

@@ -11,6 +11,7 @@ void slices_init(struct slices *s)
         list_init(&s->queues[i]);
 }
 
+/* Returns true if the iteration's budget is not used up. The first call in an iteration starts the budget. */
 static bool has_time(struct slices *s)
 {
     struct timespec t;
@@ -26,9 +27,18 @@ static bool is_full(const struct slices *s)
     return s->is_full != NULL && s->is_full(s->arg);
 }
 
+static bool may_start_slice(struct slices *s)
+{
+    if (is_full(s))
+        return false;
+    return has_time(s);
+}
+
 bool slices_admit(struct slices *s)
 {
-    return s->n_waiting == 0 && !is_full(s) && has_time(s);
+    if (s->n_waiting > 0)
+        return false;
+    return may_start_slice(s);
 }
 
 void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source)
@@ -51,13 +61,23 @@ bool slice_cancel(struct slice *slice)
     return true;
 }
 
+/* Returns the first slice of the next queue that has one, going round the queues. A slice must be waiting. */
+static struct slice *next_slice(struct slices *s)
+{
+    for (;;) {
+        struct list *queue = &s->queues[s->next % SLICE_QUEUES];
+        s->next++;
+        if (!list_is_empty(queue))
+            return CONTAINER_OF(queue->next, struct slice, link);
+    }
+}
+
 void slices_run(struct slices *s)
 {
-    for (int n = 0; s->n_waiting > 0 && n < SLICES_MAX && !is_full(s) && has_time(s); n++) {
-        struct list *queue;
-        while (list_is_empty(queue = &s->queues[s->next++ % SLICE_QUEUES]))
-            continue;
-        struct slice *slice = CONTAINER_OF(queue->next, struct slice, link);
+    for (int n = 0; n < SLICES_MAX && s->n_waiting > 0; n++) {
+        if (!may_start_slice(s))
+            return;
+        struct slice *slice = next_slice(s);
         slice_cancel(slice);
         slice->run(slice);
     }
