@@ -7,7 +7,7 @@
 /* The table in metrics.c documents the members. */
 struct io_counters {
     _Atomic uint64_t udp_received, udp_answered, udp_dropped, udp_refused, udp_send_errors;
-    _Atomic uint64_t tcp_accepted, tcp_queries, tcp_closed_idle, tcp_closed_for_new;
+    _Atomic uint64_t tcp_accepted, tcp_queries, tcp_closed_idle, tcp_evicted;
     _Atomic uint64_t tcp_limited, tcp_malformed, tcp_accept_errors;
     _Atomic uint64_t tcp_open; /* Gauge of currently open connections. */
 };

@@ -57,7 +57,8 @@ static void rotate_secret(struct cookie_secrets *s)
     _Static_assert(sizeof(secret) == COOKIE_SECRET_LEN, "all of it is random");
     memcpy(s->bytes[1], s->bytes[0], COOKIE_SECRET_LEN);
     memcpy(s->bytes[0], secret, COOKIE_SECRET_LEN);
-    s->n = s->n < COOKIE_SECRETS_MAX ? s->n + 1 : COOKIE_SECRETS_MAX;
+    if (s->n < COOKIE_SECRETS_MAX)
+        s->n++;
 }
 
 static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int events)
@@ -76,14 +77,17 @@ static void add_source(void *sources, const struct config_network *network, cons
     buf_append(sources, &s, sizeof(s));
 }
 
+/* Tells the workers which addresses belong to this host. */
 static void update_host(struct nameserver *n)
 {
     struct buf sources;
     buf_init(&sources, 0);
     int rc = netconf_networks(add_source, &sources);
     uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));
+    if (rc == 0 && sources.failed)
+        rc = ERR_NOMEM;
     if (rc == 0)
-        rc = sources.failed ? ERR_NOMEM : answer_db_set_host(n->deps.answer_db, (void *)sources.data, count);
+        rc = answer_db_set_host(n->deps.answer_db, (void *)sources.data, count);
     if (rc != 0)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
                   "connections from this host may be unevenly balanced; reload to retry", NULL);
@@ -112,13 +116,16 @@ static void on_rrl_review(struct ev_loop *loop, struct ev_timer *timer, int even
 /* A stalled worker delays the RCU grace period, and with it new snapshots and the replies to writes. */
 static void log_stall(struct nameserver *n)
 {
-    uint64_t since_ms = publish_stalled_since_ms(n->deps.publisher), now_ms = n->deps.time->mono_ms;
-    if (since_ms != 0 && n->stalled_since_ms == 0 && now_ms - since_ms >= STALL_WARN_MS) {
+    uint64_t since_ms = publish_stalled_since_ms(n->deps.publisher);
+    uint64_t now_ms = n->deps.time->mono_ms;
+    bool is_stalled = since_ms != 0;
+    bool was_logged = n->stalled_since_ms != 0;
+    if (is_stalled && !was_logged && now_ms - since_ms >= STALL_WARN_MS) {
         n->stalled_since_ms = since_ms;
         log_event(
             LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answer_db_retired(n->deps.answer_db)), "reason",
             "a DNS worker thread is stalled; DNS updates and replies to writes are delayed until it resumes", NULL);
-    } else if (since_ms == 0 && n->stalled_since_ms != 0) {
+    } else if (!is_stalled && was_logged) {
         log_event(LOG_LEVEL_INFO, "publish_resumed", "publish_stalled_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
         n->stalled_since_ms = 0;
     }
@@ -144,12 +151,13 @@ static int load_cookie_secrets(const char *path, struct cookie_secrets *out, str
     size_t len;
     struct err reason;
     int rc = secret_load(path, "cookie_secret_file", COOKIE_SECRETS_FILE_MAX, true, &text, &len, e);
-    if (rc == 0) {
-        rc = cookie_secrets_parse(text, out, &reason);
-        secret_free(text);
-        rc = rc != 0 ? err_set(e, rc, "cookie_secret_file %s: %s", path, reason.text) : 0;
-    }
-    return rc;
+    if (rc != 0)
+        return rc;
+    rc = cookie_secrets_parse(text, out, &reason);
+    secret_free(text);
+    if (rc != 0)
+        return err_set(e, rc, "cookie_secret_file %s: %s", path, reason.text);
+    return 0;
 }
 
 static int load(struct config *c, void **files, struct err *e)
@@ -167,35 +175,48 @@ static int load(struct config *c, void **files, struct err *e)
 static int assign_sockets(struct nameserver *n, unsigned worker)
 {
     const struct sockets *all = n->deps.sockets;
-    int rc = 0;
-    for (size_t k = 0; k < all->n_dns; k++)
-        for (unsigned i = worker; rc == 0 && i < all->n_pairs[k]; i += n->deps.n_workers)
-            rc = worker_listen(n->workers[worker], &all->pairs[k][i], listen_is_wildcard(&all->dns[k]));
-    return rc;
+    for (size_t address = 0; address < all->n_dns; address++) {
+        bool is_wildcard = listen_is_wildcard(&all->dns[address]);
+        for (unsigned pair = worker; pair < all->n_pairs[address]; pair += n->deps.n_workers) {
+            int rc = worker_listen(n->workers[worker], &all->pairs[address][pair], is_wildcard);
+            if (rc != 0)
+                return rc;
+        }
+    }
+    return 0;
+}
+
+/* Returns the CPU to which worker `i` is pinned, or WORKER_ANY_CPU. */
+static int cpu_of_worker(const struct config *c, unsigned i)
+{
+    if (c->server.n_cpus == 0)
+        return WORKER_ANY_CPU;
+    return c->server.cpus[i % c->server.n_cpus];
 }
 
 static int start_workers(struct nameserver *n, struct err *e)
 {
-    const struct config *c = n->config;
     struct worker_deps deps = {
         .wake = main_loop_wake, .wake_arg = n->deps.main_loop, .key = random_u64(), .limited = &n->limited};
     struct worker_options o;
-    int rc = 0;
     fill_options(n, &o);
-    for (unsigned i = 0; rc == 0 && i < n->deps.n_workers; i++) {
+    for (unsigned i = 0; i < n->deps.n_workers; i++) {
         deps.reader = answer_db_reader(n->deps.answer_db, i);
         deps.log = n->deps.query_rings[i];
-        deps.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANY_CPU;
-        rc = worker_new(&deps, &o, &n->workers[i]);
+        deps.cpu = cpu_of_worker(n->config, i);
+        int rc = worker_new(&deps, &o, &n->workers[i]);
         if (rc != 0)
-            break;
+            return rc;
         n->n_workers++;
         forwarding_add_worker(n->deps.forwarding, worker_forward(n->workers[i]));
         rc = assign_sockets(n, i);
-        if (rc == 0)
-            rc = worker_start(n->workers[i], e);
+        if (rc != 0)
+            return rc;
+        rc = worker_start(n->workers[i], e);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 static void set_settings(struct nameserver *n, const struct module_settings *settings)
@@ -218,7 +239,9 @@ int nameserver_module_start(struct nameserver *n, const struct nameserver_module
     ev_timer_start(deps->loop, &n->rrl_review);
     ev_timer_start(deps->loop, &n->secret_rotation);
     n->workers = calloc(deps->n_workers, sizeof(struct worker *));
-    return n->workers != NULL ? start_workers(n, e) : ERR_NOMEM;
+    if (n->workers == NULL)
+        return ERR_NOMEM;
+    return start_workers(n, e);
 }
 
 static void reloaded(void *self, const struct module_settings *settings)

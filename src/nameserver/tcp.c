@@ -18,6 +18,7 @@
 
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "nameserver/tcp_private.h"
 
@@ -58,6 +59,7 @@ static struct tcp_client *client_get(struct tcp *t, const struct config_network 
     return client;
 }
 
+/* Frees the entry if the client has no connection. */
 static void client_put(struct tcp *t, struct tcp_client *client)
 {
     if (client->n == 0) {
@@ -68,6 +70,7 @@ static void client_put(struct tcp *t, struct tcp_client *client)
 
 /* ── idle connections ── */
 
+/* Sets the timer to the timeout of the longest idle connection. */
 static void arm_idle_timer(struct tcp *t)
 {
     if (list_is_empty(&t->idle)) {
@@ -75,9 +78,10 @@ static void arm_idle_timer(struct tcp *t)
         return;
     }
     const struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
-    uint64_t now = clock_mono_ms(), end = oldest->active_ms + t->idle_ms;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t timeout_ms = MAX(oldest->active_ms + t->idle_ms, now_ms);
     ev_timer_stop(t->deps.loop, &t->idle_timer);
-    ev_timer_set(&t->idle_timer, end > now ? (double)(end - now) / 1e3 : 0, 0);
+    ev_timer_set(&t->idle_timer, (double)(timeout_ms - now_ms) / 1e3, 0);
     ev_timer_start(t->deps.loop, &t->idle_timer);
 }
 
@@ -111,23 +115,28 @@ static bool close_oldest(struct tcp *t)
 {
     if (list_is_empty(&t->idle))
         return false;
-    counter_add(&t->deps.counters->tcp_closed_for_new, 1);
+    counter_add(&t->deps.counters->tcp_evicted, 1);
     tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
     return true;
 }
 
 /* ── accepting connections ── */
 
+/* Starts serving an accepted socket, or closes it if the client is at its limit or memory has run out. */
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
     struct config_network remote;
     address_of(peer, &remote);
     struct tcp_client *client = client_get(t, &remote);
-    if (client == NULL || client->n >= t->o.clients_per_address) {
-        counter_add(client == NULL ? &t->deps.counters->tcp_accept_errors : &t->deps.counters->tcp_limited, 1);
+    if (client == NULL) {
+        counter_add(&t->deps.counters->tcp_accept_errors, 1);
         close(fd);
-        if (client != NULL)
-            client_put(t, client);
+        return;
+    }
+    if (client->n >= t->o.clients_per_address) {
+        counter_add(&t->deps.counters->tcp_limited, 1);
+        close(fd);
+        client_put(t, client);
         return;
     }
     if (t->n_conns >= t->o.clients) {

@@ -24,7 +24,13 @@
 
 #define KEEPALIVE_UNIT_MS 100 /* Unit of the EDNS keepalive timeout (RFC 7828 section 3.1). */
 
-enum conn_state { CONN_OPEN, CONN_BLOCKED, CONN_WAITING, CONN_CLOSED };
+/* What a connection does next. The functions below return it, and apply_state acts on it. */
+enum conn_state {
+    CONN_OPEN,    /* Read more queries. */
+    CONN_BLOCKED, /* Wait until the socket accepts the saved output. */
+    CONN_WAITING, /* Wait for the responses to forwarded queries, and then close. */
+    CONN_CLOSED,
+};
 
 static void watch(struct tcp_conn *c, int events)
 {
@@ -62,7 +68,9 @@ static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, s
             at += (size_t)n;
         } else if (errno == EAGAIN) {
             c->out_at = 0;
-            return save_bytes(&c->out, &c->out_len, data + at, len - at) == 0 ? CONN_BLOCKED : CONN_CLOSED;
+            if (save_bytes(&c->out, &c->out_len, data + at, len - at) != 0)
+                return CONN_CLOSED;
+            return CONN_BLOCKED;
         } else if (errno != EINTR) {
             return CONN_CLOSED;
         }
@@ -92,7 +100,9 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
         forwarder_submit_tcp(c->tcp->deps.forwarder, &c->forward_client, item, rq.now_ms);
     query_ring_log(c->tcp->deps.log, &c->peer, true, out + 2, item->len);
     wire_put16(out, (uint16_t)item->len);
-    return item->len > 0 ? item->len + 2 : 0;
+    if (item->len == 0)
+        return 0;
+    return item->len + 2;
 }
 
 /* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. */
@@ -101,7 +111,8 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     struct tcp *t = c->tcp;
     enum conn_state state = CONN_OPEN;
     struct answer_item item = {0};
-    size_t at = 0, out_len = 0;
+    size_t at = 0; /* Start of the next query in t->in. */
+    size_t out_len = 0;
     uint64_t queries = 0;
     while (state == CONN_OPEN && len - at >= 2) {
         size_t query_len = wire_get16(&t->in[at]);
@@ -128,15 +139,24 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
         tcp_conn_touch(c);
         c->is_closing |= t->is_draining;
     }
-    if (state != CONN_CLOSED && save_bytes(&c->in, &c->in_len, &t->in[at], len - at) != 0)
+    if (state == CONN_CLOSED)
+        return CONN_CLOSED;
+    if (save_bytes(&c->in, &c->in_len, &t->in[at], len - at) != 0)
         return CONN_CLOSED;
     return state;
+}
+
+/* Copies the input that the connection saved earlier to the start of the thread's input buffer. */
+static void restore_input(struct tcp_conn *c)
+{
+    if (c->in != NULL)
+        memcpy(c->tcp->in, c->in, c->in_len);
 }
 
 /* Processes the input that the connection saved earlier. */
 static enum conn_state process_saved(struct tcp_conn *c)
 {
-    memcpy(c->tcp->in, c->in != NULL ? c->in : c->tcp->in, c->in_len);
+    restore_input(c);
     return process(c, c->in_len);
 }
 
@@ -145,21 +165,27 @@ static enum conn_state read_queries(struct tcp_conn *c)
 {
     struct tcp *t = c->tcp;
     size_t len = c->in_len;
-    memcpy(t->in, c->in != NULL ? c->in : t->in, len);
+    restore_input(c);
     ssize_t n = recv(c->io.fd, t->in + len, TCP_CHUNK, MSG_DONTWAIT);
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return CONN_OPEN;
     if (n < 0)
-        return errno == EAGAIN || errno == EINTR ? CONN_OPEN : CONN_CLOSED;
+        return CONN_CLOSED;
     c->is_closing = n == 0;
     /* No output is buffered at EOF, because the socket is read only after all output has been sent. */
-    return n == 0 ? CONN_OPEN : process(c, len + (size_t)n);
+    if (n == 0)
+        return CONN_OPEN;
+    return process(c, len + (size_t)n);
 }
 
 /* Sends the buffered output. Once all of it is sent, processes the saved input. */
 static enum conn_state write_responses(struct tcp_conn *c)
 {
     ssize_t n = send(c->io.fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return CONN_BLOCKED;
     if (n < 0)
-        return errno == EAGAIN || errno == EINTR ? CONN_BLOCKED : CONN_CLOSED;
+        return CONN_CLOSED;
     tcp_conn_touch(c);
     c->out_at += (size_t)n;
     if (c->out_at < c->out_len)
@@ -192,14 +218,19 @@ static void apply_state(struct tcp_conn *c, enum conn_state state)
 static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp_conn *c = CONTAINER_OF(io, struct tcp_conn, io);
-    apply_state(c, c->out != NULL ? write_responses(c) : read_queries(c));
+    if (c->out != NULL)
+        apply_state(c, write_responses(c));
+    else
+        apply_state(c, read_queries(c));
 }
 
 /* Appends a response to the unsent output. Returns CONN_CLOSED if the backlog would exceed TCP_OUTPUT_MAX. */
 static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t len)
 {
     size_t rest = c->out_len - c->out_at;
-    uint8_t *both = rest + len <= TCP_OUTPUT_MAX ? malloc(rest + len) : NULL;
+    if (rest + len > TCP_OUTPUT_MAX)
+        return CONN_CLOSED;
+    uint8_t *both = malloc(rest + len);
     if (both == NULL)
         return CONN_CLOSED;
     memcpy(both, c->out + c->out_at, rest);
@@ -220,7 +251,11 @@ static void on_forwarded(struct forwarder_client *client, uint8_t *packet, size_
     wire_put16(frame, (uint16_t)len);
     memcpy(frame + 2, packet, len);
     tcp_conn_touch(c);
-    enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_responses(c, frame, len + 2);
+    enum conn_state state;
+    if (c->out != NULL)
+        state = append(c, frame, len + 2);
+    else
+        state = send_responses(c, frame, len + 2);
     if (state != CONN_OPEN || c->is_closing)
         apply_state(c, state);
 }

@@ -96,10 +96,12 @@ static uint32_t prepare_control(struct msghdr *h)
 
 static uint16_t port_of(const struct sockaddr_storage *peer)
 {
-    return peer->ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)peer)->sin6_port
-                                       : ((const struct sockaddr_in *)peer)->sin_port;
+    if (peer->ss_family == AF_INET6)
+        return ((const struct sockaddr_in6 *)peer)->sin6_port;
+    return ((const struct sockaddr_in *)peer)->sin_port;
 }
 
+/* Describes the datagram in slot `i` for answer_batch: its length, its client, and what that client may do. */
 static void prepare_slot(struct udp *u, int i, struct answer_item *item)
 {
     struct msghdr *h = &u->msgs[i].msg_hdr;
@@ -113,7 +115,9 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
     item->out_of_zone = forward_acl_check(u->o.out_of_zone, &u->peers[i]);
     item->is_unverified = item->out_of_zone != OUT_OF_ZONE_FORWARDED && !acl_permits(u->o.rrl_exempt, &u->peers[i]);
     item->client = acl_client(&u->peers[i], u->o.cookies);
-    item->path.server = (uint32_t)u->io.fd + (u->o.is_wildcard ? prepare_control(h) : 0);
+    item->path.server = (uint32_t)u->io.fd;
+    if (u->o.is_wildcard)
+        item->path.server += prepare_control(h);
 }
 
 /* Reads datagrams into the slots. Returns their number, or -1 with errno set. */
@@ -121,7 +125,8 @@ static int receive(struct udp *u)
 {
     if (u->singles_left == 0) {
         int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
-        u->singles_left = n == 1 && !u->o.is_wildcard ? SINGLES : 0;
+        if (n == 1 && !u->o.is_wildcard)
+            u->singles_left = SINGLES;
         return n;
     }
     u->singles_left--;
@@ -138,7 +143,13 @@ static int transmit(struct udp *u, int at, int n)
     const struct msghdr *h = &u->msgs[at].msg_hdr;
     if (n > 1 || u->o.is_wildcard)
         return sendmmsg(u->io.fd, &u->msgs[at], (unsigned)n, MSG_DONTWAIT);
-    return sendto(u->io.fd, u->slots[at], u->iov[at].iov_len, MSG_DONTWAIT, h->msg_name, h->msg_namelen) < 0 ? -1 : 1;
+    ssize_t len = sendto(u->io.fd, u->slots[at], u->iov[at].iov_len, MSG_DONTWAIT, h->msg_name, h->msg_namelen);
+    return len < 0 ? -1 : 1;
+}
+
+static bool is_buffer_full(int error)
+{
+    return error == EAGAIN || error == ENOBUFS || error == ENOMEM;
 }
 
 /* Sends slots [at, end). Returns the number of datagrams that the kernel accepted. */
@@ -152,7 +163,7 @@ static uint64_t send_run(struct udp *u, int at, int end)
             at += n;
         } else if (n < 0 && errno == EINTR) {
             continue;
-        } else if (n < 0 && errno != EAGAIN && errno != ENOBUFS && errno != ENOMEM) {
+        } else if (n < 0 && !is_buffer_full(errno)) {
             at++; /* Skip the datagram that failed; the next one may succeed. */
         } else {
             break; /* The send buffer is full. Drop the rest, since waiting would only add latency. */
@@ -161,11 +172,13 @@ static uint64_t send_run(struct udp *u, int at, int end)
     return sent;
 }
 
+/* Answers or forwards the queries in the first `n` slots, sends the responses, and logs and counts them. */
 static void answer_all(struct udp *u, int n)
 {
     struct answer_request rq = {.now_ms = clock_mono_ms(), .rrl = u->o.rrl};
     struct answer_item items[BATCH];
-    uint64_t refused = 0, sent = 0, responses = 0, waiting = 0;
+    uint64_t refused = 0, sent = 0, responses = 0;
+    uint64_t waiting = 0; /* Forwarded queries whose response comes later. */
     for (int i = 0; i < n; i++) {
         prepare_slot(u, i, &items[i]);
         refused += items[i].is_refused;
@@ -231,7 +244,7 @@ static void on_readable(struct ev_loop *loop, struct ev_io *io, int events)
 
 int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
 {
-    struct udp *u = aligned_alloc(64, (sizeof(*u) + 63) / 64 * 64);
+    struct udp *u = aligned_alloc(_Alignof(struct udp), sizeof(*u));
     if (u == NULL)
         return ERR_NOMEM;
     memset(u, 0, sizeof(*u));

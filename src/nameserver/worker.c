@@ -66,6 +66,7 @@ static void on_release(struct ev_loop *loop) EV_NOEXCEPT
     answer_reader_offline(w->reader);
 }
 
+/* Runs after each poll. Reads the wall clock for the cookies and the query log; a time of 0 turns the log off. */
 static void on_acquire(struct ev_loop *loop) EV_NOEXCEPT
 {
     struct worker *w = ev_userdata(loop);
@@ -93,7 +94,8 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
 {
     struct worker *w = async->data;
     pthread_mutex_lock(&w->mutex);
-    bool has_next = w->has_next, is_stopping = w->is_stopping;
+    bool has_next = w->has_next;
+    bool is_stopping = w->is_stopping;
     bool should_drain = w->is_drain_requested && worker_stage(w) == WORKER_SERVING;
     if (has_next) {
         w->o = w->next;
@@ -110,6 +112,7 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         ev_break(loop, EVBREAK_ALL);
 }
 
+/* Reports WORKER_DONE once a draining worker has no connections and no forwarded queries left. */
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct worker *w = prepare->data;
@@ -135,12 +138,39 @@ static void *run(void *arg)
 bool worker_cpu_is_allowed(unsigned cpu)
 {
     cpu_set_t set;
-    return cpu < CPU_SETSIZE && sched_getaffinity(0, sizeof(set), &set) == 0 && CPU_ISSET(cpu, &set);
+    if (cpu >= CPU_SETSIZE)
+        return false;
+    if (sched_getaffinity(0, sizeof(set), &set) != 0)
+        return false;
+    return CPU_ISSET(cpu, &set);
+}
+
+/* Creates the forwarder, the rate limiter and the TCP server. worker_free frees them, also after a failure. */
+static int make_components(struct worker *w, const struct worker_deps *deps)
+{
+    int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
+    if (rc != 0)
+        return rc;
+    rc = rrl_new(deps->key, deps->limited, &w->rrl);
+    if (rc != 0)
+        return rc;
+    apply_options(w);
+    const struct tcp_deps tcp = {
+        .loop = w->loop,
+        .reader = w->reader,
+        .log = w->log,
+        .acl = &w->o.acl,
+        .out_of_zone = &w->o.out_of_zone,
+        .forwarder = w->forwarder,
+        .counters = &w->counters,
+        .cookies = &w->cookies,
+    };
+    return tcp_new(&tcp, &w->o.tcp, deps->key, &w->tcp);
 }
 
 int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out)
 {
-    struct worker *w = aligned_alloc(64, (sizeof(*w) + 63) / 64 * 64);
+    struct worker *w = aligned_alloc(_Alignof(struct worker), sizeof(*w));
     if (w == NULL)
         return ERR_NOMEM;
     memset(w, 0, sizeof(*w));
@@ -165,21 +195,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_timer_start(w->loop, &w->sweep);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
-    int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
-    if (rc == 0)
-        rc = rrl_new(deps->key, deps->limited, &w->rrl);
-    if (rc == 0) {
-        apply_options(w);
-        struct tcp_deps tcp = {.loop = w->loop,
-                               .reader = w->reader,
-                               .log = w->log,
-                               .acl = &w->o.acl,
-                               .out_of_zone = &w->o.out_of_zone,
-                               .forwarder = w->forwarder,
-                               .counters = &w->counters,
-                               .cookies = &w->cookies};
-        rc = tcp_new(&tcp, &o->tcp, deps->key, &w->tcp);
-    }
+    int rc = make_components(w, deps);
     if (rc != 0) {
         worker_free(w);
         return rc;
@@ -236,7 +252,9 @@ int worker_start(struct worker *w, struct err *e)
     w->is_running = rc == 0;
     if (rc == 0)
         rc = set_affinity(w);
-    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
+    if (rc != 0)
+        return err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
+    return 0;
 }
 
 void worker_configure(struct worker *w, const struct worker_options *o)
