@@ -187,5 +187,7 @@ void config_write_man(const struct config_schema *schema, struct buf *out);
 /* Parses a listening address. Returns 0 or ERR_BADARG. */
 int config_listen_parse(const char *text, struct config_listen *out, struct err *e) MUST_CHECK;
 bool config_listen_is_local(const struct config_listen *l); /* true for a Unix socket or a loopback address */
+/* Returns true if both would bind the same socket. Port 0 never does, because the kernel picks a free port for each. */
+bool config_listen_is_same(const struct config_listen *a, const struct config_listen *b);
 
 #endif

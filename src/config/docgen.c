@@ -10,6 +10,19 @@
 #define SAMPLE_WIDTH 100
 #define MAN_WIDTH    78
 
+/* Returns the start of the word that follows the one of `len` bytes at `text`. */
+static const char *next_word(const char *text, size_t len)
+{
+    if (text[len] == ' ')
+        return text + len + 1;
+    return text + len;
+}
+
+static bool has_default(const struct option *row)
+{
+    return row->value != NULL && row->value[0] != '\0';
+}
+
 /* Appends `text` as comment lines that start with "# ", wrapped at SAMPLE_WIDTH bytes. */
 static void sample_paragraph(struct buf *out, const char *text)
 {
@@ -20,40 +33,57 @@ static void sample_paragraph(struct buf *out, const char *text)
             buf_putc(out, '\n');
             column = 0;
         }
-        buf_puts(out, column == 0 ? "# " : " ");
-        column += column == 0 ? 2 + len : 1 + len;
+        const char *separator = column == 0 ? "# " : " ";
+        buf_puts(out, separator);
+        column += strlen(separator) + len;
         buf_append(out, text, len);
-        text += len;
-        text += *text == ' ';
+        text = next_word(text, len);
     }
     buf_putc(out, '\n');
 }
 
+/* Appends a comment with the option's valid values and other properties, such as "(number: 1 to 64)", if it has any. */
+static void sample_notes(struct buf *out, const struct option *row)
+{
+    char bounds[OPTION_BOUNDS_MAX];
+    struct buf notes; /* each one after a space */
+    buf_init(&notes, 0);
+    option_bounds(row, bounds);
+    if (strcmp(bounds, row->type->name) == 0) /* The type name ("yes|no") already lists the valid values. */
+        buf_printf(&notes, " (%s)", bounds);
+    else if (bounds[0] != '\0')
+        buf_printf(&notes, " (%s: %s)", row->type->name, bounds);
+    if (row->value != NULL && row->value[0] == '\0')
+        buf_puts(&notes, " (empty by default)");
+    if (row->is_fixed)
+        buf_puts(&notes, " (requires a restart)");
+    const char *text = buf_cstr(&notes);
+    if (text[0] != '\0')
+        sample_paragraph(out, text + 1);
+    out->failed |= notes.failed;
+    buf_fini(&notes);
+}
+
 static void sample_option(struct buf *out, const struct option *row)
 {
-    char bounds[OPTION_BOUNDS_MAX], note[2 * OPTION_BOUNDS_MAX] = "";
-    option_bounds(row, bounds);
     sample_paragraph(out, row->help);
-    size_t len = 0;
-    if (strcmp(bounds, row->type->name) == 0) /* The type name ("yes|no") already lists the valid values. */
-        len = (size_t)snprintf(note, sizeof(note), "(%s)", bounds);
-    else if (bounds[0] != '\0')
-        len = (size_t)snprintf(note, sizeof(note), "(%s: %s)", row->type->name, bounds);
-    if (row->value != NULL && row->value[0] == '\0')
-        len += (size_t)snprintf(note + len, sizeof(note) - len, "%s(empty by default)", len > 0 ? " " : "");
-    if (row->is_fixed)
-        snprintf(note + len, sizeof(note) - len, "%s(requires a restart)", len > 0 ? " " : "");
-    if (note[0] != '\0')
-        sample_paragraph(out, note);
-    const char *value = row->value != NULL && row->value[0] != '\0' ? row->value : row->sample;
-    buf_printf(out, "#%s = %s\n\n", row->key, value != NULL ? value : "");
+    sample_notes(out, row);
+    const char *value = "";
+    if (has_default(row))
+        value = row->value;
+    else if (row->sample != NULL)
+        value = row->sample;
+    buf_printf(out, "#%s = %s\n\n", row->key, value);
 }
 
 static void sample_section(struct buf *out, const struct config_section *s)
 {
     buf_puts(out, "# ──\n");
     sample_paragraph(out, s->help);
-    buf_printf(out, s->sample_name != NULL ? "#[%s %s]\n\n" : "[%s]\n\n", s->name, s->sample_name);
+    if (s->sample_name != NULL)
+        buf_printf(out, "#[%s %s]\n\n", s->name, s->sample_name);
+    else
+        buf_printf(out, "[%s]\n\n", s->name);
     for (size_t i = 0; i < s->n_rows; i++)
         sample_option(out, &s->rows[i]);
 }
@@ -73,7 +103,8 @@ void config_write_sample(const struct config_schema *schema, struct buf *out)
 
 static bool is_sentence_end(const char *word, size_t len)
 {
-    return (word[len - 1] == '.' || word[len - 1] == '?') && (len < 3 || strncmp(word + len - 3, "...", 3) != 0);
+    bool is_ellipsis = len >= 3 && strncmp(word + len - 3, "...", 3) == 0;
+    return !is_ellipsis && (word[len - 1] == '.' || word[len - 1] == '?');
 }
 
 /* Appends `text` in mdoc format: wraps it at MAN_WIDTH bytes, starts each sentence on a new line, and escapes
@@ -92,17 +123,26 @@ static void man_text(struct buf *out, const char *text)
         else if (column != 0)
             buf_putc(out, ' ');
         for (size_t i = 0; i < len; i++)
-            text[i] == '\\' ? buf_puts(out, "\\e") : buf_putc(out, text[i]);
+            if (text[i] == '\\')
+                buf_puts(out, "\\e");
+            else
+                buf_putc(out, text[i]);
         column += len + 1;
         if (is_sentence_end(text, len)) {
             buf_putc(out, '\n');
             column = 0;
         }
-        text += len;
-        text += *text == ' ';
+        text = next_word(text, len);
     }
     if (column != 0)
         buf_putc(out, '\n');
+}
+
+/* Appends "LABEL: VALUE.", with the value on its own line if it is long. */
+static void man_property(struct buf *out, const char *label, const char *value)
+{
+    bool is_long = strlen(value) + strlen("Default: .") > MAN_WIDTH;
+    buf_printf(out, "%s:%c%s.\n", label, is_long ? '\n' : ' ', value);
 }
 
 static void man_option(struct buf *out, const struct option *row)
@@ -114,10 +154,9 @@ static void man_option(struct buf *out, const struct option *row)
     if (bounds[0] != '\0' || row->value != NULL)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
-        buf_printf(out, "%s:%c%s.\n", row->words != NULL ? "Values" : "Range",
-                   strlen(bounds) + 10 > MAN_WIDTH ? '\n' : ' ', bounds);
-    if (row->value != NULL && row->value[0] != '\0')
-        buf_printf(out, "Default:%c%s.\n", strlen(row->value) + 10 > MAN_WIDTH ? '\n' : ' ', row->value);
+        man_property(out, row->words != NULL ? "Values" : "Range", bounds);
+    if (has_default(row))
+        man_property(out, "Default", row->value);
     else if (row->value != NULL)
         buf_puts(out, "Default: empty.\n");
     if (row->dev_value != NULL)

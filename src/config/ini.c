@@ -8,12 +8,14 @@
  * Reading stops at the first error, because after an invalid section heading every key would be reported as well. */
 #include "config/ini.h"
 
+#include <ctype.h>
 #include <ini.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/nearest.h"
 #include "config/option.h"
@@ -29,22 +31,24 @@ struct ini_input {
     int rc;
 };
 
-void ini_fini(struct ini_file *d)
+void ini_fini(struct ini_file *file)
 {
-    for (struct ini_section *s; (s = d->first) != NULL; free(s)) {
-        d->first = s->next;
+    while (file->first != NULL) {
+        struct ini_section *s = file->first;
+        file->first = s->next;
         for (size_t i = 0; i < s->section->n_rows; i++)
             free(s->settings[i].value);
         free(s->name);
+        free(s);
     }
 }
 
-struct ini_section *ini_find_section(const struct ini_file *d, const struct config_section *section)
+struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section)
 {
-    struct ini_section *s = d->first;
-    while (s != NULL && (s->section != section || s->name != NULL))
-        s = s->next;
-    return s;
+    for (struct ini_section *s = file->first; s != NULL; s = s->next)
+        if (s->section == section && s->name == NULL)
+            return s;
+    return NULL;
 }
 
 /* Returns the index of the row, or -1. */
@@ -63,6 +67,16 @@ const char *ini_value(const struct ini_section *s, const char *key)
     return s->settings[i].value;
 }
 
+/* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
+static const char *heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX])
+{
+    if (s->name != NULL)
+        snprintf(out, ERR_TEXT_MAX, "%s %s", s->section->name, s->name);
+    else
+        snprintf(out, ERR_TEXT_MAX, "%s", s->section->name);
+    return out;
+}
+
 int ini_error(const struct ini_section *s, const char *key, struct err *e, const char *fmt, ...)
 {
     char reason[ERR_TEXT_MAX];
@@ -70,20 +84,24 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
     va_start(args, fmt);
     vsnprintf(reason, sizeof(reason), fmt, args);
     va_end(args);
-    const char *section = s->section->name, *sep = s->name != NULL ? " " : "", *name = s->name != NULL ? s->name : "";
-    bool is_set = key != NULL && ini_value(s, key) != NULL;
-    unsigned line = is_set ? s->settings[row_index(s->section, key)].line : s->line;
-    if (is_set && line == 0)
-        return err_set(e, ERR_BADARG, "-o %s%s%s.%s: %s", section, sep, name, key, reason);
-    if (line == 0)
-        return err_set(e, ERR_BADARG, "[%s%s%s] %s: %s", section, sep, name, key != NULL ? key : "", reason);
+    char heading[ERR_TEXT_MAX];
+    heading_text(s, heading);
+    unsigned line = s->line;
+    if (key != NULL && ini_value(s, key) != NULL) {
+        line = s->settings[row_index(s->section, key)].line;
+        if (line == 0) /* The value comes from the command line. */
+            return err_set(e, ERR_BADARG, "-o %s.%s: %s", heading, key, reason);
+    }
+    if (line == 0) /* The section is not in the file. */
+        return err_set(e, ERR_BADARG, "[%s] %s: %s", heading, key != NULL ? key : "", reason);
     if (key == NULL)
         return err_set(e, ERR_BADARG, "%s:%u: %s", s->ini->label, line, reason);
-    return err_set(e, ERR_BADARG, "%s:%u: [%s%s%s] %s: %s", s->ini->label, line, section, sep, name, key, reason);
+    return err_set(e, ERR_BADARG, "%s:%u: [%s] %s: %s", s->ini->label, line, heading, key, reason);
 }
 
 /* ── sections ── */
 
+/* Returns the section of the schema that is called `word`, or NULL with a suggestion in `e`. */
 static const struct config_section *section_find(const struct config_schema *schema, const char *word, struct err *e)
 {
     struct nearest near;
@@ -94,10 +112,10 @@ static const struct config_section *section_find(const struct config_schema *sch
         nearest_offer(&near, schema->sections[i]->name);
     }
     const char *best = nearest_best(&near);
-    err_set(e, ERR_BADARG,
-            best != NULL ? "unknown section [%.40s]; did you mean [%s]?"
-                         : "unknown section [%.40s]; see rollcalld.conf(5)",
-            word, best);
+    if (best != NULL)
+        err_set(e, ERR_BADARG, "unknown section [%.40s]; did you mean [%s]?", word, best);
+    else
+        err_set(e, ERR_BADARG, "unknown section [%.40s]; see rollcalld.conf(5)", word);
     return NULL;
 }
 
@@ -108,50 +126,74 @@ static int section_name_check(const struct config_section *s, const char *name, 
     if (s->sample_name != NULL && name[0] == '\0')
         return err_set(e, ERR_BADARG, "section [%s] requires a name, for example [%s %s]", s->name, s->name,
                        s->sample_name);
-    return name[0] != '\0' ? s->check_name(name, e) : 0;
+    if (name[0] == '\0')
+        return 0;
+    return s->check_name(name, e);
 }
 
 static bool is_same_name(const struct config_section *s, const char *a, const char *b)
 {
     char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* also large enough for service names */
-    return (s->folds_name ? strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) : strcmp(a, b)) == 0;
+    if (!s->folds_name)
+        return strcmp(a, b) == 0;
+    return strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) == 0;
 }
 
-/* Finds the section or appends it. Returns its index in the list, or ERR_NOMEM. */
-static int section_get(struct ini_file *d, const struct config_section *section, const char *name, unsigned line,
+/* Finds the section or appends it. `name` is "" for an unnamed one. Returns its index in the list, or ERR_NOMEM. */
+static int section_get(struct ini_file *file, const struct config_section *section, const char *name, unsigned line,
                        struct ini_section **out)
 {
-    struct ini_section **link = &d->first, *s;
+    struct ini_section **link = &file->first;
     int position = 0;
-    for (; (*out = s = *link) != NULL; link = &s->next, position++)
-        if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name))
+    while (*link != NULL) {
+        struct ini_section *existing = *link;
+        const char *existing_name = existing->name != NULL ? existing->name : "";
+        if (existing->section == section && is_same_name(section, existing_name, name)) {
+            *out = existing;
             return position;
-    *out = *link = s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
+        }
+        link = &existing->next;
+        position++;
+    }
+    struct ini_section *s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     if (s == NULL)
         return ERR_NOMEM;
-    *s = (struct ini_section){.section = section, .ini = d, .line = line};
-    return name[0] != '\0' && (s->name = strdup(name)) == NULL ? ERR_NOMEM : position;
+    *s = (struct ini_section){.section = section, .ini = file, .line = line};
+    *link = s;
+    *out = s;
+    if (name[0] != '\0') {
+        s->name = strdup(name);
+        if (s->name == NULL)
+            return ERR_NOMEM;
+    }
+    return position;
 }
 
 /* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". */
-static int section_open(struct ini_file *d, const char *heading, unsigned line, struct ini_section **out, struct err *e)
+static int section_open(struct ini_file *file, const char *heading, unsigned line, struct ini_section **out,
+                        struct err *e)
 {
     char word[64];
     size_t len = strcspn(heading, " \t");
-    snprintf(word, sizeof(word), "%.*s", (int)(len < sizeof(word) ? len : sizeof(word) - 1), heading);
+    snprintf(word, sizeof(word), "%.*s", (int)MIN(len, sizeof(word) - 1), heading);
     const char *name = heading + len + strspn(heading + len, " \t");
-    const struct config_section *section = section_find(d->schema, word, e);
-    int rc = section != NULL ? section_name_check(section, name, e) : ERR_BADARG;
+    const struct config_section *section = section_find(file->schema, word, e);
+    if (section == NULL)
+        return ERR_BADARG;
+    int rc = section_name_check(section, name, e);
     if (rc != 0)
         return rc;
-    int position = section_get(d, section, name, line, out);
+    int position = section_get(file, section, name, line, out);
     if (position == CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
-    return position < 0 ? position : 0;
+    if (position < 0)
+        return position;
+    return 0;
 }
 
 /* ── keys ── */
 
+/* Returns ERR_BADARG, and suggests a similar key or the section that has this one. */
 static int unknown_key(const struct ini_section *s, const char *key, struct err *e)
 {
     struct nearest near;
@@ -177,9 +219,11 @@ static int setting_put(struct ini_section *s, const char *key, const char *value
     if (i < 0)
         return unknown_key(s, key, e);
     struct setting *at = &s->settings[i];
-    if (line != 0 && at->value != NULL)
-        return err_set(e, ERR_BADARG, "duplicate key \"%s\" in [%s%s%s], first set on line %u", key, s->section->name,
-                       s->name != NULL ? " " : "", s->name != NULL ? s->name : "", at->line);
+    if (line != 0 && at->value != NULL) {
+        char heading[ERR_TEXT_MAX];
+        return err_set(e, ERR_BADARG, "duplicate key \"%s\" in [%s], first set on line %u", key,
+                       heading_text(s, heading), at->line);
+    }
     char *copy = strdup(value);
     if (copy == NULL)
         return ERR_NOMEM;
@@ -197,6 +241,11 @@ static void reader_fail(struct ini_input *r, int rc, const struct err *reason)
         r->rc = err_set(r->e, rc, "%s:%u: %s", r->ini->label, r->line, reason->text);
 }
 
+static bool is_space(char c)
+{
+    return c == ' ' || c == '\t';
+}
+
 /* Parses a section heading such as "[service web] ; comment". `line` starts at the opening bracket. */
 static int heading_read(struct ini_input *r, const char *line, size_t len, struct err *e)
 {
@@ -204,14 +253,14 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
     if (close == NULL)
         return err_set(e, ERR_BADARG, "missing ] at the end of the section header");
     const char *rest = close + 1;
-    while (rest < line + len && (*rest == ' ' || *rest == '\t'))
+    while (rest < line + len && is_space(*rest))
         rest++;
     if (rest < line + len && *rest != ';' && *rest != '#')
         return err_set(e, ERR_BADARG, "unexpected text after the section header");
     const char *begin = line + 1;
-    while (begin < close && (*begin == ' ' || *begin == '\t'))
+    while (begin < close && is_space(*begin))
         begin++;
-    while (close > begin && (close[-1] == ' ' || close[-1] == '\t'))
+    while (close > begin && is_space(close[-1]))
         close--;
     char heading[CONFIG_LINE_MAX];
     snprintf(heading, sizeof(heading), "%.*s", (int)(close - begin), begin);
@@ -223,29 +272,42 @@ static int line_check(const char *line, size_t len, size_t max_len, struct err *
     if (len > max_len)
         return err_set(e, ERR_BADARG, "line too long: %zu bytes, at most %zu are allowed", len, max_len);
     for (size_t i = 0; i < len; i++)
-        if (((unsigned char)line[i] < ' ' && line[i] != '\t') || line[i] == 0x7f)
+        if (iscntrl((unsigned char)line[i]) && line[i] != '\t')
             return err_set(e, ERR_BADARG, "byte %zu of the line is a control character", i + 1);
     return 0;
 }
 
-/* The fgets-style callback that supplies inih with the next line. */
+/* Advances to the next line, and returns it without its indentation and its line ending. */
+static const char *next_line(struct ini_input *r, size_t *len)
+{
+    const char *line = r->at;
+    const char *end = memchr(line, '\n', (size_t)(r->end - line));
+    if (end != NULL) {
+        r->at = end + 1;
+    } else { /* The last line has no newline. */
+        end = r->end;
+        r->at = r->end;
+    }
+    r->line++;
+    if (end > line && end[-1] == '\r')
+        end--;
+    while (line < end && is_space(*line))
+        line++;
+    *len = (size_t)(end - line);
+    return line;
+}
+
+/* The fgets-style callback that supplies inih with the next line. Returns NULL at the end and after an error. */
 static char *reader_line(char *out, int cap, void *arg)
 {
     struct ini_input *r = arg;
     if (r->rc != 0 || r->at == r->end)
         return NULL;
-    r->line++;
-    const char *line = r->at, *newline = memchr(line, '\n', (size_t)(r->end - line));
-    const char *end = newline != NULL ? newline : r->end;
-    r->at = newline != NULL ? newline + 1 : r->end;
-    if (end > line && end[-1] == '\r')
-        end--;
-    while (line < end && (*line == ' ' || *line == '\t'))
-        line++;
-
+    size_t len;
+    const char *line = next_line(r, &len);
     struct err reason = {.code = 0};
-    size_t len = (size_t)(end - line), max_len = (size_t)(cap - INIH_LINE_EXTRA);
-    int rc = line_check(line, len, max_len < CONFIG_LINE_MAX ? max_len : CONFIG_LINE_MAX, &reason);
+    size_t room = (size_t)(cap - INIH_LINE_EXTRA);
+    int rc = line_check(line, len, MIN(room, CONFIG_LINE_MAX), &reason);
     if (rc == 0 && len > 0 && line[0] == '[') {
         rc = heading_read(r, line, len, &reason);
         len = 0; /* The heading is handled, so pass inih an empty line. */
@@ -276,7 +338,7 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     return rc == 0;
 }
 
-static int text_read(struct ini_file *d, const char *text, size_t len, struct err *e)
+static int text_read(struct ini_file *file, const char *text, size_t len, struct err *e)
 {
     /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
     static char comments[] = ";#";
@@ -288,36 +350,51 @@ static int text_read(struct ini_file *d, const char *text, size_t len, struct er
         text += 3;
         len -= 3;
     }
-    struct ini_input r = {.ini = d, .e = e, .at = text, .end = text + len};
+    struct ini_input r = {.ini = file, .e = e, .at = text, .end = text + len};
     int line = ini_parse_stream(reader_line, &r, reader_key, &r);
     if (r.rc != 0)
         return r.rc;
     if (line < 0)
         return ERR_NOMEM;
     if (line > 0)
-        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment", d->label,
-                       line);
+        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment",
+                       file->label, line);
     return 0;
 }
 
-static int override_read(struct ini_file *d, const struct config_override *o, struct err *e)
+static int override_read(struct ini_file *file, const struct config_override *o, struct err *e)
 {
     struct ini_section *s;
     struct err reason = {.code = 0};
-    int rc = section_open(d, o->section, 0, &s, &reason);
+    int rc = section_open(file, o->section, 0, &s, &reason);
     if (rc == 0)
         rc = setting_put(s, o->key, o->value, 0, &reason);
-    return rc == 0 ? 0 : err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, reason.text);
+    if (rc != 0)
+        return err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, reason.text);
+    return 0;
 }
 
-int ini_read(struct ini_file *d, const char *text, size_t len, const struct config_source *src, struct err *e)
+/* Adds the unnamed sections that are not mentioned, so that their options receive the defaults. */
+static int add_missing_sections(struct ini_file *file)
 {
-    struct ini_section *s;
-    int rc = text_read(d, text, len, e);
+    for (size_t i = 0; i < file->schema->n_sections; i++) {
+        const struct config_section *section = file->schema->sections[i];
+        bool requires_name = section->sample_name != NULL;
+        if (requires_name)
+            continue;
+        struct ini_section *s;
+        if (section_get(file, section, "", 0, &s) < 0)
+            return ERR_NOMEM;
+    }
+    return 0;
+}
+
+int ini_read(struct ini_file *file, const char *text, size_t len, const struct config_source *src, struct err *e)
+{
+    int rc = text_read(file, text, len, e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)
-        rc = override_read(d, &src->overrides[i], e);
-    for (size_t i = 0; rc == 0 && i < d->schema->n_sections; i++)
-        if (d->schema->sections[i]->sample_name == NULL && section_get(d, d->schema->sections[i], "", 0, &s) < 0)
-            rc = ERR_NOMEM;
-    return rc;
+        rc = override_read(file, &src->overrides[i], e);
+    if (rc != 0)
+        return rc;
+    return add_missing_sections(file);
 }

@@ -26,13 +26,13 @@ struct ini_file {
     struct ini_section *first; /* an owned list, in file order */
 };
 
-/* Reads INI text into `d`, whose schema and label must be set, applies the overrides, and adds the unnamed sections
+/* Reads INI text into `file`, whose schema and label must be set, applies the overrides, and adds the unnamed sections
  * that neither mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call ini_fini() in every case. */
-int ini_read(struct ini_file *d, const char *text, size_t len, const struct config_source *src,
+int ini_read(struct ini_file *file, const char *text, size_t len, const struct config_source *src,
              struct err *e) MUST_CHECK;
-void ini_fini(struct ini_file *d);
+void ini_fini(struct ini_file *file);
 /* Returns the unnamed section, or NULL if the section requires a name. */
-struct ini_section *ini_find_section(const struct ini_file *d, const struct config_section *section);
+struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section);
 /* Returns the value as written, or NULL if the key is not given. */
 const char *ini_value(const struct ini_section *s, const char *key);
 /* Returns ERR_BADARG with a message that starts with the location of `key`, or of the heading if `key` is NULL. */

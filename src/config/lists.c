@@ -14,7 +14,8 @@
  * element. */
 static int element_next(const char **at, char out[ELEMENT_MAX], struct err *e)
 {
-    const char *begin = *at + strspn(*at, " \t"), *end = begin + strcspn(begin, ",");
+    const char *begin = *at + strspn(*at, " \t");
+    const char *end = begin + strcspn(begin, ",");
     *at = *end == ',' ? end + 1 : NULL;
     while (end > begin && (end[-1] == ' ' || end[-1] == '\t'))
         end--;
@@ -30,8 +31,13 @@ int option_list(const struct option *row, const char *value, void *base, option_
                 struct err *e)
 {
     char element[ELEMENT_MAX];
-    size_t n = 0, max_len = row->len_max != 0 ? row->len_max : CONFIG_LIST_MAX;
-    for (const char *at = value[0] == '\0' ? NULL : value; at != NULL; n++) {
+    size_t max_len = row->len_max != 0 ? row->len_max : CONFIG_LIST_MAX;
+    if (value[0] == '\0') {
+        *count = 0;
+        return 0;
+    }
+    size_t n = 0;
+    for (const char *at = value; at != NULL; n++) {
         int rc = element_next(&at, element, e);
         if (rc != 0)
             return rc;
@@ -102,12 +108,12 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
 
     char host[sizeof(out->text)];
     const char *colon = strrchr(text, ':');
-    bool has_brackets = text[0] == '[' && colon != NULL && colon > text && colon[-1] == ']';
     if (colon == NULL || option_port(colon + 1, &out->port) != 0)
         return err_set(
             e, ERR_BADARG,
             "invalid address \"%.60s\": expected address:port, [v6]:port or unix:/path, with a port up to 65535", text);
     size_t host_len = (size_t)(colon - text);
+    bool has_brackets = text[0] == '[' && text[host_len - 1] == ']';
     if (has_brackets) {
         memcpy(host, text + 1, host_len - 2);
         host[host_len - 2] = '\0';
@@ -129,14 +135,20 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
 bool config_listen_is_local(const struct config_listen *l)
 {
     static const uint8_t v6_loopback[16] = {[15] = 1};
-    return l->is_unix || (l->is_v6 ? memcmp(l->address, v6_loopback, 16) == 0 : l->address[0] == 127);
+    if (l->is_unix)
+        return true;
+    if (l->is_v6)
+        return memcmp(l->address, v6_loopback, 16) == 0;
+    return l->address[0] == 127;
 }
 
-static bool listen_is_same(const struct config_listen *a, const struct config_listen *b)
+bool config_listen_is_same(const struct config_listen *a, const struct config_listen *b)
 {
     if (a->is_unix || b->is_unix)
         return a->is_unix && b->is_unix && strcmp(a->path, b->path) == 0;
-    return a->port != 0 && a->port == b->port && a->is_v6 == b->is_v6 && memcmp(a->address, b->address, 16) == 0;
+    if (a->port == 0)
+        return false;
+    return a->port == b->port && a->is_v6 == b->is_v6 && memcmp(a->address, b->address, 16) == 0;
 }
 
 static int listen_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
@@ -144,7 +156,7 @@ static int listen_each(const struct option *row, const char *element, size_t i, 
     struct config_listen *list = option_field(row, base);
     int rc = config_listen_parse(element, &list[i], e);
     for (size_t k = 0; rc == 0 && k < i; k++)
-        if (listen_is_same(&list[k], &list[i]))
+        if (config_listen_is_same(&list[k], &list[i]))
             rc = err_set(e, ERR_BADARG, "\"%.60s\" is listed twice", element);
     return rc;
 }
@@ -161,33 +173,51 @@ static bool listen_is_equal(const struct option *row, const void *a, const void 
 
 /* ── networks ── */
 
-int option_network(const char *text, struct config_network *out, struct err *e)
+/* Parses ADDRESS[/PREFIX] into a zeroed `out`. Without a prefix, the network is that one address. */
+static int cidr_parse(const char *text, struct config_network *out)
 {
     char host[INET6_ADDRSTRLEN];
-    const char *slash = strchr(text, '/');
-    size_t host_len = slash != NULL ? (size_t)(slash - text) : strlen(text);
-    memset(out, 0, sizeof(*out));
-    if (host_len < sizeof(host)) {
-        memcpy(host, text, host_len);
-        host[host_len] = '\0';
-        out->is_v6 = strchr(host, ':') != NULL;
+    size_t host_len = strcspn(text, "/");
+    if (host_len >= sizeof(host))
+        return ERR_BADARG;
+    memcpy(host, text, host_len);
+    host[host_len] = '\0';
+    out->is_v6 = strchr(host, ':') != NULL;
+    if (inet_pton(out->is_v6 ? AF_INET6 : AF_INET, host, out->address) != 1)
+        return ERR_BADARG;
+    uint16_t bits = out->is_v6 ? 128 : 32;
+    uint16_t prefix = bits;
+    if (text[host_len] == '/') {
+        int rc = option_port(text + host_len + 1, &prefix);
+        if (rc != 0 || prefix > bits)
+            return ERR_BADARG;
     }
-    unsigned bits = out->is_v6 ? 128 : 32;
-    uint16_t prefix = (uint16_t)bits;
-    if (host_len >= sizeof(host) || inet_pton(out->is_v6 ? AF_INET6 : AF_INET, host, out->address) != 1 ||
-        (slash != NULL && (option_port(slash + 1, &prefix) != 0 || prefix > bits)))
+    out->prefix_len = (uint8_t)prefix;
+    return 0;
+}
+
+/* Returns true if the address has a bit set beyond the prefix. */
+static bool has_host_bits(const struct config_network *network)
+{
+    for (unsigned bit = network->prefix_len; bit < 8 * sizeof(network->address); bit++)
+        if ((network->address[bit / 8] & (0x80 >> (bit % 8))) != 0)
+            return true;
+    return false;
+}
+
+int option_network(const char *text, struct config_network *out, struct err *e)
+{
+    memset(out, 0, sizeof(*out));
+    if (cidr_parse(text, out) != 0)
         return err_set(
             e, ERR_BADARG,
             "invalid network \"%.60s\": expected an address or a CIDR prefix, such as 10.0.0.0/8 or 2001:db8::/32",
             text);
-    out->prefix_len = (uint8_t)prefix;
-    for (unsigned bit = prefix; bit < bits; bit++) {
-        if (out->address[bit / 8] & (0x80 >> (bit % 8)))
-            return err_set(
-                e, ERR_BADARG,
-                "invalid network \"%.60s\": host bits are set beyond /%u; omit the prefix length for a single address",
-                text, prefix);
-    }
+    if (has_host_bits(out))
+        return err_set(
+            e, ERR_BADARG,
+            "invalid network \"%.60s\": host bits are set beyond /%u; omit the prefix length for a single address",
+            text, out->prefix_len);
     return 0;
 }
 
@@ -242,7 +272,8 @@ static int domain_each(const struct option *row, const char *element, size_t i, 
 
 static int domains_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    if (value[0] == '\0' && row->value[0] != '\0')
+    bool has_default = row->value[0] != '\0'; /* Such a list must not be empty. */
+    if (value[0] == '\0' && has_default)
         return err_set(e, ERR_BADARG, "at least one domain is required, such as service.local");
     return option_list(row, value, base, domain_each, option_list_count(row, base), e);
 }
@@ -251,10 +282,12 @@ static bool domains_is_equal(const struct option *row, const void *a, const void
 {
     const struct dns_name *x = option_field_const(row, a), *y = option_field_const(row, b);
     size_t n = list_len(row, a);
-    bool is_equal = n == list_len(row, b);
-    for (size_t i = 0; is_equal && i < n; i++)
-        is_equal = dns_name_is_equal(&x[i], &y[i]);
-    return is_equal;
+    if (n != list_len(row, b))
+        return false;
+    for (size_t i = 0; i < n; i++)
+        if (!dns_name_is_equal(&x[i], &y[i]))
+            return false;
+    return true;
 }
 
 /* ── file lists: matched to another list by index, so an empty element is stored as NULL ── */
@@ -265,7 +298,9 @@ static int file_each(const struct option *row, const char *element, size_t i, vo
     if (element[0] == '\0')
         return 0;
     files[i] = strdup(element);
-    return files[i] == NULL ? ERR_NOMEM : 0;
+    if (files[i] == NULL)
+        return ERR_NOMEM;
+    return 0;
 }
 
 void option_texts_clear(const struct option *row, void *base)
@@ -285,15 +320,20 @@ static int files_set(const struct option *row, const char *value, void *base, st
 
 bool option_texts_is_equal(const struct option *row, const void *a, const void *b)
 {
-    char *const *x = option_field_const(row, a), *const *y = option_field_const(row, b);
-    for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
-        if ((x[i] == NULL) != (y[i] == NULL) || (x[i] != NULL && strcmp(x[i], y[i]) != 0))
+    char *const *x = option_field_const(row, a);
+    char *const *y = option_field_const(row, b);
+    for (size_t i = 0; i < CONFIG_LIST_MAX; i++) {
+        if (x[i] == NULL && y[i] == NULL)
+            continue;
+        if (x[i] == NULL || y[i] == NULL || strcmp(x[i], y[i]) != 0)
             return false;
+    }
     return true;
 }
 
 /* ── host names or addresses with an optional port ── */
 
+/* Returns true if the first `len` bytes are a host name, an IPv4 address, or an IPv6 address in brackets. */
 static bool is_host(const char *host, size_t len)
 {
     uint8_t address[16];
@@ -309,11 +349,19 @@ static bool is_host(const char *host, size_t len)
 
 int option_host(const char *text, size_t *len, uint16_t *port)
 {
-    const char *bracket = strrchr(text, ']'), *colon = strrchr(text, ':');
-    if (colon == NULL || colon < bracket)
-        colon = text + strlen(text);
-    *len = (size_t)(colon - text);
-    if (!is_host(text, *len) || (*colon != '\0' && (option_port(colon + 1, port) != 0 || *port == 0)))
+    const char *bracket = strrchr(text, ']');
+    const char *colon = strrchr(text, ':');
+    bool has_port = colon != NULL && (bracket == NULL || colon > bracket); /* Other colons belong to an IPv6 address. */
+    if (has_port)
+        *len = (size_t)(colon - text);
+    else
+        *len = strlen(text);
+    if (!is_host(text, *len))
+        return ERR_BADARG;
+    if (!has_port)
+        return 0;
+    int rc = option_port(colon + 1, port);
+    if (rc != 0 || *port == 0)
         return ERR_BADARG;
     return 0;
 }
@@ -327,7 +375,9 @@ static int text_each(const struct option *row, const char *element, size_t i, vo
         return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected 1 to %llu bytes", element,
                        (unsigned long long)row->max);
     texts[i] = strdup(element);
-    return texts[i] == NULL ? ERR_NOMEM : 0;
+    if (texts[i] == NULL)
+        return ERR_NOMEM;
+    return 0;
 }
 
 static int texts_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -359,8 +409,9 @@ static int addresses_set(const struct option *row, const char *value, void *base
 static bool addresses_is_equal(const struct option *row, const void *a, const void *b)
 {
     const struct config *x = a, *y = b;
-    return x->dns.n_ns_v4 == y->dns.n_ns_v4 && x->dns.n_ns_v6 == y->dns.n_ns_v6 &&
-           memcmp(x->dns.ns_v4, y->dns.ns_v4, x->dns.n_ns_v4 * sizeof(x->dns.ns_v4[0])) == 0 &&
+    if (x->dns.n_ns_v4 != y->dns.n_ns_v4 || x->dns.n_ns_v6 != y->dns.n_ns_v6)
+        return false;
+    return memcmp(x->dns.ns_v4, y->dns.ns_v4, x->dns.n_ns_v4 * sizeof(x->dns.ns_v4[0])) == 0 &&
            memcmp(x->dns.ns_v6, y->dns.ns_v6, x->dns.n_ns_v6 * sizeof(x->dns.ns_v6[0])) == 0;
 }
 
@@ -429,7 +480,9 @@ static void check_clear(const struct option *row, void *base)
 
 static int check_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    return value[0] != '\0' ? check_spec_new(value, option_field(row, base), e) : 0;
+    if (value[0] == '\0')
+        return 0;
+    return check_spec_new(value, option_field(row, base), e);
 }
 
 const struct option_type option_listen = {"addresses", listen_set, listen_is_equal, NULL};

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "config/option.h"
 
@@ -30,94 +31,149 @@ static const char *disabled_by(const struct ini_section *s, const char *key, con
     const struct config_schema *schema = s->ini->schema;
     for (size_t i = 0; i < schema->n_requirements; i++) {
         const struct config_requirement *r = &schema->requirements[i];
-        if ((r->part & schema->missing_parts) != 0 && r->section == s->section &&
-            (r->key == NULL || (strcmp(r->key, key) == 0 && strcasecmp(r->value, value) == 0)))
+        bool is_missing = (r->part & schema->missing_parts) != 0;
+        if (!is_missing || r->section != s->section)
+            continue;
+        if (r->key == NULL) /* the whole section */
+            return r->build_switch;
+        if (strcmp(r->key, key) == 0 && strcasecmp(r->value, value) == 0)
             return r->build_switch;
     }
     return NULL;
 }
 
+/* Returns the default value of an option, or NULL if it has none. */
+static const char *default_value(const struct option *row, bool is_dev)
+{
+    if (is_dev && row->dev_value != NULL)
+        return row->dev_value;
+    return row->value;
+}
+
+/* Sets one option to its configured value or its default. The field stays as it is if there is neither, or if the
+ * default needs a part that this build lacks. */
 static int row_load(const struct ini_section *s, const struct option *row, bool is_dev, struct err *e)
 {
-    const char *configured = ini_value(s, row->key);
-    const char *value = configured != NULL                 ? configured
-                        : is_dev && row->dev_value != NULL ? row->dev_value
-                                                           : row->value;
-    const char *build_switch = value != NULL ? disabled_by(s, row->key, value) : NULL;
-    if (build_switch != NULL && configured != NULL)
+    const char *value = ini_value(s, row->key);
+    bool is_configured = value != NULL;
+    if (!is_configured)
+        value = default_value(row, is_dev);
+    if (value == NULL)
+        return 0;
+    const char *build_switch = disabled_by(s, row->key, value);
+    if (build_switch != NULL && is_configured)
         return ini_error(s, row->key, e, "not available, because rollcalld was built with %s", build_switch);
-    if (build_switch != NULL || value == NULL)
+    if (build_switch != NULL)
         return 0;
     struct err reason = {.code = 0};
     int rc = row->type->set(row, value, s->values, &reason);
-    return rc == 0 || rc == ERR_NOMEM ? rc : ini_error(s, row->key, e, "%s", reason.text);
+    if (rc == 0 || rc == ERR_NOMEM)
+        return rc;
+    return ini_error(s, row->key, e, "%s", reason.text);
 }
 
+/* Gives `s` the next struct in its section's array, and sets all options in it. */
 static int section_load(struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_section *section = s->section;
     struct config_values *v = &c->values[section_index(c->schema, section)];
-    s->values = (char *)v->items + v->n++ * section->size;
-    int rc = section->init != NULL ? section->init(s, c, e) : 0;
+    s->values = (char *)v->items + v->n * section->size;
+    v->n++;
+    int rc = 0;
+    if (section->init != NULL)
+        rc = section->init(s, c, e);
     for (size_t i = 0; rc == 0 && i < section->n_rows; i++)
         rc = row_load(s, &section->rows[i], c->is_dev, e);
     return rc;
 }
 
-static void *items_new(const struct ini_file *d, const struct config_section *section)
+/* Allocates a zeroed struct for each occurrence of `section` in the file, and at least one. */
+static void *items_new(const struct ini_file *file, const struct config_section *section)
 {
     size_t n = 0;
-    for (const struct ini_section *s = d->first; s != NULL; s = s->next)
-        n += s->section == section;
-    return calloc(n > 0 ? n : 1, section->size);
+    for (const struct ini_section *s = file->first; s != NULL; s = s->next)
+        if (s->section == section)
+            n++;
+    return calloc(MAX(n, 1), section->size);
 }
 
-static int sections_load(const struct ini_file *d, struct config *c, struct err *e)
+/* Allocates the values of all sections, and loads the sections without a name, in the order of the schema. */
+static int load_unnamed_sections(const struct ini_file *file, struct config *c, struct err *e)
 {
-    const struct config_schema *schema = d->schema;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < schema->n_sections; i++) {
-        struct ini_section *s = ini_find_section(d, schema->sections[i]);
-        c->values[i].items = schema->sections[i]->size > 0 ? items_new(d, schema->sections[i]) : c;
+    for (size_t i = 0; i < file->schema->n_sections; i++) {
+        const struct config_section *section = file->schema->sections[i];
+        if (section->size > 0)
+            c->values[i].items = items_new(file, section);
+        else
+            c->values[i].items = c; /* The values are members of struct config. */
         if (c->values[i].items == NULL)
             return ERR_NOMEM;
-        rc = s != NULL ? section_load(s, c, e) : 0;
+        struct ini_section *s = ini_find_section(file, section);
+        if (s == NULL)
+            continue;
+        int rc = section_load(s, c, e);
+        if (rc != 0)
+            return rc;
     }
-    for (struct ini_section *s = d->first; rc == 0 && s != NULL; s = s->next)
-        rc = s->name != NULL ? section_load(s, c, e) : 0;
-    for (const struct ini_section *s = d->first; rc == 0 && s != NULL; s = s->next)
-        rc = s->section->finish != NULL ? s->section->finish(s, c, e) : 0;
-    return rc == 0 && schema->verify != NULL ? schema->verify(d, c, e) : rc;
+    return 0;
+}
+
+static int sections_load(const struct ini_file *file, struct config *c, struct err *e)
+{
+    int rc = load_unnamed_sections(file, c, e);
+    for (struct ini_section *s = file->first; rc == 0 && s != NULL; s = s->next)
+        if (s->name != NULL)
+            rc = section_load(s, c, e);
+    for (const struct ini_section *s = file->first; rc == 0 && s != NULL; s = s->next)
+        if (s->section->finish != NULL)
+            rc = s->section->finish(s, c, e);
+    if (rc == 0 && file->schema->verify != NULL)
+        rc = file->schema->verify(file, c, e);
+    return rc;
 }
 
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e)
 {
-    struct ini_file d = {.schema = src->schema, .label = label};
+    struct ini_file file = {.schema = src->schema, .label = label};
     struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
     if (c == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     c->schema = src->schema;
     c->is_dev = src->is_dev;
-    int rc = ini_read(&d, text, len, src, e);
+    int rc = ini_read(&file, text, len, src, e);
     if (rc == 0)
-        rc = sections_load(&d, c, e);
-    ini_fini(&d);
-    if (rc == 0)
+        rc = sections_load(&file, c, e);
+    ini_fini(&file);
+    if (rc == 0) {
         *out = c;
-    else
-        config_free(c);
-    return rc == ERR_NOMEM ? err_set(e, rc, "out of memory") : rc;
+        return 0;
+    }
+    config_free(c);
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "out of memory");
+    return rc;
+}
+
+/* Frees the memory that the options in one of the section's structs own. */
+static void clear_options(const struct config_section *section, void *values)
+{
+    for (size_t i = 0; i < section->n_rows; i++) {
+        const struct option *row = &section->rows[i];
+        if (row->type->clear != NULL)
+            row->type->clear(row, values);
+    }
 }
 
 void config_free(struct config *c)
 {
-    for (size_t i = 0; c != NULL && i < c->schema->n_sections; i++) {
-        const struct config_section *s = c->schema->sections[i];
-        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++)
-            for (size_t k = 0; row->type->clear != NULL && k < c->values[i].n; k++)
-                row->type->clear(row, (char *)c->values[i].items + k * s->size);
-        if (s->size > 0)
+    if (c == NULL)
+        return;
+    for (size_t i = 0; i < c->schema->n_sections; i++) {
+        const struct config_section *section = c->schema->sections[i];
+        for (size_t k = 0; k < c->values[i].n; k++)
+            clear_options(section, (char *)c->values[i].items + k * section->size);
+        if (section->size > 0)
             free(c->values[i].items);
     }
     free(c);

@@ -10,6 +10,7 @@
 /* Deadlines handled per registry step. This takes 1 to 2 ms, including the resulting effects. */
 #define EXPIRY_SLICE 256
 
+/* Parses the first `len` bytes as a CPU number. */
 static int cpu_parse(const char *text, size_t len, unsigned *out)
 {
     *out = 0;
@@ -29,12 +30,17 @@ static int cpu_add(struct config *c, unsigned cpu, struct err *e)
     return 0;
 }
 
+/* Adds one element of cpu_affinity: a CPU number, or a range such as 2-5. */
 static int cpus_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     size_t low_len = strcspn(element, "-");
-    const char *high_text = element[low_len] == '-' ? element + low_len + 1 : element;
+    const char *high_text = element; /* A single number is both ends of its range. */
+    if (element[low_len] == '-')
+        high_text += low_len + 1;
     unsigned low, high;
-    if (cpu_parse(element, low_len, &low) != 0 || cpu_parse(high_text, strlen(high_text), &high) != 0 || low > high)
+    int low_rc = cpu_parse(element, low_len, &low);
+    int high_rc = cpu_parse(high_text, strlen(high_text), &high);
+    if (low_rc != 0 || high_rc != 0 || low > high)
         return err_set(e, ERR_BADARG,
                        "invalid value \"%.40s\": expected no, or CPU numbers and ranges (such as 0,2-5) up to %d",
                        element, CONFIG_CPUS_MAX - 1);
@@ -49,7 +55,9 @@ static int cpus_each(const struct option *row, const char *element, size_t i, vo
 static int cpus_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
-    return option_list(row, strcmp(value, "no") == 0 ? "" : value, base, cpus_each, &n, e);
+    if (strcmp(value, "no") == 0)
+        return 0;
+    return option_list(row, value, base, cpus_each, &n, e);
 }
 
 static bool cpus_is_equal(const struct option *row, const void *a, const void *b)
@@ -125,12 +133,9 @@ static int verify_registry_listen(const struct ini_section *s, const struct conf
             return ini_error(s, "listen", e,
                              "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
                              l->text);
-        for (size_t k = 0; k < c->dns.n_listen; k++) {
-            const struct config_listen *dns = &c->dns.listen[k];
-            if (!l->is_unix && l->port != 0 && l->port == dns->port && l->is_v6 == dns->is_v6 &&
-                memcmp(l->address, dns->address, sizeof(l->address)) == 0)
+        for (size_t k = 0; k < c->dns.n_listen; k++)
+            if (config_listen_is_same(l, &c->dns.listen[k]))
                 return ini_error(s, "listen", e, "%.120s is already used by [dns] listen", l->text);
-        }
     }
     return 0;
 }
@@ -238,7 +243,9 @@ static int script_finish(const struct ini_section *s, struct config *c, struct e
     const char *user = c->server.user;
     if (script->command == NULL)
         return ini_error(s, NULL, e, "missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
-    if (user == NULL || script->user == NULL || strcmp(script->user, user) == 0 || strcmp(user, "root") == 0)
+    if (user == NULL || script->user == NULL)
+        return 0;
+    if (strcmp(script->user, user) == 0 || strcmp(user, "root") == 0)
         return 0;
     return ini_error(
         s, "user", e,

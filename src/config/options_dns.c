@@ -24,10 +24,12 @@ static int verify_domains(const struct ini_section *s, const struct config *c, s
             if (i == k || !dns_name_is_under(&a, &b))
                 continue;
             char inner[DNS_NAME_TEXT_MAX], outer[DNS_NAME_TEXT_MAX];
-            return ini_error(s, "domain", e,
-                             a.len == b.len ? "%.100s is listed twice"
-                                            : "%.100s is a subdomain of %.100s; domains may not be nested",
-                             dns_name_text(a.wire, inner), dns_name_text(b.wire, outer));
+            dns_name_text(a.wire, inner);
+            dns_name_text(b.wire, outer);
+            if (a.len == b.len)
+                return ini_error(s, "domain", e, "%.100s is listed twice", inner);
+            return ini_error(s, "domain", e, "%.100s is a subdomain of %.100s; domains may not be nested", inner,
+                             outer);
         }
     }
     return 0;
@@ -35,8 +37,9 @@ static int verify_domains(const struct ini_section *s, const struct config *c, s
 
 static int verify_ttl(const struct ini_section *s, const struct config *c, uint32_t ttl_s, struct err *e)
 {
-    return ttl_s < c->dns.ttl_min_s ? ini_error(s, "ttl", e, "must be at least ttl_min, which is %us", c->dns.ttl_min_s)
-                                    : 0;
+    if (ttl_s < c->dns.ttl_min_s)
+        return ini_error(s, "ttl", e, "must be at least ttl_min, which is %us", c->dns.ttl_min_s);
+    return 0;
 }
 
 /* Checks that the region which `key` refers to has a section. `name` must be normalized by label_fold(). */
@@ -51,10 +54,9 @@ static int verify_region(const struct ini_section *s, const char *key, const str
         nearest_offer(&near, c->regions[i].name);
     }
     const char *best = nearest_best(&near);
-    return ini_error(s, key, e,
-                     best != NULL ? "there is no section [region %s]; did you mean %s?"
-                                  : "there is no section [region %s]",
-                     name, best);
+    if (best != NULL)
+        return ini_error(s, key, e, "there is no section [region %s]; did you mean %s?", name, best);
+    return ini_error(s, key, e, "there is no section [region %s]", name);
 }
 
 static int dns_finish(const struct ini_section *s, struct config *c, struct err *e)
@@ -78,7 +80,9 @@ static int dns_finish(const struct ini_section *s, struct config *c, struct err 
                              c->dns.listen[i].text);
     }
     rc = verify_ttl(s, c, c->dns.policy.ttl_s, e);
-    return rc == 0 && c->dns.region != NULL ? verify_region(s, "region", c, label_fold(c->dns.region, region), e) : rc;
+    if (rc != 0 || c->dns.region == NULL)
+        return rc;
+    return verify_region(s, "region", c, label_fold(c->dns.region, region), e);
 }
 
 static const struct option dns_options[] = {
@@ -220,7 +224,8 @@ static bool has_script(const struct config *c, const char *name)
 static int service_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_service *service = s->values;
-    const struct check_spec *check = service->policy.check = service->check;
+    const struct check_spec *check = service->check;
+    service->policy.check = check;
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
         return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
     return verify_ttl(s, c, service->policy.ttl_s, e);
@@ -274,19 +279,29 @@ static int region_init(const struct ini_section *s, struct config *c, struct err
     return 0;
 }
 
+static bool has_subnet(const struct config_region *r, const struct config_network *subnet)
+{
+    for (size_t i = 0; i < r->n_subnets; i++)
+        if (memcmp(&r->subnets[i], subnet, sizeof(*subnet)) == 0)
+            return true;
+    return false;
+}
+
+/* Checks that the fallback regions exist, and that no earlier region has one of the subnets. */
 static int region_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_region *r = s->values;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < r->n_fallback; i++)
-        rc = verify_region(s, "fallback", c, r->fallback[i], e);
-    for (size_t i = 0; rc == 0 && i < r->n_subnets; i++)
+    for (size_t i = 0; i < r->n_fallback; i++) {
+        int rc = verify_region(s, "fallback", c, r->fallback[i], e);
+        if (rc != 0)
+            return rc;
+    }
+    for (size_t i = 0; i < r->n_subnets; i++)
         for (const struct config_region *other = c->regions; other < r; other++)
-            for (size_t k = 0; k < other->n_subnets; k++)
-                if (memcmp(&other->subnets[k], &r->subnets[i], sizeof(r->subnets[i])) == 0)
-                    return ini_error(s, "subnets", e, "network %zu of the list already belongs to [region %s]", i + 1,
-                                     other->name);
-    return rc;
+            if (has_subnet(other, &r->subnets[i]))
+                return ini_error(s, "subnets", e, "network %zu of the list already belongs to [region %s]", i + 1,
+                                 other->name);
+    return 0;
 }
 
 static const struct option region_options[] = {

@@ -78,10 +78,16 @@ static int number_parse(const char *text, uint64_t *out, const char **end)
     return 0;
 }
 
+static bool is_in_bounds(const struct option *row, uint64_t n)
+{
+    return n >= row->min && n <= row->max;
+}
+
 static int count_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
 {
     const char *end;
-    if (number_parse(value, out, &end) != 0 || *end != '\0' || *out < row->min || *out > row->max)
+    int rc = number_parse(value, out, &end);
+    if (rc != 0 || *end != '\0' || !is_in_bounds(row, *out))
         return out_of_bounds(row, value, "a whole number", e);
     return 0;
 }
@@ -107,7 +113,8 @@ static int count16_set(const struct option *row, const char *value, void *base, 
 static int duration_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     uint64_t ms;
-    if (duration_parse(value, &ms) != 0 || ms < row->min || ms > row->max)
+    int rc = duration_parse(value, &ms);
+    if (rc != 0 || !is_in_bounds(row, ms))
         return out_of_bounds(row, value, "a duration (500ms, 30s, 5m, 1h; a bare number is seconds)", e);
     *(uint32_t *)option_field(row, base) = (uint32_t)ms;
     return 0;
@@ -117,27 +124,41 @@ static int duration_set(const struct option *row, const char *value, void *base,
 static int seconds_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     uint64_t ms;
-    if (duration_parse(value, &ms) != 0 || ms % 1000 != 0 || ms < row->min || ms > row->max)
+    int rc = duration_parse(value, &ms);
+    if (rc != 0 || ms % 1000 != 0 || !is_in_bounds(row, ms))
         return out_of_bounds(row, value, "whole seconds (30s, 5m, 1h; a bare number is seconds)", e);
     *(uint32_t *)option_field(row, base) = (uint32_t)(ms / 1000);
     return 0;
 }
 
+/* Returns the factor that a suffix stands for, or 1 if `letter` is not a suffix. */
 static uint64_t size_unit(char letter)
 {
-    int lower = tolower((unsigned char)letter);
-    return lower == 'k' ? KIB : lower == 'm' ? MIB : lower == 'g' ? GIB : 1;
+    switch (tolower((unsigned char)letter)) {
+    case 'k':
+        return KIB;
+    case 'm':
+        return MIB;
+    case 'g':
+        return GIB;
+    default:
+        return 1;
+    }
 }
 
 static int size_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
 {
-    uint64_t n = 0, unit;
-    const char *end = "";
-    int rc = number_parse(value, &n, &end);
-    unit = size_unit(*end);
-    end += unit != 1;
-    if (rc != 0 || *end != '\0' || n > row->max / unit || n * unit < row->min)
-        return out_of_bounds(row, value, "a number of bytes (4096, 64k, 8m, 2g)", e);
+    static const char expected[] = "a number of bytes (4096, 64k, 8m, 2g)";
+    uint64_t n;
+    const char *end;
+    if (number_parse(value, &n, &end) != 0)
+        return out_of_bounds(row, value, expected, e);
+    uint64_t unit = size_unit(*end);
+    if (unit != 1)
+        end++;
+    bool is_too_large = n > row->max / unit; /* Divides, because the product could overflow. */
+    if (*end != '\0' || is_too_large || n * unit < row->min)
+        return out_of_bounds(row, value, expected, e);
     *out = n * unit;
     return 0;
 }
@@ -172,16 +193,19 @@ int option_word_index(const struct option *row, const char *value, unsigned *out
 
 static int yesno_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    static const char *const yes[] = {"yes", "true", "on", "1", NULL}, *const no[] = {"no", "false", "off", "0", NULL};
+    static const char *const yes[] = {"yes", "true", "on", "1", NULL};
+    static const char *const no[] = {"no", "false", "off", "0", NULL};
     for (size_t i = 0; yes[i] != NULL; i++) {
-        if (strcasecmp(value, yes[i]) == 0 || strcasecmp(value, no[i]) == 0) {
-            *(bool *)option_field(row, base) = strcasecmp(value, yes[i]) == 0;
+        bool is_yes = strcasecmp(value, yes[i]) == 0;
+        if (is_yes || strcasecmp(value, no[i]) == 0) {
+            *(bool *)option_field(row, base) = is_yes;
             return 0;
         }
     }
     return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected yes or no", value);
 }
 
+/* Stores a bool that is false for the row's first keyword, and true for its second. */
 static int switch_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     unsigned i;
@@ -213,10 +237,16 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
                    max);
 }
 
+/* Stores a copy of `value`. The field stays NULL for an empty value. */
 static int text_copy(const struct option *row, const char *value, void *base)
 {
     char **field = option_field(row, base);
-    return value[0] != '\0' && (*field = strdup(value)) == NULL ? ERR_NOMEM : 0;
+    if (value[0] == '\0')
+        return 0;
+    *field = strdup(value);
+    if (*field == NULL)
+        return ERR_NOMEM;
+    return 0;
 }
 
 static int text_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -238,15 +268,21 @@ static int path_set(const struct option *row, const char *value, void *base, str
 static int address_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct address address;
-    int rc = value[0] != '\0' ? address_parse(value, &address, e) : 0;
-    return rc == 0 ? text_set(row, value, base, e) : rc;
+    if (value[0] == '\0')
+        return 0;
+    int rc = address_parse(value, &address, e);
+    if (rc != 0)
+        return rc;
+    return text_set(row, value, base, e);
 }
 
 static int word_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     unsigned i;
     int rc = option_word_index(row, value, &i, e);
-    return rc == 0 ? text_copy(row, row->words[i], base) : rc;
+    if (rc != 0)
+        return rc;
+    return text_copy(row, row->words[i], base);
 }
 
 void option_text_clear(const struct option *row, void *base)
@@ -280,14 +316,21 @@ static bool is_equal_bool(const struct option *row, const void *a, const void *b
 
 static bool is_equal_text(const struct option *row, const void *a, const void *b)
 {
-    const char *x = *(char *const *)option_field_const(row, a), *y = *(char *const *)option_field_const(row, b);
-    return x == NULL || y == NULL ? x == y : strcmp(x, y) == 0;
+    const char *x = *(char *const *)option_field_const(row, a);
+    const char *y = *(char *const *)option_field_const(row, b);
+    if (x == NULL || y == NULL)
+        return x == y;
+    return strcmp(x, y) == 0;
 }
 
 static int region_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    int rc = value[0] != '\0' ? region_name_check(value, e) : 0;
-    return rc == 0 ? text_set(row, value, base, e) : rc;
+    if (value[0] == '\0')
+        return 0;
+    int rc = region_name_check(value, e);
+    if (rc != 0)
+        return rc;
+    return text_set(row, value, base, e);
 }
 
 const struct option_type option_count = {"number", count_set, is_equal_32, NULL};

@@ -10,10 +10,15 @@ static int file_read(const char *path, struct buf *text, struct err *e)
     if (file == NULL)
         return err_set(e, ERR_IO, "cannot open %s: %s", path, strerror(errno));
     char block[4096];
-    size_t n;
-    while (!text->failed && (n = fread(block, 1, sizeof(block), file)) > 0)
+    while (!text->failed) {
+        size_t n = fread(block, 1, sizeof(block), file);
+        if (n == 0)
+            break;
         buf_append(text, block, n);
-    int rc = ferror(file) ? err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno)) : 0;
+    }
+    int rc = 0;
+    if (ferror(file))
+        rc = err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno));
     fclose(file);
     if (rc == 0 && text->failed)
         rc = err_set(e, ERR_LIMIT, "%s is too large: a configuration file is limited to %d bytes", path,
@@ -25,9 +30,14 @@ int config_load(const struct config_source *src, struct config **out, struct err
 {
     struct buf text;
     buf_init(&text, CONFIG_FILE_MAX);
-    int rc = src->path != NULL ? file_read(src->path, &text, e) : 0;
+    int rc = 0;
+    const char *label = "-o"; /* Without a file, all settings come from the command line. */
+    if (src->path != NULL) {
+        rc = file_read(src->path, &text, e);
+        label = src->path;
+    }
     if (rc == 0)
-        rc = config_parse(buf_cstr(&text), text.len, src->path != NULL ? src->path : "-o", src, out, e);
+        rc = config_parse(buf_cstr(&text), text.len, label, src, out, e);
     buf_fini(&text);
     return rc;
 }
