@@ -327,8 +327,7 @@ static int greet(struct client *c, struct err *e)
     return rc;
 }
 
-/* Connects to the first server that accepts a connection. */
-static int open_transport(struct client *c, struct err *e)
+int client_open_transport(struct client *c, struct err *e)
 {
     const struct tls_files files = {.ca = c->options->tls_ca, .is_resp = true};
     struct err cause = {.code = 0};
@@ -352,7 +351,7 @@ int client_open(struct client *c, struct err *e)
     int rc = ERR_IO;
     client_close(c);
     for (size_t left = client_server_count(c); left > 0; left--) {
-        rc = open_transport(c, e);
+        rc = client_open_transport(c, e);
         if (rc != 0)
             return rc;
         rc = greet(c, e);

@@ -46,6 +46,8 @@ void client_init(struct client *c, const struct client_options *options);
  * Returns 0, ERR_IO if no server is reachable, ERR_UNAVAILABLE if it refuses connections, ERR_BADARG for invalid
  * options, ERR_NOAUTH if the password is rejected, or ERR_FORMAT if the server speaks another protocol or version. */
 int client_open(struct client *c, struct err *e) MUST_CHECK;
+/* The first step of client_open, for a caller that needs only the connection's addresses. Sends no request. */
+int client_open_transport(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);

@@ -209,7 +209,7 @@ static void find_local_address(struct run *r)
     const struct client_options bare = {
         .server = o->server, .timeout_ms = o->timeout_ms, .interrupt_fd = o->interrupt_fd};
     client_init(&c, &bare);
-    if (client_open(&c, &e) != 0)
+    if (client_open_transport(&c, &e) != 0)
         client_close(&c); /* fall back to the loopback address until the server is reachable */
     client_local_address(&c, r->local_address);
     client_close(&c);

@@ -197,6 +197,15 @@ def test_hung_server_does_not_delay_a_signal(server):
             assert cli.end(signal.SIGTERM) == 0
 
 
+@pytest.mark.ipv6
+def test_local_address_is_found_without_a_reply(server):
+    """A server that requires TLS would refuse a request on the cleartext connection that finds the address."""
+    with socket.create_server(("::1", 0), family=socket.AF_INET6) as silent:
+        with run(server(), "--wait-port", "100ms", registry=f"[::1]:{silent.getsockname()[1]}",
+                 program=["sleep", "60"]) as cli:
+            cli.wait_error("timed out waiting for ::1 port")
+
+
 def test_program_gets_a_clean_signal_mask(server):
     s = server()
     with run(s, program=["sh", "-c", "grep ^SigBlk /proc/self/status"]) as cli:
