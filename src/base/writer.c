@@ -39,5 +39,5 @@ struct writer writer_json(struct json *j)
                                                   .text = write_text,
                                                   .number = write_number,
                                                   .boolean = write_boolean};
-    return (struct writer){.backend = &backend, .state = j};
+    return (struct writer){.backend = &backend, .state = j, .out = j->out};
 }

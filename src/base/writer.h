@@ -7,7 +7,7 @@
  *     writer_close_map(&w);
  *
  * The JSON back end is here, and the RESP back end is in protocol/resp_backend.h. `key` is an ASCII constant inside a
- * map, and NULL elsewhere. Errors set the `failed` flag of the back end's buffer. */
+ * map, and NULL elsewhere. Errors set the `failed` flag of `out`. */
 #ifndef BASE_WRITER_H
 #define BASE_WRITER_H
 
@@ -30,6 +30,7 @@ struct writer_backend {
 struct writer {
     const struct writer_backend *backend;
     void *state;
+    struct buf *out; /* the buffer to which the back end appends */
 };
 
 /* Returns a writer that continues the JSON text of `j`, which it borrows. Calls to both may be mixed. */

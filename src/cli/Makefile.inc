@@ -16,6 +16,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/doctor.c \
 	src/cli/cmd/drain.c \
 	src/cli/cmd/events.c \
+	src/cli/cmd/explain.c \
 	src/cli/cmd/export.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
@@ -72,6 +73,8 @@ libcli_a_SOURCES = \
 	src/cli/overrides.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
+	src/cli/rankings.c \
+	src/cli/rankings.h \
 	src/cli/registrar.c \
 	src/cli/registrar.h \
 	src/cli/registration.c \

@@ -7,10 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/json.h"
 #include "cli/screen.h"
 #include "cluster/cluster.h"
 
 #define MEGABYTE (1024 * 1024)
+#define LAST_KEY "failing" /* Its value extends to the end of the item and may contain commas. */
 
 /* ── reading ── */
 
@@ -32,19 +34,24 @@ void cluster_summary_fini(struct cluster_summary *f)
     items_fini(&f->members);
 }
 
+/* Inserts a copy of `value`, keeping the list sorted by its first field, the name. */
 static void items_push(struct cluster_summary *f, struct info_item_list *list, const char *value)
 {
     char **items = reallocarray(list->items, list->n + 1, sizeof(*items));
-    if (items != NULL)
-        list->items = items;
-    char *item = items != NULL ? strdup(value) : NULL;
-    f->failed |= item == NULL;
-    if (item == NULL)
+    if (items == NULL) {
+        f->failed = true;
         return;
+    }
+    list->items = items;
+    char *item = strdup(value);
+    if (item == NULL) {
+        f->failed = true;
+        return;
+    }
     size_t at = list->n++;
-    for (; at > 0 && strcmp(list->items[at - 1], item) > 0; at--) /* sort by name, the first field */
-        list->items[at] = list->items[at - 1];
-    list->items[at] = item;
+    for (; at > 0 && strcmp(items[at - 1], item) > 0; at--)
+        items[at] = items[at - 1];
+    items[at] = item;
 }
 
 /* Returns true if `name` is `kind` followed by a number, such as "node12". */
@@ -83,16 +90,22 @@ void cluster_summary_parse(struct cluster_summary *f, char *text)
     }
 }
 
+/* Returns the field of an item that follows `field`, or NULL. */
+static const char *next_field(const char *field)
+{
+    const char *comma = strchr(field, ',');
+    return comma != NULL ? comma + 1 : NULL;
+}
+
 char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_MAX])
 {
     size_t key_len = strlen(key);
-    for (const char *at = item; at != NULL; at = strchr(at, ',')) {
-        at += *at == ',';
-        if (strncmp(at, key, key_len) != 0 || at[key_len] != '=')
+    for (const char *field = item; field != NULL; field = next_field(field)) {
+        if (strncmp(field, key, key_len) != 0 || field[key_len] != '=')
             continue;
-        at += key_len + 1;
-        size_t len = strcmp(key, "failing") == 0 ? strlen(at) : strcspn(at, ",");
-        snprintf(out, INFO_ITEM_TEXT_MAX, "%.*s", (int)len, at);
+        const char *value = field + key_len + 1;
+        size_t len = strcmp(key, LAST_KEY) == 0 ? strlen(value) : strcspn(value, ",");
+        snprintf(out, INFO_ITEM_TEXT_MAX, "%.*s", (int)len, value);
         return out;
     }
     out[0] = '\0';
@@ -142,37 +155,35 @@ void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void
 
 /* ── text output ── */
 
-static void write_table(struct screen_table *t, struct buf *out)
+static int compare_names(const void *a, const void *b)
 {
-    buf_putc(out, '\n');
-    screen_table_write(t, out);
-    out->failed |= t->failed;
-    screen_table_fini(t);
+    return strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
 }
 
-static void add_row(struct screen_table *t, const char *const *texts)
+static void write_nodes(const struct reply *nodes, struct buf *out)
 {
-    for (size_t i = 0; i < t->n_columns; i++)
-        screen_cell(t, texts[i]);
-}
-
-static void write_nodes(const struct info_item_list *nodes, struct buf *out)
-{
-    static const char *const headers[] = {"NODE", "ADDRESS", "STATE", "INSTANCES"};
-    char text[INFO_ITEM_TEXT_MAX];
+    static const char *const headers[] = {"NODE", "ADDRESS", "STATE", "INSTANCES", NULL};
     struct screen_table t;
-    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), false);
-    add_row(&t, headers);
-    for (size_t i = 0; i < nodes->n; i++) {
-        const char *node = nodes->items[i];
-        screen_cell(&t, info_item_text(node, "name", text));
-        screen_cell(&t, info_item_text(node, "address", text));
-        screen_cell(&t, info_item_number(node, "live") == 0     ? "down"
-                        : info_item_number(node, "leader") != 0 ? "live, leader"
-                                                                : "live");
-        screen_cell_number(&t, info_item_number(node, "instances"));
+    struct reply *sorted = reallocarray(NULL, nodes->n, sizeof(*sorted)); /* The copies own nothing. */
+    if (sorted == NULL) {
+        out->failed = true;
+        return;
     }
-    write_table(&t, out);
+    memcpy(sorted, nodes->items, nodes->n * sizeof(*sorted));
+    qsort(sorted, nodes->n, sizeof(*sorted), compare_names);
+    screen_table_begin(&t, headers, false);
+    for (const struct reply *node = sorted; node < sorted + nodes->n; node++) {
+        char state[64];
+        snprintf(state, sizeof(state), "%s%s", reply_field_text(node, "state", "?"),
+                 reply_field_is_true(node, "leader") ? ", leader" : "");
+        screen_cell(&t, reply_field_text(node, "name", "?"));
+        screen_cell(&t, reply_field_text(node, "address", ""));
+        screen_cell(&t, state);
+        screen_cell_number(&t, reply_field_number(node, "instances", 0));
+    }
+    free(sorted);
+    buf_putc(out, '\n');
+    screen_table_end(&t, out);
 }
 
 static void megabytes(struct screen_table *t, long long bytes)
@@ -182,26 +193,33 @@ static void megabytes(struct screen_table *t, long long bytes)
     screen_cell(t, text);
 }
 
+static const char *member_state(const char *member)
+{
+    char failing[INFO_ITEM_TEXT_MAX];
+    if (info_item_text(member, "failing", failing)[0] != '\0')
+        return "unreachable";
+    return info_item_number(member, "leader") != 0 ? "leader" : "follower";
+}
+
 static void write_members(const struct cluster_summary *f, struct buf *out)
 {
-    static const char *const headers[] = {"ETCD", "VERSION", "STATE", "SIZE", "IN USE", "QUOTA USED"};
+    static const char *const headers[] = {"ETCD", "VERSION", "STATE", "SIZE", "IN USE", "QUOTA USED", NULL};
     char text[INFO_ITEM_TEXT_MAX];
     struct screen_table t;
-    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), false);
-    add_row(&t, headers);
+    screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < f->members.n; i++) {
         const char *member = f->members.items[i];
         long long size = info_item_number(member, "db_bytes");
         screen_cell(&t, info_item_text(member, "endpoint", text));
         screen_cell(&t, info_item_text(member, "version", text));
-        bool is_failing = info_item_text(member, "failing", text)[0] != '\0';
-        screen_cell(&t, is_failing ? "unreachable" : info_item_number(member, "leader") != 0 ? "leader" : "follower");
+        screen_cell(&t, member_state(member));
         megabytes(&t, size);
         megabytes(&t, info_item_number(member, "db_in_use_bytes"));
         snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);
         screen_cell(&t, text);
     }
-    write_table(&t, out);
+    buf_putc(out, '\n');
+    screen_table_end(&t, out);
 }
 
 static void write_warning(void *arg, const char *text)
@@ -210,10 +228,10 @@ static void write_warning(void *arg, const char *text)
     screen_text(arg, text);
 }
 
-void cluster_summary_write(const struct cluster_summary *f, struct buf *out)
+void cluster_summary_write(const struct cluster_summary *f, const struct reply *nodes, struct buf *out)
 {
-    if (f->nodes.n > 0)
-        write_nodes(&f->nodes, out);
+    if (nodes->n > 0)
+        write_nodes(nodes, out);
     if (f->members.n > 0)
         write_members(f, out);
     size_t before = out->len;
@@ -231,31 +249,23 @@ static bool is_number(const char *text)
     return len > 0 && len < 18 && strspn(text, "0123456789") == len;
 }
 
-static void json_item(struct json *j, const char *item)
+/* Writes the fields of an etcd member. INFO has no types, so a value of digits counts as a number. */
+static void json_member(struct json *j, const char *item)
 {
     char key[INFO_ITEM_TEXT_MAX], value[INFO_ITEM_TEXT_MAX];
     json_open(j, NULL, '{');
-    for (const char *at = item; at != NULL && *at != '\0'; at = strchr(at, ',')) {
-        at += *at == ',';
-        snprintf(key, sizeof(key), "%.*s", (int)strcspn(at, "="), at);
-        info_item_text(at, key, value);
+    for (const char *field = item; field != NULL && *field != '\0'; field = next_field(field)) {
+        snprintf(key, sizeof(key), "%.*s", (int)strcspn(field, "="), field);
+        info_item_text(field, key, value);
         json_name(j, key);
-        if (is_number(value) && strcmp(key, "name") != 0)
+        if (is_number(value))
             json_int(j, NULL, atoll(value));
         else
             json_text(j, NULL, value);
-        if (strcmp(key, "failing") == 0)
+        if (strcmp(key, LAST_KEY) == 0)
             break;
     }
     json_close(j, '}');
-}
-
-static void json_items(struct json *j, const char *key, const struct info_item_list *list)
-{
-    json_open(j, key, '[');
-    for (size_t i = 0; i < list->n; i++)
-        json_item(j, list->items[i]);
-    json_close(j, ']');
 }
 
 static void json_warning(void *arg, const char *text)
@@ -263,10 +273,16 @@ static void json_warning(void *arg, const char *text)
     json_text(arg, NULL, text);
 }
 
-void cluster_summary_json(const struct cluster_summary *f, struct json *j)
+void cluster_summary_json(const struct cluster_summary *f, const struct reply *nodes, struct json *j)
 {
-    json_items(j, "nodes", &f->nodes);
-    json_items(j, "members", &f->members);
+    json_open(j, "nodes", '[');
+    for (size_t i = 0; i < nodes->n; i++)
+        json_value(j, &nodes->items[i]);
+    json_close(j, ']');
+    json_open(j, "members", '[');
+    for (size_t i = 0; i < f->members.n; i++)
+        json_member(j, f->members.items[i]);
+    json_close(j, ']');
     json_open(j, "warnings", '[');
     cluster_summary_warn(f, json_warning, j);
     json_close(j, ']');

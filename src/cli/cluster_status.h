@@ -7,6 +7,7 @@
 #include <stddef.h>
 
 #include "base/json.h"
+#include "cli/reply.h"
 
 #define INFO_ITEM_TEXT_MAX 256
 
@@ -34,9 +35,9 @@ long long info_item_number(const char *item, const char *key);
 
 /* Calls `callback` for each etcd condition that needs an operator's attention. */
 void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg);
-/* Appends the node and member tables, followed by any warnings. */
-void cluster_summary_write(const struct cluster_summary *f, struct buf *out);
+/* Appends the node and member tables, followed by any warnings. `nodes` is the reply to NODES. */
+void cluster_summary_write(const struct cluster_summary *f, const struct reply *nodes, struct buf *out);
 /* Writes the JSON arrays "nodes", "members" and "warnings" into an open object. */
-void cluster_summary_json(const struct cluster_summary *f, struct json *j);
+void cluster_summary_json(const struct cluster_summary *f, const struct reply *nodes, struct json *j);
 
 #endif

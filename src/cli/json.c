@@ -14,9 +14,8 @@ void json_line_end(struct json *j)
     buf_putc(j->out, '\n');
 }
 
-static void write_object(struct json *j, const struct reply *map)
+void json_members(struct json *j, const struct reply *map)
 {
-    json_open(j, NULL, '{');
     for (size_t i = 0; i + 1 < map->n; i += 2) {
         const struct reply *key = &map->items[i];
         if (key->type != REPLY_TEXT)
@@ -24,6 +23,12 @@ static void write_object(struct json *j, const struct reply *map)
         json_name(j, key->text);
         json_value(j, &map->items[i + 1]);
     }
+}
+
+static void write_object(struct json *j, const struct reply *map)
+{
+    json_open(j, NULL, '{');
+    json_members(j, map);
     json_close(j, '}');
 }
 

@@ -11,7 +11,8 @@ void json_line_end(struct json *j);
 
 /* Writes a reply as the JSON value of the same type. The client knows no field names or types: RESP3 carries them. */
 void json_value(struct json *j, const struct reply *r);
-void json_value_line(struct buf *out, const struct reply *r); /* the same, on a line of its own */
+void json_members(struct json *j, const struct reply *map);   /* adds the fields of a map to an open object */
+void json_value_line(struct buf *out, const struct reply *r); /* writes a value on a line of its own */
 /* Writes a list as a JSON array with one item per line. */
 void json_list(struct buf *out, const struct reply *list);
 

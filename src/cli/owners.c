@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "cli/cluster_status.h"
 
 #define OPEN_TIMEOUT_MS 500 /* for connecting and HELLO; the LIST that follows may take longer */
 
@@ -90,49 +89,34 @@ static void query_node(const struct cli *cli, const char *service, const char *a
 
 /* ── querying all nodes ── */
 
-static void query_nodes(const struct cli *cli, const char *service, const struct cluster_summary *f, struct reply *list)
+static void query_nodes(const struct cli *cli, const char *service, const struct reply *nodes, struct reply *list)
 {
-    char name[INFO_ITEM_TEXT_MAX], address[INFO_ITEM_TEXT_MAX];
     struct reply **sorted = calloc(list->n + 1, sizeof(*sorted));
     if (sorted == NULL)
         return;
     for (size_t i = 0; i < list->n; i++)
         sorted[i] = &list->items[i];
     qsort(sorted, list->n, sizeof(*sorted), compare_ids);
-    for (size_t i = 0; i < f->nodes.n; i++) {
-        const char *node = f->nodes.items[i];
-        info_item_text(node, "name", name);
-        info_item_text(node, "address", address);
-        if (info_item_number(node, "self") != 0)
+    for (size_t i = 0; i < nodes->n; i++) {
+        const struct reply *node = &nodes->items[i];
+        const char *name = reply_field_text(node, "name", "?");
+        const char *address = reply_field_text(node, "address", NULL); /* NULL unless the node is live */
+        if (reply_field_is_true(node, "self"))
             for (size_t k = 0; k < list->n; k++)
-                name_owner(sorted[k], name); /* remote instances already have an owner and keep it */
-        else if (info_item_number(node, "live") != 0 && owns_any(sorted, list->n, name))
+                name_owner(sorted[k], name); /* Instances of other nodes keep their owner. */
+        else if (address != NULL && owns_any(sorted, list->n, name))
             query_node(cli, service, address, name, sorted, list->n);
     }
     free(sorted);
 }
 
-/* Adds the server's INFO cluster to `f`, which stays empty if the request fails. */
-static void fetch_summary(struct cluster_summary *f, const struct client_options *server)
-{
-    const char *const argv[] = {"INFO", "cluster"};
-    struct client c;
-    struct reply info = {.type = REPLY_NULL};
-    struct err e;
-    client_init(&c, server);
-    if (client_open(&c, &e) == 0 && client_call(&c, argv, 2, &info, &e) == 0 && info.type == REPLY_TEXT)
-        cluster_summary_parse(f, info.text);
-    client_close(&c);
-    reply_fini(&info);
-}
-
 bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
 {
-    struct cluster_summary f;
-    cluster_summary_init(&f);
-    fetch_summary(&f, &cli->client);
-    query_nodes(cli, service, &f, list);
-    bool is_cluster = f.nodes.n > 0;
-    cluster_summary_fini(&f);
+    struct reply nodes;
+    cli_fetch_optional(cli, "NODES", NULL, &nodes);
+    bool is_cluster = nodes.n > 0;
+    if (is_cluster)
+        query_nodes(cli, service, &nodes, list);
+    reply_fini(&nodes);
     return is_cluster;
 }

@@ -279,6 +279,11 @@ bool reply_is_unavailable(const struct reply *r)
     return reply_is_error(r, "UNAVAILABLE");
 }
 
+const char *reply_text(const struct reply *r, const char *fallback)
+{
+    return r != NULL && r->type == REPLY_TEXT ? r->text : fallback;
+}
+
 const struct reply *reply_field(const struct reply *map, const char *name)
 {
     size_t len = strlen(name);
@@ -292,8 +297,14 @@ const struct reply *reply_field(const struct reply *map, const char *name)
 
 const char *reply_field_text(const struct reply *map, const char *name, const char *fallback)
 {
+    return reply_text(reply_field(map, name), fallback);
+}
+
+const struct reply *reply_field_list(const struct reply *map, const char *name)
+{
+    static const struct reply empty = {.type = REPLY_LIST};
     const struct reply *r = reply_field(map, name);
-    return r != NULL && r->type == REPLY_TEXT ? r->text : fallback;
+    return r != NULL && r->type == REPLY_LIST ? r : &empty;
 }
 
 int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback)

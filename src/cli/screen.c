@@ -163,6 +163,23 @@ void screen_table_write(const struct screen_table *t, struct buf *out)
     }
 }
 
+void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color)
+{
+    size_t n_columns = 0;
+    while (headers[n_columns] != NULL)
+        n_columns++;
+    screen_table_init(t, n_columns, has_color);
+    for (size_t i = 0; i < n_columns; i++)
+        screen_cell(t, headers[i]);
+}
+
+void screen_table_end(struct screen_table *t, struct buf *out)
+{
+    screen_table_write(t, out);
+    out->failed |= t->failed;
+    screen_table_fini(t);
+}
+
 void screen_progress(size_t n, size_t total)
 {
     if (total < PROGRESS_MIN || !isatty(STDERR_FILENO))

@@ -42,6 +42,10 @@ void screen_table_fini(struct screen_table *t);
 /* These append the next cell in row-major order. The text is copied and sanitized with screen_text. */
 void screen_cell(struct screen_table *t, const char *text);
 void screen_cell_number(struct screen_table *t, long long n);
+/* Starts a table with its row of headers, which ends with NULL and gives the number of columns. */
+void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color);
+/* Appends the table to `out` and frees it. If cells were lost, the buffer fails. */
+void screen_table_end(struct screen_table *t, struct buf *out);
 /* Appends all rows, with two spaces between columns and no trailing spaces. */
 void screen_table_write(const struct screen_table *t, struct buf *out);
 /* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */

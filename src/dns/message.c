@@ -118,10 +118,10 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
 #define SUMMARY_DATA_MAX 1000 /* Bytes of the answer section that are formatted; bounds the time per message. */
 
 /* Writes `text` as a JSON string, and empties it. */
-static void flush_text(struct json *j, const char *key, ldns_buffer *text)
+static void flush_text(struct writer *w, const char *key, ldns_buffer *text)
 {
     ldns_buffer_printf(text, "%c", '\0');
-    json_text(j, key, ldns_buffer_status_ok(text) ? (const char *)ldns_buffer_begin(text) : "");
+    writer_text(w, key, ldns_buffer_status_ok(text) ? (const char *)ldns_buffer_begin(text) : "");
     ldns_buffer_clear(text);
 }
 
@@ -139,11 +139,11 @@ static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
     }
 }
 
-static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct json *j)
+static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct writer *w)
 {
     ldns_rr *rr;
     size_t end = MIN(len, at + SUMMARY_DATA_MAX);
-    json_open(j, "answer", '[');
+    writer_open_array(w, "answer");
     for (unsigned i = 0; i < dns_answer_count(wire) && i < SUMMARY_RECORDS; i++) {
         if (ldns_wire2rr(&rr, wire, end, &at, LDNS_SECTION_ANSWER) != LDNS_STATUS_OK)
             break;
@@ -152,13 +152,13 @@ static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffe
                 ldns_buffer_printf(text, " ");
             ldns_rdf2buffer_str(text, ldns_rr_rdf(rr, k));
         }
-        flush_text(j, NULL, text);
+        flush_text(w, NULL, text);
         ldns_rr_free(rr);
     }
-    json_close(j, ']');
+    writer_close_array(w);
 }
 
-void message_summary(const uint8_t *wire, size_t len, struct json *j)
+void message_summary(const uint8_t *wire, size_t len, struct writer *w)
 {
     char name[DNS_NAME_TEXT_MAX];
     name[0] = '\0';
@@ -170,18 +170,18 @@ void message_summary(const uint8_t *wire, size_t len, struct json *j)
         question = wire_take(&r, name_len + DNS_QUESTION_FIXED);
     ldns_buffer *text = ldns_buffer_new(SUMMARY_DATA_MAX);
     if (text == NULL) {
-        j->out->failed = true;
+        w->out->failed = true;
         return;
     }
     if (question != NULL) {
         dns_name_text(question, name);
         ldns_rr_type2buffer_str(text, wire_get16(question + name_len));
     }
-    json_text(j, "name", name);
-    flush_text(j, "type", text);
+    writer_text(w, "name", name);
+    flush_text(w, "type", text);
     format_rcode(full_rcode(wire, r), rcode);
-    json_text(j, "rcode", rcode);
-    json_uint(j, "answer_count", dns_answer_count(wire));
-    write_answers(wire, len, (size_t)(r.at - wire), text, j);
+    writer_text(w, "rcode", rcode);
+    writer_number(w, "answer_count", dns_answer_count(wire));
+    write_answers(wire, len, (size_t)(r.at - wire), text, w);
     ldns_buffer_free(text);
 }

@@ -7,7 +7,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/json.h"
+#include "base/writer.h"
 
 /* Converts a case-insensitive type name, such as "AAAA" or "TYPE65", to its number. Returns 0 if it is unknown. */
 uint16_t message_type(const char *name);
@@ -19,7 +19,7 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 /* Writes the JSON members "name", "type", "rcode", "answer_count" and "answer", the data of the first 16 answer
  * records. The message must have a complete header. The name and type are empty if it has no question. */
-void message_summary(const uint8_t *wire, size_t len, struct json *j);
+void message_summary(const uint8_t *wire, size_t len, struct writer *w);
 
 struct ldns_struct_pkt;
 /* Writes `reason` and `rcode` as message_text does, for a message that ldns has already parsed. */

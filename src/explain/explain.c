@@ -12,7 +12,7 @@
 
 struct explanation {
     const struct explain_request *rq;
-    struct json *j;
+    struct writer *w;
     struct publish_lookup match;
     const struct service *service;             /* also set if only the tag or instance ID is unknown */
     unsigned n, n_served, n_expired, priority; /* `priority` is the lowest value among the served instances. */
@@ -20,7 +20,7 @@ struct explanation {
     char text[DNS_NAME_TEXT_MAX];
 };
 
-#define SENTENCE(x, ...) (snprintf((x)->text, sizeof((x)->text), __VA_ARGS__), json_text((x)->j, NULL, (x)->text))
+#define SENTENCE(x, ...) (snprintf((x)->text, sizeof((x)->text), __VA_ARGS__), writer_text((x)->w, NULL, (x)->text))
 
 /* Returns whether an adaptive check is failing, and only the lack of other instances delays its effect. */
 static bool is_kept_despite_failures(const struct instance *i)
@@ -62,13 +62,13 @@ static void write_row(struct explanation *x, const char *id, const char *state, 
     duration_format_approx(x->rq->time->wall_us > since_us ? (x->rq->time->wall_us - since_us) / 1000 : 0, age);
     snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", id, is_served ? "served" : "excluded", state,
              is_exact ? "" : "at least ", age, reason[0] != '\0' ? ": " : "", reason);
-    json_open(x->j, NULL, '{');
-    json_text(x->j, "id", id);
-    json_text(x->j, "state", state);
-    json_bool(x->j, "served", is_served);
-    json_uint(x->j, "since_us", since_us);
-    json_text(x->j, "text", text);
-    json_close(x->j, '}');
+    writer_open_map(x->w, NULL);
+    writer_text(x->w, "id", id);
+    writer_text(x->w, "state", state);
+    writer_bool(x->w, "served", is_served);
+    writer_number(x->w, "since_us", since_us);
+    writer_text(x->w, "text", text);
+    writer_close_map(x->w);
 }
 
 static void write_instance(struct explanation *x, const struct instance *i)
@@ -96,7 +96,7 @@ static void write_instances(struct explanation *x)
     }
     bool is_fallback = x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL;
     x->serves_all = x->match.is_id || x->match.is_peers || is_fallback;
-    json_open(x->j, "instances", '[');
+    writer_open_array(x->w, "instances");
     for (int is_healthy = 0; is_healthy < 2; is_healthy++) {
         unsigned end = n_rows + n_by_health[is_healthy] < ROWS_MAX ? n_rows + n_by_health[is_healthy] : ROWS_MAX;
         for (struct publish_lookup at = x->match; n_rows < end && (i = publish_lookup_next(&at)) != NULL;) {
@@ -112,7 +112,7 @@ static void write_instances(struct explanation *x)
                       gone->kind == ALERT_EXPIRED ? "its lease was not renewed"
                       : gone->reason[0] != '\0'   ? gone->reason
                                                   : "its checks failed for too long");
-    json_close(x->j, ']');
+    writer_close_array(x->w);
 }
 
 static void suggest(struct explanation *x)
@@ -218,36 +218,36 @@ static int look_up(struct explanation *x, const char *text, struct dns_name *nam
 static void write_warnings(struct explanation *x, const struct dns_name *name)
 {
     bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';
-    json_open(x->j, "warnings", '[');
+    writer_open_array(x->w, "warnings");
     if (x->match.service != NULL && !x->match.is_static && !is_srv_only) {
         struct port_set ports = {.n = 0};
         const struct instance *i;
         for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL;)
             port_set_add(&ports, i->spec->port);
         if (port_set_warning(&ports, x->match.service->name, x->text))
-            json_text(x->j, NULL, x->text);
+            writer_text(x->w, NULL, x->text);
     }
-    json_close(x->j, ']');
+    writer_close_array(x->w);
 }
 
-int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct json *j,
+int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e)
 {
-    struct explanation x = {.rq = rq, .j = j, .priority = UINT16_MAX, .service = registry_service(rq->registry, text)};
+    struct explanation x = {.rq = rq, .w = w, .priority = UINT16_MAX, .service = registry_service(rq->registry, text)};
     struct dns_name name;
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_BADARG;
     dns_name_fold_exact(&name);
-    j->out->failed |= look_up(&x, text, &name) != 0;
+    w->out->failed |= look_up(&x, text, &name) != 0;
     if (x.match.service != NULL || x.service == NULL)
         x.service = x.match.service != NULL ? x.match.service : registry_service(rq->registry, x.match.owner);
     if (!explain_may_read(rq->client, x.service, &x.match))
         return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"", access_name(rq->client), text);
     char full_name[DNS_NAME_TEXT_MAX];
-    json_text(j, "name", dns_name_text(name.wire, full_name));
-    json_bool(j, "balanced", x.match.is_balanced);
+    writer_text(w, "name", dns_name_text(name.wire, full_name));
+    writer_bool(w, "balanced", x.match.is_balanced);
     write_instances(&x);
-    json_open(j, "explanation", '[');
+    writer_open_array(w, "explanation");
     for (const struct instance **i = x.match.at_address; i < x.match.at_address + x.match.n_at_address; i++)
         SENTENCE(&x, "The instance %s of %s is registered at this address.", (*i)->spec->id, (*i)->service->name);
     if (x.match.n_at_address == 0)
@@ -258,11 +258,11 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
         SENTENCE(&x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
     for (size_t i = 0; i < 2; i++)
         if (notes[i] != NULL)
-            json_text(j, NULL, notes[i]);
-    json_close(j, ']');
+            writer_text(w, NULL, notes[i]);
+    writer_close_array(w);
     write_warnings(&x, &name);
-    json_close(j, '}');
-    return j->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
+    writer_close_map(w);
+    return w->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
 }
 
 bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match)

@@ -2,7 +2,7 @@
 #ifndef EXPLAIN_EXPLAIN_H
 #define EXPLAIN_EXPLAIN_H
 
-#include "base/json.h"
+#include "base/writer.h"
 #include "core/core.h"
 #include "notify/alerts.h"
 
@@ -15,9 +15,9 @@ struct explain_request {
     const struct loop_time *time;
 };
 
-/* Completes and closes a JSON object; see EXPLAIN in rollcall-protocol(7). `notes` has two further sentences, each of
+/* Completes and closes an open map; see EXPLAIN in rollcall-protocol(7). `notes` has two further sentences, each of
  * which may be NULL. Returns 0, ERR_BADARG, ERR_NOPERM or ERR_NOMEM. */
-int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct json *j,
+int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e) MUST_CHECK;
 /* Returns true if the client may read `s`, which may be NULL, and the instances of a PTR name. */
 bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match);

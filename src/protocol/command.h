@@ -33,6 +33,7 @@ struct watch;
 
 /* Callbacks for connections from other cluster nodes, implemented by cluster/cluster.h. */
 struct command_cluster {
+    const struct node_list *nodes;
     void *arg;
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);

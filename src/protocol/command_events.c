@@ -40,24 +40,24 @@ enum command_outcome command_events(struct command_call *call)
 enum command_outcome command_queries(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    struct querylog_request rq = {call->argv[1].text, .client = &call->client->access, .now_ms = s->time->mono_ms};
-    struct buf text;
+    struct querylog_request request = {
+        .name = call->argv[1].text, .client = &call->client->access, .now_ms = s->time->mono_ms};
+    struct resp_backend backend;
     struct err e;
 
-    for (size_t i = 2; i < call->argc; i++)
-        if (command_is(&call->argv[i], "TOP"))
-            rq.is_top = true;
-        else if (command_is(&call->argv[i], "CURSOR") && i + 1 < call->argc)
-            rq.cursor = call->argv[++i].text;
-        else
+    for (size_t i = 2; i < call->argc; i++) {
+        if (command_is(&call->argv[i], "TOP")) {
+            request.is_top = true;
+        } else if (command_is(&call->argv[i], "CURSOR") && i + 1 < call->argc) {
+            i++;
+            request.cursor = call->argv[i].text;
+        } else {
             return command_bad_arg(call, i, "TOP, or CURSOR followed by the cursor of the previous reply");
-    buf_init(&text, 0);
-    struct json j = json_begin(&text, false);
-    int rc = querylog_poll(s->querylog, &rq, &j, &e);
-    if (rc == 0)
-        resp_text(&call->reply, buf_cstr(&text));
-    buf_fini(&text);
-    return rc == 0 ? COMMAND_REPLIED : command_fail_err(call, &e);
+        }
+    }
+    if (querylog_poll(s->querylog, &request, resp_backend_init(&backend, &call->reply), &e) != 0)
+        return command_fail_err(call, &e);
+    return COMMAND_REPLIED;
 }
 
 /* ── SILENCE ── */

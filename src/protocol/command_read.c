@@ -1,5 +1,5 @@
 /* Commands that read the registry: PICK selects one instance, LIST lists services or instances, REGIONS shows which
- * regions serve each region's clients, and EXPLAIN says why a name does or does not resolve. */
+ * regions serve each region's clients, EXPLAIN says why a name does or does not resolve, and NODES lists the cluster. */
 
 #include "explain/explain.h"
 #include "protocol/command_private.h"
@@ -161,18 +161,34 @@ static enum command_outcome list_down(struct command_call *call)
 enum command_outcome command_explain(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    const struct explain_request rq = {s->registry, s->publisher,          s->changelog,
-                                       s->alerts,   &call->client->access, s->time};
-    struct buf text;
+    const struct explain_request request = {.registry = s->registry,
+                                            .publisher = s->publisher,
+                                            .changelog = s->changelog,
+                                            .alerts = s->alerts,
+                                            .client = &call->client->access,
+                                            .time = s->time};
+    const char *const no_notes[2] = {NULL, NULL};
+    size_t reply_at = call->reply.out->len;
+    struct resp_backend backend;
     struct err e;
+
     if (call->argc == 1)
         return list_down(call);
-    buf_init(&text, 0);
-    struct json j = json_begin(&text, false);
-    json_open(&j, NULL, '{');
-    int rc = explain_name(&rq, call->argv[1].text, (const char *[2]){NULL}, &j, &e);
-    if (rc == 0)
-        resp_text(&call->reply, buf_cstr(&text));
-    buf_fini(&text);
-    return rc == 0 ? COMMAND_REPLIED : command_fail_err(call, &e);
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    writer_open_map(w, NULL);
+    if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0)
+        return COMMAND_REPLIED;
+    call->reply.out->len = reply_at; /* The error replaces the unfinished map. */
+    return command_fail_err(call, &e);
+}
+
+/* ── NODES ── */
+
+enum command_outcome command_nodes(struct command_call *call)
+{
+    const struct command_cluster *cluster = call->server->cluster;
+    struct resp_backend backend;
+
+    render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL);
+    return COMMAND_REPLIED;
 }

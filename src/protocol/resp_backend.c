@@ -101,6 +101,6 @@ struct writer *resp_backend_init(struct resp_backend *b, struct resp_writer *out
                                                   .number = write_number,
                                                   .boolean = write_boolean};
 
-    *b = (struct resp_backend){.writer = {.backend = &backend, .state = b}, .out = out};
+    *b = (struct resp_backend){.writer = {.backend = &backend, .state = b, .out = out->out}, .out = out};
     return &b->writer;
 }

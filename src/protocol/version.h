@@ -1,5 +1,5 @@
-/* The version of the rollcall protocol: its commands, replies and frames. HELLO reports it to clients, and cluster
- * nodes present it in NODE. It changes when a peer would misread a message; a new command or field does not change it. */
+/* The version of the rollcall protocol: its commands, replies and frames. HELLO reports it to clients. It
+ * changes when a client would misread a message; a new command or field does not change it. */
 #ifndef PROTOCOL_VERSION_H
 #define PROTOCOL_VERSION_H
 

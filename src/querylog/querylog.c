@@ -194,60 +194,60 @@ static struct query_reader *reader_find(struct querylog *q, const struct querylo
 
 /* ── replies ── */
 
-static void write_client(struct json *j, const uint8_t *address, size_t len)
+static void write_client(struct writer *w, const uint8_t *address, size_t len)
 {
     char text[INET6_ADDRSTRLEN];
-    json_text(j, "client", inet_ntop(len == 16 ? AF_INET6 : AF_INET, address, text, sizeof(text)));
+    writer_text(w, "client", inet_ntop(len == 16 ? AF_INET6 : AF_INET, address, text, sizeof(text)));
 }
 
-static void write_entry(void *j, const struct query_entry *entry)
+static void write_entry(void *w, const struct query_entry *entry)
 {
-    json_open(j, NULL, '{');
-    json_uint(j, "time_us", entry->wall_us);
-    write_client(j, entry->address, entry->address_len);
-    json_uint(j, "port", entry->port);
-    json_text(j, "transport", entry->is_tcp ? "tcp" : "udp");
-    message_summary(entry->message, entry->len, j);
-    json_close(j, '}');
+    writer_open_map(w, NULL);
+    writer_number(w, "time_us", entry->wall_us);
+    write_client(w, entry->address, entry->address_len);
+    writer_number(w, "port", entry->port);
+    writer_text(w, "transport", entry->is_tcp ? "tcp" : "udp");
+    message_summary(entry->message, entry->len, w);
+    writer_close_map(w);
 }
 
-static void write_ranking(struct json *j, const struct ranking *r, enum ranking_kind kind)
+static void write_ranking(struct writer *w, const struct ranking *r, enum ranking_kind kind)
 {
     static const char *const titles[RANKING_KINDS] = {"names", "clients", "nxdomains"};
     size_t slots[TOP_ROWS], n = ranking_top(r, slots, TOP_ROWS);
     char name[DNS_NAME_TEXT_MAX];
-    json_open(j, titles[kind], '[');
+    writer_open_array(w, titles[kind]);
     for (size_t i = 0; i < n; i++) {
         const struct ranking_key *key = &r->keys[slots[i]];
-        json_open(j, NULL, '{');
+        writer_open_map(w, NULL);
         if (kind == BY_CLIENT)
-            write_client(j, key->bytes, key->len);
+            write_client(w, key->bytes, key->len);
         else
-            json_text(j, "name", dns_name_text(key->bytes, name));
-        json_uint(j, "count", r->counts[slots[i]]);
-        json_close(j, '}');
+            writer_text(w, "name", dns_name_text(key->bytes, name));
+        writer_number(w, "count", r->counts[slots[i]]);
+        writer_close_map(w);
     }
-    json_close(j, ']');
+    writer_close_array(w);
 }
 
-static void write_reply(const struct querylog *q, struct query_reader *r, struct json *j)
+static void write_reply(const struct querylog *q, struct query_reader *r, struct writer *w)
 {
-    json_open(j, NULL, '{');
-    json_text(j, "cursor", r->cursor);
-    json_uint(j, "total", r->matched);
-    json_uint(j, "dropped", q->worker_dropped - r->dropped_before + (r->ring != NULL ? r->ring->dropped : 0));
+    writer_open_map(w, NULL);
+    writer_text(w, "cursor", r->cursor);
+    writer_number(w, "total", r->matched);
+    writer_number(w, "dropped", q->worker_dropped - r->dropped_before + (r->ring != NULL ? r->ring->dropped : 0));
     for (enum ranking_kind kind = 0; r->rankings != NULL && kind < RANKING_KINDS; kind++)
-        write_ranking(j, &r->rankings[kind], kind);
+        write_ranking(w, &r->rankings[kind], kind);
     if (r->ring != NULL) {
-        json_open(j, "queries", '[');
-        r->delivered += query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, j);
-        json_close(j, ']');
-        json_uint(j, "backlog", r->matched - r->ring->dropped - r->delivered);
+        writer_open_array(w, "queries");
+        r->delivered += query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, w);
+        writer_close_array(w);
+        writer_number(w, "backlog", r->matched - r->ring->dropped - r->delivered);
     }
-    json_close(j, '}');
+    writer_close_map(w);
 }
 
-int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct json *j, struct err *e)
+int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e)
 {
     const char *token = access_name(rq->client);
     uint64_t token_hash = hash_bytes(token, strlen(token), q->seed);
@@ -269,6 +269,6 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     r->polled_ms = rq->now_ms;
     list_remove(&r->link);
     list_push(&q->readers, &r->link);
-    write_reply(q, r, j);
-    return j->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
+    write_reply(q, r, w);
+    return w->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
 }

@@ -4,7 +4,7 @@
 #define QUERYLOG_QUERYLOG_H
 
 #include "access/access.h"
-#include "base/json.h"
+#include "base/writer.h"
 #include "base/list.h"
 #include "config/config.h"
 #include "querylog/ring.h"
@@ -31,7 +31,7 @@ struct querylog_request {
 
 /* Writes the object that rollcall-protocol(7) describes for QUERIES. Returns ERR_BADARG, ERR_NOPERM,
  * ERR_NOTFOUND if the cursor has expired or belongs to another request, or ERR_NOMEM. */
-int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct json *j, struct err *e) MUST_CHECK;
+int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e) MUST_CHECK;
 /* Copies an entry to each reader whose filter matches. */
 void querylog_add(struct querylog *q, const struct query_entry *entry);
 /* Frees the idle readers. UINT64_MAX frees all. */

@@ -60,10 +60,19 @@ struct owner {
 
 #define NODE_DOWN_REASON "the node of this instance is down" /* The stored health reason of a host-bound instance. */
 
+/* What operators see of a node beyond struct owner. */
+struct node_report {
+    const char *address; /* Its registration port, such as "10.0.0.5:5380", or NULL if it has no etcd session. */
+    bool is_leader;
+    uint64_t n_instances;
+};
+
 /* All nodes that this one has seen. The cluster owns the list. */
 struct node_list {
     const struct owner *self;                                                    /* The first element. */
     const struct owner *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
+    /* Returns false for a node that operators no longer see, because it has left the cluster. */
+    bool (*report)(const struct node_list *list, const struct owner *node, struct node_report *out);
     uint64_t version;  /* Increases when the address or a flag of a node changes. */
     uint64_t revision; /* The revision at which that last happened. */
     bool is_one_host;  /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */

@@ -7,5 +7,6 @@ librender_a_SOURCES = \
 	src/render/event_cursor.c \
 	src/render/event_cursor.h \
 	src/render/instance.c \
+	src/render/node.c \
 	src/render/render.h \
 	src/render/service.c

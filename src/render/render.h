@@ -68,6 +68,11 @@ void render_present(struct writer *w, const struct render_context *context, cons
 /* Writes a change that a client requested as an entry of the audit trail. */
 void render_audit(struct writer *w, const struct change *c, uint64_t number);
 
+/* ── node.c ── */
+
+/* Writes an array of the cluster's nodes. It is empty on a standalone server, where `nodes` is NULL. */
+void render_nodes(struct writer *w, const char *key, const struct node_list *nodes);
+
 /* ── alerts.c; an alert event is described in notify, which also sends it to webhooks ── */
 
 /* Writes an array of the silences that the client may read. */

@@ -1,5 +1,4 @@
-/* rollcall ls lists the services, or the instances and checks of one service. rollcall explain diagnoses a name. */
-#include <jansson.h>
+/* rollcall ls lists the services, or the instances and checks of one service. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -385,36 +384,4 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     status = cli_print(&out);
     reply_fini(&r);
     return status;
-}
-
-static void write_sentences(const json_t *list, const char *indent, struct buf *out)
-{
-    const json_t *item;
-    for (size_t i = 0; (item = json_array_get(list, i)) != NULL; i++) {
-        const char *text = json_string_value(json_is_object(item) ? json_object_get(item, "text") : item);
-        buf_puts(out, indent);
-        screen_text(out, text != NULL ? text : "?");
-        buf_putc(out, '\n');
-    }
-}
-
-int cli_cmd_explain(struct cli *cli, struct args *a)
-{
-    struct reply r;
-    struct buf out;
-    int status = cli_check_operands(cli, a, 1, 1);
-    if (status == CLI_OK)
-        status = cli_request(cli, (const char *[]){"EXPLAIN", a->operands[0]}, 2, REPLY_TEXT, &r);
-    if (status != CLI_OK)
-        return status;
-    json_t *root = cli->is_json ? NULL : json_loads(r.text, 0, NULL);
-    buf_init(&out, 0);
-    if (root == NULL)
-        buf_printf(&out, "%s\n", r.text);
-    write_sentences(json_object_get(root, "explanation"), "", &out);
-    write_sentences(json_object_get(root, "warnings"), "", &out);
-    write_sentences(json_object_get(root, "instances"), "  ", &out);
-    json_decref(root);
-    reply_fini(&r);
-    return cli_print(&out);
 }

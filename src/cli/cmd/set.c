@@ -1,6 +1,5 @@
 /* rollcall set: overrides the weight or priority of an instance, or the answer mode of a service. The server validates
  * the values. */
-#include <jansson.h>
 #include <stdio.h>
 
 #include "cli/cmd/table.h"
@@ -20,12 +19,9 @@ const struct arg_row set_options[] = {
 static void print_result(const struct cli *cli, const char *service, const char *result)
 {
     struct reply r;
-    json_t *root = NULL;
     cli_fetch_optional(cli, "EXPLAIN", service, &r);
-    if (r.type == REPLY_TEXT)
-        root = json_loads(r.text, 0, NULL);
-    const char *name = json_string_value(json_object_get(root, "name"));
-    bool is_balanced = name != NULL && json_is_true(json_object_get(root, "balanced"));
+    const char *name = reply_field_text(&r, "name", NULL);
+    bool is_balanced = name != NULL && reply_field_is_true(&r, "balanced");
     if (cli->is_json && is_balanced)
         printf("{\"override\":\"%s\",\"balanced\":true}\n", result);
     else if (cli->is_json)
@@ -36,7 +32,6 @@ static void print_result(const struct cli *cli, const char *service, const char 
         printf(
             "Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use all.%s\n",
             name);
-    json_decref(root);
     reply_fini(&r);
 }
 

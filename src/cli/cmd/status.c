@@ -9,19 +9,26 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 
-static bool is_integer(const char *text)
-{
-    size_t len = strlen(text);
-    return len > 0 && len < 18 && strspn(text, "0123456789") == len && (len == 1 || text[0] != '0');
-}
+#define INTEGER_DIGITS_MAX 17
 
 struct status_printer {
-    bool is_json, is_first, is_in_cluster;
+    const struct cli *cli;
+    bool has_section;               /* a section has begun */
+    bool is_in_cluster;             /* the current section is Cluster */
     struct screen_table table;      /* fields of the current INFO section */
-    struct cluster_summary cluster; /* nodes and etcd members, printed at the end of the Cluster section */
+    struct cluster_summary cluster; /* etcd members, printed with the nodes at the end of the Cluster section */
     struct buf *out;
     struct json json; /* JSON writer that appends to `out` */
 };
+
+/* INFO has no types. Digits count as a number, unless it would be too large or lose a leading zero. */
+static bool is_integer(const char *text)
+{
+    size_t len = strlen(text);
+    if (len == 0 || len > INTEGER_DIGITS_MAX || strspn(text, "0123456789") != len)
+        return false;
+    return len == 1 || text[0] != '0';
+}
 
 /* Outputs one "name:value" line of INFO. */
 static void write_line(struct status_printer *p, char *line)
@@ -30,31 +37,42 @@ static void write_line(struct status_printer *p, char *line)
     if (colon == NULL)
         return;
     *colon = '\0';
-    if (p->is_in_cluster && cluster_summary_add(&p->cluster, line, colon + 1))
-        return;
-    if (!p->is_json) {
+    const char *value = colon + 1;
+    if (p->is_in_cluster) {
+        bool is_in_summary = cluster_summary_add(&p->cluster, line, value);
+        if (is_in_summary)
+            return;
+    }
+    if (!p->cli->is_json) {
         screen_cell(&p->table, line);
-        screen_cell(&p->table, colon + 1);
+        screen_cell(&p->table, value);
         return;
     }
     json_name(&p->json, line);
-    if (is_integer(colon + 1))
-        json_int(&p->json, NULL, atoll(colon + 1));
+    if (is_integer(value))
+        json_int(&p->json, NULL, atoll(value));
     else
-        json_text(&p->json, NULL, colon + 1);
+        json_text(&p->json, NULL, value);
+}
+
+static void write_cluster(struct status_printer *p)
+{
+    struct reply nodes;
+    cli_fetch_optional(p->cli, "NODES", NULL, &nodes);
+    if (p->cli->is_json)
+        cluster_summary_json(&p->cluster, &nodes, &p->json);
+    else
+        cluster_summary_write(&p->cluster, &nodes, p->out);
+    reply_fini(&nodes);
 }
 
 static void end_section(struct status_printer *p)
 {
-    screen_table_write(&p->table, p->out);
-    p->out->failed |= p->table.failed;
-    screen_table_fini(&p->table);
+    screen_table_end(&p->table, p->out);
     screen_table_init(&p->table, 2, false);
-    if (p->is_in_cluster && p->is_json)
-        cluster_summary_json(&p->cluster, &p->json);
-    else if (p->is_in_cluster)
-        cluster_summary_write(&p->cluster, p->out);
-    if (p->is_json && !p->is_first)
+    if (p->is_in_cluster)
+        write_cluster(p);
+    if (p->cli->is_json && p->has_section)
         json_close(&p->json, '}');
 }
 
@@ -63,33 +81,34 @@ static void begin_section(struct status_printer *p, char *title)
 {
     end_section(p);
     p->is_in_cluster = strcmp(title, "Cluster") == 0;
-    if (!p->is_json) {
-        buf_puts(p->out, p->is_first ? "" : "\n");
-        screen_text(p->out, title);
-        buf_putc(p->out, '\n');
-    } else {
+    if (p->cli->is_json) {
         title[0] = (char)tolower((unsigned char)title[0]);
         json_name(&p->json, title);
         json_open(&p->json, NULL, '{');
+    } else {
+        if (p->has_section)
+            buf_putc(p->out, '\n');
+        screen_text(p->out, title);
+        buf_putc(p->out, '\n');
     }
-    p->is_first = false;
+    p->has_section = true;
 }
 
-static void write_info(char *text, bool is_json, struct buf *out)
+static void write_info(const struct cli *cli, char *text, struct buf *out)
 {
-    struct status_printer p = {.is_json = is_json, .is_first = true, .out = out, .json = json_begin(out, false)};
+    struct status_printer p = {.cli = cli, .out = out};
     char *rest = NULL;
     screen_table_init(&p.table, 2, false);
     cluster_summary_init(&p.cluster);
-    if (is_json)
-        json_open(&p.json, NULL, '{');
+    if (cli->is_json)
+        p.json = json_line(out);
     for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest))
         if (line[0] == '#')
             begin_section(&p, line + 1 + strspn(line + 1, " "));
         else
             write_line(&p, line);
     end_section(&p);
-    if (is_json)
+    if (cli->is_json)
         json_line_end(&p.json);
     screen_table_fini(&p.table);
     cluster_summary_fini(&p.cluster);
@@ -97,18 +116,20 @@ static void write_info(char *text, bool is_json, struct buf *out)
 
 int cli_cmd_status(struct cli *cli, struct args *a)
 {
-    struct reply r;
+    const char *argv[2] = {"INFO"};
+    size_t n = 1;
+    struct reply info;
     struct buf out;
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
-    const char *const argv[] = {"INFO", a->n_operands > 0 ? a->operands[0] : NULL};
-    status = cli_request(cli, argv, a->n_operands > 0 ? 2 : 1, REPLY_TEXT, &r);
+    if (a->n_operands > 0)
+        argv[n++] = a->operands[0];
+    status = cli_request(cli, argv, n, REPLY_TEXT, &info);
     if (status != CLI_OK)
         return status;
     buf_init(&out, 0);
-    write_info(r.text, cli->is_json, &out);
-    status = cli_print(&out);
-    reply_fini(&r);
-    return status;
+    write_info(cli, info.text, &out);
+    reply_fini(&info);
+    return cli_print(&out);
 }

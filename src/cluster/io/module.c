@@ -205,6 +205,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     node_snapshot_init(n);
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
     read_own_addresses(n);
+    n->callbacks.nodes = cluster_nodes(n->cluster);
     *out = (struct cluster_module_outputs){
         .store = cluster_store(n->cluster),
         .name = n->name,

@@ -13,6 +13,17 @@
 
 /* ── the node list ── */
 
+/* Implements node_list.report. */
+static bool report_owner(const struct node_list *list, const struct owner *owner, struct node_report *out)
+{
+    const struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
+    const struct node *n = CONTAINER_OF((uintptr_t)owner, struct node, owner);
+    *out = (struct node_report){.address = node_has_session(n) ? n->address : NULL,
+                                .is_leader = n == leader_node(m),
+                                .n_instances = n->n_instances};
+    return node_is_listed(n);
+}
+
 /* Implements node_list.find. */
 static const struct owner *find_owner(const struct node_list *list, const char *name)
 {
@@ -48,7 +59,7 @@ void liveness_init(struct membership *m)
 {
     const struct owner *self = &m->self->owner;
     node_set_host(m->self, m->ctx->options.address);
-    m->node_list = (struct node_list){.self = self, .find = find_owner};
+    m->node_list = (struct node_list){.self = self, .find = find_owner, .report = report_owner};
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
 }
 

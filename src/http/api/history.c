@@ -43,15 +43,28 @@ enum http_outcome api_history(struct http_call *call)
 
 enum http_outcome api_queries(struct http_call *call)
 {
-    const char *name = http_param(call, "name"), *top = http_param(call, "top");
-    const struct querylog_request rq = {name != NULL ? name : "*", top != NULL, http_param(call, "cursor"),
-                                        &call->access, call->server->time->mono_ms};
+    const char *name = http_param(call, "name");
+    const char *top = http_param(call, "top");
+    const struct querylog_request request = {.name = name != NULL ? name : "*",
+                                             .is_top = top != NULL,
+                                             .cursor = http_param(call, "cursor"),
+                                             .client = &call->access,
+                                             .now_ms = call->server->time->mono_ms};
     struct json j;
     struct err e;
     if (top != NULL && top[0] != '\0')
         return http_fail(call, 400, "the top parameter takes no value");
-    int rc = api_begin(call, &j) ? querylog_poll(call->server->querylog, &rq, &j, &e) : 0;
-    if (rc == ERR_NOMEM)
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    struct writer w = writer_json(&j);
+    switch (querylog_poll(call->server->querylog, &request, &w, &e)) {
+    case 0:
+        return HTTP_RESPONDED;
+    case ERR_NOMEM:
         return http_fail(call, 503, "%s", e.text);
-    return rc == 0 ? HTTP_RESPONDED : http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
+    case ERR_NOPERM:
+        return http_fail(call, 403, "%s", e.text);
+    default:
+        return http_fail(call, 400, "%s", e.text);
+    }
 }

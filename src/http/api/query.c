@@ -81,17 +81,25 @@ static size_t run_query(struct http_call *call, struct query *q)
 /* Completes the open JSON object, or replaces the response with an error. */
 static enum http_outcome explain(struct http_call *call, const char *const notes[2], const char *name, struct json *j)
 {
+    const struct core_deps *deps = call->server->deps;
+    const struct explain_request request = {.registry = deps->registry,
+                                            .publisher = deps->publisher,
+                                            .changelog = deps->changelog,
+                                            .alerts = call->server->alert_events,
+                                            .client = &call->access,
+                                            .time = call->server->time};
+    struct writer w = writer_json(j);
     struct err e;
-    const struct core_deps *d = call->server->deps;
-    const struct explain_request rq = {d->registry,   d->publisher,      d->changelog, call->server->alert_events,
-                                       &call->access, call->server->time};
-    int rc = explain_name(&rq, name, notes, j, &e);
-    return rc == 0 ? HTTP_RESPONDED
-                   : http_fail(call,
-                               rc == ERR_NOPERM   ? 403
-                               : rc == ERR_BADARG ? 400
-                                                  : 500,
-                               "%s", e.text);
+    switch (explain_name(&request, name, notes, &w, &e)) {
+    case 0:
+        return HTTP_RESPONDED;
+    case ERR_NOPERM:
+        return http_fail(call, 403, "%s", e.text);
+    case ERR_BADARG:
+        return http_fail(call, 400, "%s", e.text);
+    default:
+        return http_fail(call, 500, "%s", e.text);
+    }
 }
 
 enum http_outcome api_explain(struct http_call *call)

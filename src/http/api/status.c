@@ -76,43 +76,50 @@ enum http_outcome api_alive(struct http_call *call)
     return http_fail(call, 200, "ok\n");
 }
 
+/* Returns NULL if the server is ready. */
+static const char *not_ready_reason(const struct http_app *app)
+{
+    return app->not_ready_reason != NULL ? app->not_ready_reason(app->arg) : NULL;
+}
+
 enum http_outcome api_ready(struct http_call *call)
 {
-    const struct http_app *app = &call->server->app;
-    const char *reason = app->not_ready_reason != NULL ? app->not_ready_reason(app->arg) : NULL;
-    return reason == NULL ? http_fail(call, 200, "ready\n") : http_fail(call, 503, "%s\n", reason);
+    const char *reason = not_ready_reason(&call->server->app);
+    if (reason != NULL)
+        return http_fail(call, 503, "%s\n", reason);
+    return http_fail(call, 200, "ready\n");
+}
+
+static void write_domains(struct writer *w, const struct publisher *p)
+{
+    const struct dns_name *domain;
+    char text[DNS_NAME_TEXT_MAX];
+    writer_open_array(w, "domains");
+    for (size_t i = 0; (domain = publish_domain_at(p, i)) != NULL; i++) {
+        dns_name_text(domain->wire, text);
+        text[strlen(text) - 1] = '\0'; /* remove the trailing dot */
+        writer_text(w, NULL, text);
+    }
+    writer_close_array(w);
 }
 
 enum http_outcome api_server(struct http_call *call)
 {
     const struct http_server *s = call->server;
-    const char *reason = s->app.not_ready_reason != NULL ? s->app.not_ready_reason(s->app.arg) : NULL;
-    const struct dns_name *domain;
-    char text[DNS_NAME_TEXT_MAX];
+    const struct render_context context = api_context(call);
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
-    json_open(&j, NULL, '{');
-    json_text(&j, "node", s->node);
-    json_text(&j, "version", s->version);
-    json_text(&j, "not_ready_reason", reason);
-    json_bool(&j, "tokens", s->tokens != NULL);
-    json_uint(&j, "time_us", s->time->wall_us);
-    json_open(&j, "domains", '[');
-    for (size_t i = 0; (domain = publish_domain_at(s->deps->publisher, i)) != NULL; i++) {
-        dns_name_text(domain->wire, text);
-        text[strlen(text) - 1] = '\0'; /* remove the trailing dot */
-        json_text(&j, NULL, text);
-    }
-    json_close(&j, ']');
-    json_open(&j, "nodes", '{');
-    for (const struct owner *o = s->nodes != NULL ? s->nodes->self : NULL; o != NULL; o = o->next)
-        if (o->is_listed)
-            json_text_named(&j, o->name, o->is_live ? "live" : o->is_down ? "down" : "disconnected");
-    json_close(&j, '}');
-    const struct render_context context = api_context(call);
     struct writer w = writer_json(&j);
+    writer_open_map(&w, NULL);
+    writer_text(&w, "node", s->node);
+    writer_text(&w, "version", s->version);
+    writer_text(&w, "not_ready_reason", not_ready_reason(&s->app));
+    writer_bool(&w, "tokens", s->tokens != NULL);
+    writer_number(&w, "time_us", s->time->wall_us);
+    write_domains(&w, context.publisher);
+    render_nodes(&w, "nodes", s->nodes);
     render_silences(&w, "silences", &context);
-    json_close(&j, '}');
+    writer_close_map(&w);
     return HTTP_RESPONDED;
 }

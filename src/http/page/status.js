@@ -21,13 +21,13 @@ function silence_line({service, remaining_ms, note}) {
 function draw() {
   if (!server) return
   setText($("node"), `${server.node}${server.not_ready_reason ? `: ${server.not_ready_reason}` : ""}`)
-  const nodes = Object.entries(server.nodes).sort()
-  const live = nodes.filter(([, state]) => state === "live").length
+  const nodes = [...server.nodes].sort((a, b) => a.name.localeCompare(b.name))
+  const live = nodes.filter(({state}) => state === "live").length
   $("cluster").hidden = nodes.length === 0 || Boolean(selected)
   $("cluster").replaceChildren(
     h("h2", {}, `Cluster: ${live} of ${plural(nodes.length, "node")} live`),
     h("p", {}, server.not_ready_reason ? `This node is not ready: ${server.not_ready_reason}` : ""),
-    h("ul", {}, ...nodes.map(([name, state]) =>
+    h("ul", {}, ...nodes.map(({name, state}) =>
       h("li", {class: "state", "data-state": state === "live" ? "passing" : "critical"}, `${name} ${state}`))))
   $("silences").replaceChildren(...server.silences.filter((s) => !selected || covers(s.service, selected)).map(silence_line))
 }

@@ -21,7 +21,8 @@ PUBLIC, ANY, READ, WRITE, ADMIN, NODES = (CLIENTS[i:] for i in (0, 2, 3, 4, 5, 6
 COMMANDS = [
     (PUBLIC, ["AUTH other-secret", "AUTH other other-secret", "HELLO 3 AUTH default other-secret", "QUIT", "RESET"]),
     (ANY, ["PING", "HELLO 3", "INFO", "HELP", "ECHO x", "CLIENT ID", "SELECT 0", "CONFIG GET save", "COMMAND", "LIST",
-           "LIST CONSISTENT", "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
+           "LIST CONSISTENT", "NODES",
+           "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "EXPLAIN pairoll", "OVERRIDE", "HOST 10.9.9.9"]),
     (READ, ["PICK payroll", "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",

@@ -97,7 +97,7 @@ def test_instances_outlive_their_node(cluster):
 
     wait_until(lambda: keeps_serving() and {f["owner"] or "self" for f in listed(c[1], "web")} == {"self", "n2"})
     stays(keeps_serving, 9, "the instances outlive their initial lease")
-    assert [n["live"] for n in nodes(c[1]) if n["name"] == "n0"] in ([], [0])
+    assert [n["state"] for n in nodes(c[1]) if n["name"] == "n0"] in ([], ["disconnected"], ["down"])
 
 
 def nodes(node):
@@ -223,7 +223,8 @@ def test_status_and_ls_cover_all_nodes(cluster):
     assert entry["owner"] == "n0" and entry["remaining_ms"] > 0
     status = wait_until(lambda: members(c[1]), what="the etcd members are listed")
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
-    assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
+    assert sorted((n["name"], n["state"], n["instances"]) for n in status["nodes"]) == \
+        [("n0", "live", 1), ("n1", "live", 0)]
     shown = c[1].cli("status", "cluster").stdout
     assert re.search(r"^n0 +127\.0\.0\.1:\d+ +live(, leader)? +1$", shown, re.M) and shown.count("live, leader") == 1, \
         shown

@@ -14,6 +14,7 @@ import pytest
 from http_client import ask
 from tools import Tool
 from upstream import ADDRESS, Upstream
+from listing import pairs
 from waiting import TIMEOUT_S, wait_until
 
 WEB = "web.service.local."
@@ -116,7 +117,7 @@ def test_rankings_fail_without_the_list_of_nodes():
             with listener.accept()[0] as connection:
                 assert b"HELLO" in connection.recv(4096)
                 connection.sendall(b"%1\r\n+rollcall_protocol\r\n:1\r\n")
-                assert b"INFO" in connection.recv(4096)
+                assert b"NODES" in connection.recv(4096)
                 connection.sendall(b"-ERR out of memory\r\n")
                 errors = process.communicate(timeout=TIMEOUT_S)[1]
     assert process.returncode == 1 and "out of memory" in errors
@@ -135,10 +136,10 @@ def test_scopes_limit_the_log(server, tmp_path):
 
 def test_a_slow_reader_loses_counted_entries(server):
     s = server()
-    cursor = json.loads(s.call("QUERIES", "*"))["cursor"]
+    cursor = pairs(s.call("QUERIES", "*"))["cursor"]
     sent = flood(s, until=lambda: counter(s, "dropped_reader"))
     wait_until(lambda: counter(s, "entries") + counter(s, "dropped_worker") == sent)
-    while (reply := json.loads(s.call("QUERIES", "*", "CURSOR", cursor)))["queries"]:
+    while (reply := pairs(s.call("QUERIES", "*", "CURSOR", cursor)))["queries"]:
         sent -= len(reply["queries"])
     assert reply["dropped"] == sent > 0
 

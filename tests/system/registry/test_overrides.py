@@ -7,7 +7,7 @@ from certificates import reload
 from cli_process import CliProcess
 from event_stream import EventStream
 from http_client import ask, register
-from listing import listed
+from listing import listed, pairs
 from ports import free_port
 from resp_client import RespClient
 from waiting import wait_until
@@ -81,7 +81,7 @@ def fill_for_balancing(s):
 def is_balanced(s):
     sizes = {len(s.ask(f"{name}.service.local")) for name in ("web", "blue.web")}
     assert sizes == {12} or max(sizes) <= 8
-    assert json.loads(s.call("EXPLAIN", "web"))["balanced"] == (sizes != {12})
+    assert pairs(s.call("EXPLAIN", "web"))["balanced"] == (sizes != {12})
     assert len(s.ask("all.web.service.local")) == 12
     return sizes != {12}
 

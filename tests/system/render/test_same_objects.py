@@ -8,6 +8,7 @@ import pytest
 
 from cli_process import CliProcess
 from event_stream import EventStream
+from listing import pairs
 from resp_client import RespClient
 from waiting import TIMEOUT_S, wait_until
 
@@ -75,19 +76,27 @@ def typed(value, clocks, key=None):
     """Makes types and the order of fields part of a comparison. Python would consider True equal to 1."""
     if isinstance(value, dict):
         return [(name, typed(item, clocks, name)) for name, item in value.items()]
-    if isinstance(value, list):
+    if isinstance(value, list) and key not in clocks:
         return "array", [typed(item, clocks) for item in value]
     return type(value).__name__, None if key in clocks else value
 
 
+class AnyOf:
+    def __init__(self, kind):
+        self.kind = kind
+
+    def __eq__(self, other):
+        return isinstance(other, self.kind)
+
+
 def as_resp2(value, clocks, key=None):
     """What a RESP2 client receives for a value: flat arrays for maps, and integers for booleans."""
+    if key in clocks and value is not None:
+        return AnyOf(type(value))
     if isinstance(value, dict):
         return [part for name, item in value.items() for part in (name, as_resp2(item, clocks, name))]
     if isinstance(value, list):
         return [as_resp2(item, clocks) for item in value]
-    if key in clocks and value is not None:
-        return pytest.approx(value, rel=0, abs=1e12)
     return int(value) if isinstance(value, bool) else value
 
 
@@ -152,3 +161,34 @@ def test_results_of_writes(s):
 
     assert typed(cli(s, "drain", "web", "rich"), {"safe_s"}) == over_http("PUT", "/v1/instances/web/plain?drain=yes")
     assert typed(cli(s, "deregister", "web", "rich"), ()) == over_http("DELETE", "/v1/instances/web/plain")
+
+
+@pytest.mark.parametrize("name", ["web", "cache", "wbe"])
+def test_explanations(s, name):
+    wait_until(lambda: any(i.get("resolved") for i in cli(s, "ls", "web")), what="localhost is resolved")
+    clocks = {"since_us", "text"}  # The sentence about an instance tells the age of its state.
+    assert_same(get(s, f"/v1/explain/{name}"), *(resp(s, v, "EXPLAIN", name) for v in (3, 2)), cli(s, "explain", name),
+                clocks)
+
+
+def test_queries(s):
+    with CliProcess(s, "queries", "--json", "--count", 1, "web") as reader:
+        def has_printed():
+            s.query(s.name("web"), "SRV")
+            return reader.lines()
+
+        [printed] = wait_until(has_printed, what="the client prints a query")
+    readers = [lambda cursor: get(s, f"/v1/queries?name=web&cursor={cursor}")["queries"],
+               lambda cursor: resp(s, 3, "QUERIES", "web", "CURSOR", cursor)["queries"],
+               lambda cursor: pairs(resp(s, 2, "QUERIES", "web", "CURSOR", cursor))["queries"]]
+    cursors = [get(s, "/v1/queries?name=web")["cursor"] for _ in readers]
+    s.query(s.name("web"), "SRV")
+    logged = [wait_until(lambda: read(cursor))[-1] for read, cursor in zip(readers, cursors)]
+    assert_same(*logged, json.loads(printed), clocks={"time_us", "port", "answer"})
+
+
+def test_nodes(cluster):
+    node = cluster(nodes=2)[0]
+    wait_until(lambda: any(n["leader"] for n in resp(node, 3, "NODES")), what="there is a leader")
+    assert_command(node, get(node, "/v1/server")["nodes"], ["NODES"],
+                   cli(node, "status", "cluster")["cluster"]["nodes"])

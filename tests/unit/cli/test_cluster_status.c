@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -31,20 +32,37 @@ static const char *render(const char *info, void (*write)(const struct cluster_s
     return output;
 }
 
+static struct reply nodes; /* the reply to NODES */
+
+static void as_text(const struct cluster_summary *f, struct buf *out)
+{
+    cluster_summary_write(f, &nodes, out);
+}
+
 static void as_json(const struct cluster_summary *f, struct buf *out)
 {
     struct json j = json_begin(out, false);
-    cluster_summary_json(f, &j);
+    cluster_summary_json(f, &nodes, &j);
+}
+
+static int read_all(void *text, void *to, size_t cap, struct err *e)
+{
+    return snprintf(to, cap, "%s", (const char *)text);
 }
 
 static void nodes_are_sorted_by_name(void **state)
 {
-    assert_string_equal(render("nodes:2\r\nnode0:name=b,address=10.0.0.2:5380,live=0,leader=0,self=0,instances=3\r\n"
-                               "node1:name=a,address=10.0.0.1:5380,live=1,leader=1,self=1,instances=12\r\n",
-                               cluster_summary_write),
-                        "\nNODE  ADDRESS        STATE         INSTANCES\n"
-                        "a     10.0.0.1:5380  live, leader  12\n"
-                        "b     10.0.0.2:5380  down          3\n");
+    char reply[] =
+        "*2\r\n%5\r\n+name\r\n+b\r\n+address\r\n_\r\n+state\r\n+down\r\n+leader\r\n#f\r\n+instances\r\n:3\r\n"
+        "%5\r\n+name\r\n+a\r\n+address\r\n+10.0.0.1:5380\r\n+state\r\n+live\r\n+leader\r\n#t\r\n"
+        "+instances\r\n:12\r\n";
+    struct reply_source source;
+    reply_source_init(&source, read_all, reply);
+    assert_int_equal(reply_read(&source, &nodes, NULL), 0);
+    assert_string_equal(render("nodes:2\r\n", as_text), "\nNODE  ADDRESS        STATE         INSTANCES\n"
+                                                        "a     10.0.0.1:5380  live, leader  12\n"
+                                                        "b                    down          3\n");
+    reply_fini(&nodes);
 }
 
 static void etcd_problems_produce_warnings(void **state)
@@ -63,12 +81,12 @@ static void etcd_problems_produce_warnings(void **state)
         text,
         "\"etcd 10.0.0.4:2379 is not responding (run `systemctl start etcd` on its host): tried twice, no answer\"]"));
     assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
-    assert_non_null(strstr(render(info, cluster_summary_write), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
+    assert_non_null(strstr(render(info, as_text), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
 }
 
 static void standalone_server_has_no_cluster_status(void **state)
 {
-    assert_string_equal(render("store:sqlite\r\nno colon\r\n", cluster_summary_write), "");
+    assert_string_equal(render("store:sqlite\r\nno colon\r\n", as_text), "");
 }
 
 int main(void)

@@ -55,11 +55,12 @@ static void readers_are_limited_and_expire(void **state)
     struct access_client client = {.is_local = true};
     struct buf out = {.limit = 0};
     struct json j = json_begin(&out, false);
+    struct writer w = writer_json(&j);
     struct err e;
     list_init(&q.readers);
     access_login(&client, NULL, NULL);
     for (uint64_t ms = 0; ms < 100; ms++)
-        assert_int_equal(querylog_poll(&q, &(struct querylog_request){"*", false, NULL, &client, ms}, &j, &e), 0);
+        assert_int_equal(querylog_poll(&q, &(struct querylog_request){"*", false, NULL, &client, ms}, &w, &e), 0);
     assert_int_equal(q.n_readers, QUERYLOG_READERS_MAX);
     querylog_expire(&q, QUERYLOG_IDLE_MS + 98);
     assert_int_equal(q.n_readers, 1);
@@ -74,11 +75,12 @@ static void summary_accepts_arbitrary_records(void **state)
     struct buf out = {.limit = 0};
     for (uint64_t i = 0; i < 20000; i++) {
         struct json j = json_begin(&out, false);
+        struct writer w = writer_json(&j);
         message[19] = (uint8_t)(i % 111); /* TYPE */
         message[27] = (uint8_t)(i % 35);  /* RDLENGTH */
         for (size_t k = 28; k < sizeof(message); k++)
             message[k] = (uint8_t)(hash_bytes(&k, sizeof(k), i) % (i % 2 == 0 ? 256 : 5));
-        message_summary(message, 28 + message[27], &j);
+        message_summary(message, 28 + message[27], &w);
         assert_non_null(strstr(buf_cstr(&out), "\"answer_count\":1"));
         buf_fini(&out);
     }

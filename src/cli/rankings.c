@@ -1,0 +1,136 @@
+/* Collects the rows of all replies, and merges them by sorting. */
+#include "cli/rankings.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+
+static const struct {
+    const char *field; /* of the reply */
+    const char *key;   /* the field of a row that identifies it */
+    const char *header;
+} kinds[RANKINGS_KINDS] = {
+    {"names", "name", "NAME"}, {"clients", "client", "CLIENT"}, {"nxdomains", "name", "NXDOMAIN"}};
+
+static void truncate_list(struct rankings_list *list, size_t n)
+{
+    for (; list->n > n; list->n--)
+        free(list->rows[list->n - 1].key);
+}
+
+void rankings_fini(struct rankings *r)
+{
+    for (size_t kind = 0; kind < RANKINGS_KINDS; kind++) {
+        truncate_list(&r->lists[kind], 0);
+        free(r->lists[kind].rows);
+    }
+}
+
+static int append_row(struct rankings_list *list, const char *key, int64_t count)
+{
+    struct rankings_row *rows = array_reserve(list->rows, sizeof(*rows), list->n, &list->cap, 128);
+    if (rows == NULL)
+        return ERR_NOMEM;
+    list->rows = rows;
+    char *copy = strdup(key);
+    if (copy == NULL)
+        return ERR_NOMEM;
+    rows[list->n++] = (struct rankings_row){.key = copy, .count = count};
+    return 0;
+}
+
+void rankings_add(struct rankings *r, const struct reply *reply)
+{
+    r->total += reply_field_number(reply, "total", 0);
+    r->dropped += reply_field_number(reply, "dropped", 0);
+    for (size_t kind = 0; kind < RANKINGS_KINDS; kind++) {
+        const struct reply *rows = reply_field_list(reply, kinds[kind].field);
+        for (size_t i = 0; i < rows->n; i++) {
+            const char *key = reply_field_text(&rows->items[i], kinds[kind].key, "");
+            if (append_row(&r->lists[kind], key, reply_field_number(&rows->items[i], "count", 0)) != 0)
+                r->failed = true;
+        }
+    }
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    const struct rankings_row *x = a, *y = b;
+    return strcmp(x->key, y->key);
+}
+
+/* Orders by descending count, and then by key. */
+static int compare_counts(const void *a, const void *b)
+{
+    const struct rankings_row *x = a, *y = b;
+    if (x->count == y->count)
+        return compare_keys(x, y);
+    return x->count > y->count ? -1 : 1;
+}
+
+/* Replaces each run of rows with the same key by one row with their sum. */
+static void merge_neighbors(struct rankings_list *list)
+{
+    size_t n_merged = 0;
+    for (size_t i = 0; i < list->n; i++) {
+        struct rankings_row row = list->rows[i];
+        if (n_merged > 0 && compare_keys(&list->rows[n_merged - 1], &row) == 0) {
+            list->rows[n_merged - 1].count += row.count;
+            free(row.key);
+        } else {
+            list->rows[n_merged++] = row;
+        }
+    }
+    list->n = n_merged;
+}
+
+void rankings_finish(struct rankings *r, size_t n_rows)
+{
+    for (size_t kind = 0; kind < RANKINGS_KINDS; kind++) {
+        struct rankings_list *list = &r->lists[kind];
+        if (list->n == 0)
+            continue;
+        qsort(list->rows, list->n, sizeof(*list->rows), compare_keys);
+        merge_neighbors(list);
+        qsort(list->rows, list->n, sizeof(*list->rows), compare_counts);
+        truncate_list(list, n_rows);
+    }
+}
+
+void rankings_write_text(const struct rankings *r, struct buf *out)
+{
+    buf_printf(out, "queries: %lld\n", (long long)r->total);
+    for (size_t kind = 0; kind < RANKINGS_KINDS; kind++) {
+        const struct rankings_list *list = &r->lists[kind];
+        buf_printf(out, "\n%10s  %s\n", "COUNT", kinds[kind].header);
+        for (size_t i = 0; i < list->n; i++) {
+            buf_printf(out, "%10lld  ", (long long)list->rows[i].count);
+            screen_text(out, list->rows[i].key);
+            buf_putc(out, '\n');
+        }
+    }
+    out->failed |= r->failed;
+}
+
+void rankings_write_json(const struct rankings *r, struct buf *out)
+{
+    struct json j = json_line(out);
+    json_int(&j, "total", r->total);
+    json_int(&j, "dropped", r->dropped);
+    for (size_t kind = 0; kind < RANKINGS_KINDS; kind++) {
+        const struct rankings_list *list = &r->lists[kind];
+        json_open(&j, kinds[kind].field, '[');
+        for (size_t i = 0; i < list->n; i++) {
+            json_open(&j, NULL, '{');
+            json_text(&j, kinds[kind].key, list->rows[i].key);
+            json_int(&j, "count", list->rows[i].count);
+            json_close(&j, '}');
+        }
+        json_close(&j, ']');
+    }
+    json_line_end(&j);
+    out->failed |= r->failed;
+}

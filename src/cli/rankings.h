@@ -1,0 +1,33 @@
+/* Sums the replies to QUERIES ... TOP from several nodes, for `rollcall queries --top`. Zero the struct before use. */
+#ifndef CLI_RANKINGS_H
+#define CLI_RANKINGS_H
+
+#include "base/buf.h"
+#include "cli/reply.h"
+
+#define RANKINGS_KINDS 3 /* names, clients and NXDOMAIN names */
+
+struct rankings_row {
+    char *key; /* owned; a name or a client's address */
+    int64_t count;
+};
+
+struct rankings_list {
+    struct rankings_row *rows;
+    size_t n, cap;
+};
+
+struct rankings {
+    int64_t total, dropped;
+    struct rankings_list lists[RANKINGS_KINDS];
+    bool failed; /* out of memory, so the output fails too */
+};
+
+void rankings_fini(struct rankings *r);
+void rankings_add(struct rankings *r, const struct reply *reply); /* ignores REPLY_NULL */
+/* Merges the rows with the same key, sorts them by count, and keeps the first `n_rows`. Call it before writing. */
+void rankings_finish(struct rankings *r, size_t n_rows);
+void rankings_write_text(const struct rankings *r, struct buf *out);
+void rankings_write_json(const struct rankings *r, struct buf *out); /* with the field names of the reply */
+
+#endif
