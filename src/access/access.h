@@ -65,9 +65,10 @@ bool access_allows(const struct access_client *c, enum access_right right, const
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
 
-/* Returns the author (spec/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
- * `given` comes from the request and may be NULL. It can only lower the privilege. Without access control, only a
- * local client counts as an admin here, because an open registry must not expose the rest of the host. */
+/* Returns the author (spec/author.h) to store with the client's registration, which is `given`, `out` or a constant.
+ * `given` comes from the request and may be NULL. It can only lower the privilege, and only an admin can name another
+ * token. Without access control, only a local client counts as an admin here, because an open registry must not expose
+ * the rest of the host. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
 /* Returns whether a token with the client's name registered the instance. All admins count as one author. */
 bool access_is_author(const struct access_client *c, const struct instance_spec *d);

@@ -349,16 +349,27 @@ bool access_allows(const struct access_client *c, enum access_right right, const
 
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
 {
-    if (c->token == &unrestricted && !c->is_local && (given == NULL || author_check(given, NULL) == 0))
-        return author_reach(given) == REACH_NETWORK ? given : AUTHOR_NO_TOKEN;
-    if (access_allows(c, RIGHT_ADMIN, NULL) || (given != NULL && author_check(given, NULL) != 0))
-        return given; /* spec_new reports an invalid one. */
-    _Static_assert(sizeof("remote:") + TOKEN_NAME_MAX <= AUTHOR_SIZE, "every token name fits");
-    strcpy(stpcpy(out, c->is_local && author_reach(given) >= REACH_LOOPBACK ? "local:" : "remote:"), access_name(c));
+    if (given == NULL)
+        given = AUTHOR_ADMIN; /* The client gets as much as it may. */
+    if (author_check(given, NULL) != 0)
+        return given; /* spec_new reports the error. */
+    enum probe_reach requested = author_reach(given);
+    if (c->token == &unrestricted && !c->is_local && requested > REACH_NETWORK)
+        return AUTHOR_NO_TOKEN;
+    if (access_allows(c, RIGHT_ADMIN, NULL))
+        return given;
+    const char *place = AUTHOR_REMOTE;
+    if (c->is_local && requested >= REACH_LOOPBACK)
+        place = AUTHOR_LOCAL;
+    _Static_assert(sizeof(AUTHOR_REMOTE) + TOKEN_NAME_MAX <= AUTHOR_SIZE, "every token name fits");
+    strcpy(stpcpy(out, place), access_name(c));
     return out;
 }
 
 bool access_is_author(const struct access_client *c, const struct instance_spec *d)
 {
-    return spec_token(d) != NULL ? strcmp(spec_token(d), access_name(c)) == 0 : access_allows(c, RIGHT_ADMIN, NULL);
+    const char *token = spec_token(d);
+    if (token == NULL)
+        return access_allows(c, RIGHT_ADMIN, NULL);
+    return strcmp(token, access_name(c)) == 0;
 }

@@ -288,7 +288,7 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
 int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out, struct err *e)
 {
     const struct form *form = &forms[s->form];
-    struct import_fields p = {.in = {.n_tags = 0}};
+    struct import_fields p = {.in = {.author = AUTHOR_ADMIN}}; /* The operator has chosen the source. */
     p.in.meta = p.meta;
     int rc = parse_key(s, kv, &p, out, e);
     if (rc != 0)

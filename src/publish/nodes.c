@@ -124,7 +124,7 @@ bool pub_place(const struct publisher *p, const char *service, const struct inst
     /* A local client that fails over is remote here, but its node continues to run the same probes. */
     if (node != NULL && strcmp(node, p->nodes->self->name) != 0 && in->bound != NULL && spec_is_bound(old->spec) &&
         author_reach(in->author) == REACH_NETWORK && spec_same_checks(old->spec, d))
-        in->author = attribute_text(old->spec, ATTRIBUTE_AUTHOR);
+        in->author = spec_author(old->spec);
     in->node = node != NULL ? node : p->nodes->self->name;
     in->client = is_own || in->bound != NULL ? NULL : in->client;
     return true;

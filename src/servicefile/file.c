@@ -89,6 +89,8 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     int rc = definition_input(d, def, &in);
     if (rc != 0)
         return rc;
+    if (in.author == NULL)
+        in.author = r->options->author;
     if (r->options->allows_leases && def->lease.text != NULL)
         in.lease_ms = (uint32_t)def->lease.ms;
     else if (r->options->allows_leases)

@@ -35,6 +35,7 @@ struct service_file_options {
     size_t size_max;            /* file size limit in bytes, or 0 for SERVICE_FILE_MAX */
     const char *address;        /* default instance address; if NULL, a missing address is an error */
     const char *address_option; /* name of the option that sets the default address, for error messages */
+    const char *author;         /* of the instances that name none; NULL leaves it to the server */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
     bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */

@@ -4,6 +4,8 @@ libspec_a_SOURCES = \
 	src/spec/address.h \
 	src/spec/attribute.c \
 	src/spec/attribute.h \
+	src/spec/author.c \
+	src/spec/author.h \
 	src/spec/check_spec.c \
 	src/spec/check_spec.h \
 	src/spec/check_tags.c \

@@ -226,28 +226,6 @@ const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[C
     return check_default_id(service_id, k, d->n_checks, buffer);
 }
 
-/* ── authors ── */
-
-int author_check(const char *author, struct err *e)
-{
-    int len = 0;
-    (void)sscanf(author, author[0] == 'l' ? "local:%*[^\n]%n" : "remote:%*[^\n]%n", &len);
-    if (len > 0 && len < AUTHOR_SIZE && author[len] == '\0')
-        return 0;
-    return err_set(e, ERR_BADARG, "invalid author \"%.64s\": expected local: or remote: and a token name", author);
-}
-
-enum probe_reach author_reach(const char *author)
-{
-    return author == NULL ? REACH_SERVERS : author[0] == 'l' ? REACH_LOOPBACK : REACH_NETWORK;
-}
-
-const char *spec_token(const struct instance_spec *d)
-{
-    const char *author = attribute_text(d, ATTRIBUTE_AUTHOR);
-    return author != NULL && strcmp(author, AUTHOR_NO_TOKEN) != 0 ? strchr(author, ':') + 1 : NULL;
-}
-
 /* ── comparison ── */
 
 static bool is_same_attribute(const struct instance_spec *a, const struct instance_spec *b, enum attribute_id id)
@@ -281,6 +259,8 @@ bool spec_same_checks(const struct instance_spec *a, const struct instance_spec 
 
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)
 {
+    if (a->is_by_admin != b->is_by_admin)
+        return false;
     if (!a->has_extra && !b->has_extra)
         return true;
     return is_same_attribute(a, b, ATTRIBUTE_AUTHOR);

@@ -131,6 +131,12 @@ static int parse_id(struct spec_head *h, const char *id, struct err *e)
     return 0;
 }
 
+/* Most instances have this author, so it is a flag of the spec and needs no string. */
+static bool is_admin_author(enum attribute_id id, const char *text)
+{
+    return id == ATTRIBUTE_AUTHOR && strcmp(text, AUTHOR_ADMIN) == 0;
+}
+
 /* Parses the numbers that every instance has, and measures the other single values for fill_extra. */
 static int parse_values(struct spec_head *h, const struct spec_input *in, struct err *e)
 {
@@ -145,6 +151,8 @@ static int parse_values(struct spec_head *h, const struct spec_input *in, struct
             if (rc == 0 && text != NULL)
                 rc = parse_number(text, a->keyword, a->min, a->max, &n, e);
             *(uint16_t *)(void *)(h->fixed.storage + a->member) = (uint16_t)n;
+        } else if (text != NULL && is_admin_author(id, text)) {
+            h->fixed.d.is_by_admin = true;
         } else if (text != NULL) {
             h->present |= 1U << id;
             h->value_bytes += strlen(text) + 1;

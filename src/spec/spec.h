@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "spec/address.h"
 #include "spec/attribute.h"
+#include "spec/author.h"
 #include "spec/check_spec.h"
 
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
@@ -93,6 +94,7 @@ struct instance_spec {
     uint16_t port, weight, priority; /* A port of 0 means that the instance has none. */
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
+    bool is_by_admin : 1; /* The author is AUTHOR_ADMIN. ATTRIBUTE_AUTHOR holds only the other authors. */
     uint8_t v4[4];
     uint8_t n_check_tags; /* How many of the n_tags come from a passing check with `tag=`. */
     uint16_t n_tags, n_meta, n_ports, n_checks;
@@ -175,6 +177,8 @@ char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHEC
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE]);
 /* Compares only the addresses or host name, and the port. */
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
+bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b);
+bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 /* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
 const struct spec_extra *spec_extra(const struct instance_spec *d);
 /* These format an address as "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com", and return
@@ -205,17 +209,6 @@ int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CH
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
 /* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
 bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
-
-/* The author of an instance is "remote:TOKEN" or "local:TOKEN", with the name of the token that registered it. It is
- * NULL for an administrator, a service file or an earlier version. It determines what the checks may probe. */
-enum probe_reach { REACH_NETWORK, REACH_LOOPBACK, REACH_SERVERS }; /* Each includes the previous ones. */
-#define AUTHOR_SIZE     80
-#define AUTHOR_NO_TOKEN "remote:-"                              /* a remote client of a server without access control */
-int author_check(const char *author, struct err *e) MUST_CHECK; /* Returns 0 or ERR_BADARG. */
-enum probe_reach author_reach(const char *author);
-const char *spec_token(const struct instance_spec *d); /* Returns the token name of the author, or NULL. */
-bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b);
-bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 
 /* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */
 char *decimal_put(char *out, uint16_t n);

@@ -20,6 +20,8 @@ static void write_escaped(struct buf *out, const char *s)
 void spec_text_write(const struct instance_spec *d, struct buf *out)
 {
     size_t start = out->len;
+    if (d->is_by_admin)
+        buf_puts(out, "author " AUTHOR_ADMIN);
     if (d->more == NULL)
         return;
     ATTRIBUTE_FOREACH (id) {

@@ -1,5 +1,6 @@
 /* The text format in which stores save the optional attributes of an instance (attribute.h):
  *
+ *     author admin
  *     tag blue
  *     meta path=/a=b
  *     port stats 9/udp

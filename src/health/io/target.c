@@ -62,7 +62,7 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
     if (is_configured(t, job))
         t->reach = REACH_SERVERS;
     else
-        t->reach = author_reach(attribute_text(job->spec, ATTRIBUTE_AUTHOR));
+        t->reach = author_reach(spec_author(job->spec));
 }
 
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port)

@@ -259,12 +259,12 @@ static bool is_inherited(const struct check_spec *c, const struct spec_input *in
 static int restrict_inherited_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
     const struct instance_spec *old = d->old->spec;
-    const char *old_author = attribute_text(old, ATTRIBUTE_AUTHOR);
+    const char *old_author = spec_author(old);
     for (size_t k = 0; k < old->n_checks; k++) {
         const struct check_spec *c = &old->more->checks[k];
         if (c->type == CHECK_TTL || !is_inherited(c, in))
             continue;
-        if (author_reach(old_author) < author_reach(in->author))
+        if (in->author == NULL || author_reach(old_author) < author_reach(in->author))
             in->author = old_author;
         if (!http_is_allowed(call, RIGHT_ADMIN, NULL) && moves_secrets(c, old, in))
             return err_set(

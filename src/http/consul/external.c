@@ -120,7 +120,7 @@ static const struct instance *find_trusted_sibling(const struct http_call *call,
 {
     struct http_ids *ids = call->server->ids;
     for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i))
-        if (spec_token(i->spec) == NULL || access_is_author(&call->access, i->spec))
+        if (i->spec->is_by_admin || access_is_author(&call->access, i->spec))
             return i;
     return NULL;
 }

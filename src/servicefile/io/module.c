@@ -102,6 +102,7 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
         .label = name,
         .limits = &spec_default_limits,
         .address = address,
+        .author = AUTHOR_ADMIN,
     };
     return service_file_parse(text, len, &o, out, warnings, e);
 }

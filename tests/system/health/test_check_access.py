@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import socket
+import sqlite3
 
 import pytest
 import redis
@@ -77,8 +78,9 @@ def test_only_an_admin_probes_our_listeners(server, access, t):
     assert len(call(s, ADMIN, "LIST", "web")) == 1
     for token in APP, ADMIN:
         assert SERVERS in probe(s, token, f"http://{t.endpoint}/302?to=http://{s.http}/healthz redirects=1")
+    assert SERVERS in rejection(s, APP, f"tcp://{s.http}", "AUTHOR", "admin")
     with pytest.raises(redis.ResponseError, match="invalid author"):
-        probe(s, APP, f"tcp://{s.http}", "AUTHOR", "admin")
+        probe(s, APP, f"tcp://{s.http}", "AUTHOR", "root")
 
 
 @pytest.mark.parametrize("app, admin", [(APP, ADMIN), (None, None)], ids=["tokens", "insecure"])
@@ -138,6 +140,25 @@ def test_privilege_survives_restart_restore_and_adoption(server, cluster, access
     for node in c:
         assert SERVERS in output(node, "app") and output(node, "ops") == "connected"
         node.stop()
+
+
+def test_instance_without_an_author_has_the_least_privilege(server, access, t):
+    check = {"TCP": t.endpoint, "Interval": "1h"}
+    service = {"name": "file", "address": "127.0.0.1", "port": 9, "check": check}
+    s = server(files={"file.json": json.dumps({"service": service})},
+               options={**access, **SQLITE, "registry.services_dir": "{folder}"})
+    for name in "intact", "edited":
+        assert register(s, name, ADMIN, Address="127.0.0.1", Check=check) == 200
+    s.stop()
+    with contextlib.closing(sqlite3.connect(s.path("db"))) as db, db:
+        db.execute("UPDATE instance SET attributes = replace(attributes, ?, '') WHERE service = 'edited'",
+                   ["author admin\n"])
+    s.start()
+    assert LOOPBACK in output(s, service="edited")
+    assert output(s, service="intact") == output(s, service="file") == "connected"
+    # An admin who keeps the check while changing the instance does not lend it more privilege.
+    assert register(s, "edited", ADMIN, Address="127.0.0.1", Tags=["new"]) == 400
+    assert register(s, "intact", ADMIN, Address="127.0.0.1", Tags=["new"]) == 200
 
 
 def test_merged_checks_gain_nothing(server, access, t):

@@ -51,6 +51,7 @@ static const char *parse_key(const char *form, const char *where, const char *ke
         (void)snprintf(out, sizeof(out), "%s%s", rc == ERR_NOTFOUND ? "no instance: " : "", e.text);
         return out;
     }
+    assert_string_equal(spec_author(i.spec), AUTHOR_ADMIN);
     char address[ADDRESS_TEXT_MAX];
     int at = snprintf(out, sizeof(out), "%s/%s %s %d w%d p%d", i.service, i.spec->id, spec_address(i.spec, address),
                       i.spec->port, i.spec->weight, i.spec->priority);

@@ -45,7 +45,8 @@ void fixture_init(struct probe_fixture *f, struct prober_options o)
     *f = (struct probe_fixture){.loop = ev_loop_new(0)};
     f->spec = calloc(1, sizeof(*f->spec) + sizeof("w1"));
     assert_non_null(f->spec);
-    *f->spec = (struct instance_spec){.refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}};
+    *f->spec = (struct instance_spec){
+        .refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}, .is_by_admin = true};
     strcpy(f->spec->id, "w1");
     static const struct guard guard;
     o.guard = &guard;

@@ -1,4 +1,5 @@
 unit_tests += \
+	tests/unit/spec/test_author \
 	tests/unit/spec/test_check_spec \
 	tests/unit/spec/test_spec \
 	tests/unit/spec/test_spec_text
