@@ -3,11 +3,13 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
 
 #include "access/access.h"
+#include "tests/lib/c/heap.h"
 
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
@@ -71,6 +73,10 @@ static void errors_name_the_line_but_no_secret(void **state)
         {"a 12345678 read=a,write=b\n", "f:1: expected a service name, or"},
         {"a 12345678 read=\n", "f:1: expected a service name, or"},
         {"a 12345678 read=*\nb 12345678 read=*\n", "f:2: duplicate token, already used by: \"a\""},
+        {"a write=web read=web\n", "f:1: a token must have 8 to 255"},
+        {"a 12345678 read=web,\n", "f:1: expected a service name, or"},
+        {"a 12345678 read=w?b\n", "f:1: expected a service name, or"},
+        {"a 12345678 read=* # x\nb - admin\nc - admin", "f:3: duplicate token, already used by: \"b\""},
         {"# nothing\n", "f: the token file contains no tokens"},
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -82,11 +88,102 @@ static void errors_name_the_line_but_no_secret(void **state)
     }
 }
 
+/* Returns `len` letters, which are valid until the next call. */
+static const char *letters(size_t len)
+{
+    static char text[300];
+    memset(text, 'a', len);
+    text[len] = '\0';
+    return text;
+}
+
+static void names_secrets_and_patterns_have_a_maximum_length(void **state)
+{
+    static const struct {
+        const char *before, *after;
+        size_t max;
+    } rows[] = {
+        {"", " 12345678 admin", TOKEN_NAME_MAX},
+        {"a ", " admin", 255},
+        {"a 12345678 read=", "", SERVICE_NAME_MAX},
+        {"a 12345678 read=", "*", SERVICE_NAME_MAX},
+    };
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        char line[400];
+        struct access_tokens *t;
+        snprintf(line, sizeof(line), "%s%s%s", rows[i].before, letters(rows[i].max), rows[i].after);
+        assert_int_equal(parse(line, &t, NULL), 0);
+        access_tokens_free(t);
+        snprintf(line, sizeof(line), "%s%s%s", rows[i].before, letters(rows[i].max + 1), rows[i].after);
+        assert_int_equal(parse(line, &t, NULL), ERR_BADARG);
+        assert_null(t);
+    }
+}
+
+static void only_the_pattern_for_all_services_matches_an_overlong_name(void **state)
+{
+    struct access_client c = {.is_http = false};
+    struct access_tokens *t;
+    assert_int_equal(parse("a 12345678 read=* write=a*", &t, NULL), 0);
+    access_login(&c, t, "12345678");
+    assert_true(access_allows(&c, RIGHT_WRITE, "a"));
+    assert_true(access_allows(&c, RIGHT_WRITE, letters(SERVICE_NAME_MAX)));
+    assert_false(access_allows(&c, RIGHT_WRITE, letters(SERVICE_NAME_MAX + 1)));
+    assert_true(access_allows(&c, RIGHT_READ, letters(SERVICE_NAME_MAX + 1)));
+    access_tokens_free(t);
+}
+
+static void errors_in_any_source_are_reported_despite_valid_others(void **state)
+{
+    static const struct {
+        struct access_sources from;
+        const char *error;
+    } rows[] = {
+        {{"f", "a 12345678 admin", 16, "secret", "reed=*"}, "[access] anonymous:1: expected read=SERVICES"},
+        {{"f", "a - admin", 9, "secret", "read=*"}, "f:1: duplicate token, already used by: \"anonymous\""},
+        {{"f", "# none", 6, "secret", "read=*"}, "f: the token file contains no tokens"},
+        {{"f", "a 12345678 admin\0#", 18, "secret", NULL}, "f: the token file contains a NUL byte"},
+    };
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct access_tokens *t;
+        struct err e = {.text = ""};
+        assert_int_equal(access_tokens_new(&rows[i].from, &t, &e), ERR_BADARG);
+        if (strncmp(e.text, rows[i].error, strlen(rows[i].error)) != 0)
+            fail_msg("row %zu: %s", i, e.text);
+    }
+}
+
+static void failed_allocation_is_an_error_and_leaks_nothing(void **state)
+{
+    static const char file[] = "ops rootroot admin\nci 12345678 read=* write=web,db\n";
+    const struct access_sources from = {"f", file, strlen(file), "secret", "read=web"};
+    long n_live = heap_live();
+    for (unsigned n = 0;; n++) {
+        struct access_tokens *t;
+        struct err e = {.text = ""};
+        heap_fail_at(n);
+        int rc = access_tokens_new(&from, &t, &e);
+        bool has_failed = heap_reset();
+        access_tokens_free(t);
+        assert_int_equal(heap_live(), n_live);
+        if (!has_failed) {
+            assert_int_equal(rc, 0);
+            return;
+        }
+        assert_int_equal(rc, ERR_NOMEM);
+        assert_int_equal(e.code, ERR_NOMEM);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(tokens_grant_their_rights),
         cmocka_unit_test(errors_name_the_line_but_no_secret),
+        cmocka_unit_test(names_secrets_and_patterns_have_a_maximum_length),
+        cmocka_unit_test(only_the_pattern_for_all_services_matches_an_overlong_name),
+        cmocka_unit_test(errors_in_any_source_are_reported_despite_valid_others),
+        cmocka_unit_test(failed_allocation_is_an_error_and_leaks_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
