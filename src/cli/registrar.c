@@ -58,7 +58,8 @@ static int parse(struct registrar *r, const char *path, const char *address)
                                               .ports = REQUEST_ARGS_MAX,
                                               .checks = REQUEST_ARGS_MAX,
                                               .meta_bytes = UINT32_MAX,
-                                              .is_stored = true}; /* One old check must not block a whole restore. */
+                                              .skips_targets =
+                                                  true}; /* The server rejects only the affected instance. */
     const struct service_file_options options = {.label = r->label,
                                                  .limits = &limits,
                                                  .size_max = FILE_MAX,

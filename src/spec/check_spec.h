@@ -84,7 +84,7 @@ size_t check_strings_size(const char *text);
 int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e) MUST_CHECK;
 
 /* Returns ERR_BADARG for a target that no probe could reach, such as 10.0.0.256, or for a redacted check. This is not
- * part of parsing, because earlier versions stored such checks. */
+ * part of parsing, because clients parse the redacted checks of a listing. */
 int check_verify_target(const struct check_spec *s, bool has_instance_port, struct err *e) MUST_CHECK;
 
 /* Parses a spec into one block, which the caller frees, and verifies its host. May also return ERR_NOMEM. */

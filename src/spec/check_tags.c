@@ -90,8 +90,8 @@ bool spec_has_health_check(const struct instance_spec *d, const struct check_spe
 /* `attributes` is the text form of `d`, which is parsed in place. */
 static int copy_spec(const struct instance_spec *d, char *attributes, const char *tags, struct instance_spec **out)
 {
-    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
-                                                 UINT16_MAX, UINT32_MAX, .is_stored = true};
+    static const struct spec_limits unlimited = {
+        .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
     char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
     struct attribute_item weight, priority;
     struct spec_text text = {0};

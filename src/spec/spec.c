@@ -561,7 +561,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
         rc = fill_checks(&f, e);
     if (rc == 0)
         rc = spec_verify_tag_checks(f.d, e);
-    for (size_t i = 0; rc == 0 && !limits->is_stored && i < in->n_checks; i++)
+    for (size_t i = 0; rc == 0 && !limits->skips_targets && i < in->n_checks; i++)
         rc = check_verify_target(&f.checks[i], f.d->port != 0, e);
     if (rc == 0 && f.extra != NULL)
         rc = fill_extra(&f, e);

@@ -137,7 +137,7 @@ struct spec_input {
 struct spec_limits {
     uint16_t tags, meta, ports, checks; /* Maximum number of items of each kind. */
     uint32_t meta_bytes;                /* Maximum total size of all metadata pairs. */
-    bool is_stored;                     /* The instance was accepted earlier, so check_verify_target does not apply. */
+    bool skips_targets; /* Omits check_verify_target, for a client that reads checks which may be redacted. */
 };
 
 /* The limits for new instances, whatever interface they arrive on. rollcall-protocol(7) documents them. */

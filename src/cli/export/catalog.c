@@ -31,7 +31,7 @@ struct catalog_scratch {
 };
 
 static const struct spec_limits no_limits = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
-                                             UINT16_MAX, UINT32_MAX, .is_stored = true};
+                                             UINT16_MAX, UINT32_MAX, .skips_targets = true};
 
 static const char *text_of(const struct reply *r)
 {

@@ -15,7 +15,7 @@
 /* The highest configurable limits. Local limits do not apply, because another node has already accepted the
  * instance. */
 static const struct spec_limits limits = {
-    .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024, .is_stored = true};
+    .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
 
 /* The fields before the empty line. */
 struct record_header {

@@ -15,8 +15,6 @@
  * health changes are retried after RETRY_MS. */
 #include "registry/cluster/proxy.h"
 
-#include <string.h>
-
 #include "registry/change.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
@@ -81,14 +79,6 @@ static bool needs_sync(const struct op *op)
     return !entry_is_registered(e) || is_repeated_drain;
 }
 
-/* Recognizes a host-bound Consul registration from the backup of a standalone server, which records no node. */
-static bool is_bound_by_address(const struct instance *i)
-{
-    char address[ADDRESS_TEXT_MAX];
-    return attribute_count(i->spec, ATTRIBUTE_NODE) == 0 && spec_probes_loopback(i->spec, NULL, true) &&
-           strcmp(spec_target(i->spec, NULL, address), i->owner->host) == 0 && !host_is_loopback(address);
-}
-
 /* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. This node takes over an instance that can move. A
  * host-bound one keeps its owner, and becomes critical if that node is down. */
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -98,8 +88,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
         return 0;
     }
-    bool is_bound = spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub);
-    if (op->cause == OP_ADOPT && !is_bound)
+    if (op->cause == OP_ADOPT && !spec_is_bound(e->pub.spec))
         return put_rewrite(r, op, now_ms, out);
     enum instance_state state = instance_own_state(&e->pub);
     bool must_fail = e->pub.owner->is_down && state < STATE_CRITICAL;

@@ -95,8 +95,8 @@ static int read_attributes(struct loader *l, struct spec_input *in, struct err *
 static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
 {
     /* Apply no limits, so that stored instances survive when the configured limits are lowered. */
-    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
-                                                 UINT16_MAX, UINT32_MAX, .is_stored = true};
+    static const struct spec_limits unlimited = {
+        .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
     sqlite3_stmt *row = l->row;
     int64_t lease_ms = sqlite3_column_int64(row, INSTANCE_LEASE_MS);
     if (lease_ms < 0 || lease_ms > UINT32_MAX)

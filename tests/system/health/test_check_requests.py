@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import json
 import socket
-import sqlite3
 import subprocess
 
 import pytest
@@ -125,16 +124,12 @@ def test_invalid_target_is_rejected(s):
         start_native(s, f"tls://[::ffff:127.0.0.1] sni={name}")
 
 
-def test_stored_invalid_target_still_loads(server):
-    s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/db"}), server()
-    bad, good = start_native(s, "tcp://[::1]"), start_native(s, "tcp://")
-    s.stop()
-    with contextlib.closing(sqlite3.connect(s.path("db"))) as db, db:
-        db.execute("UPDATE instance SET more = replace(more, '[::1]', '[1:2]')")
-    s.start()
-    assert result(s, bad)[0] == "critical"
-    s.cli("backup", s.path("backup.json"))
-    assert "[1:2]" in other.cli("restore", s.path("backup.json"), check=False).stderr
+def test_invalid_target_does_not_block_a_restore(server):
+    s, other = server(), server()
+    start_native(s, "tcp://[::1]")
+    good = start_native(s, "tcp://")
+    backup = s.cli("backup", "-").stdout.replace("[::1]", "[1:2]")
+    assert "[1:2]" in other.cli("restore", "-", stdin=backup, check=False).stderr
     assert instance(other, "web", good)
 
 

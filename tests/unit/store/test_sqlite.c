@@ -374,6 +374,7 @@ static void test_invalid_rows_are_rejected(void **state)
         {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
         {"UPDATE instance SET lease_ms = 1000, attributes = 'tag'", "tag, meta, port, check, author, region, addr"},
         {"UPDATE instance SET attributes = 'check nonsense'", "nonsense"},
+        {"UPDATE instance SET attributes = 'check tcp://[1:2]'", "expected a host name"},
         {"UPDATE instance SET attributes = NULL, id = 'a b'", "\"a b\""},
         {"INSERT INTO setting VALUES (1, 'overrid', 'k', x'')", "setting \"k\" of \"overrid\": unknown kind"},
     };
