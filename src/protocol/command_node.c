@@ -54,6 +54,7 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     if (!command_number(&a[6], &q.serial) || !command_number(&a[7], &q.value))
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
     q.status = (uint8_t)check_status_parse(a[8].text);
+    q.is_fast_failure = failure_kind_parse(a[9].text, &q.failure);
     call->server->cluster->receive(call->server->cluster->arg, &q);
     resp_int(&call->reply, 0);
     return COMMAND_REPLIED;

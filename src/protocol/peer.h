@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "registry/check.h"
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
@@ -41,8 +42,11 @@ struct proxy_request {
     const char *check; /* the check that the REPORT selects, or NULL */
     enum peer_kind kind;
     const char *from; /* the node that sends a health message */
-    /* In a result, `serial` is 0, or 1 + the enum failure_kind if it applies only under instance_may_fail_fast. */
-    uint64_t serial, value;
+    uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
+    uint64_t value;   /* see enum peer_kind */
+    /* For PEER_STATE and PEER_STAND_IN: the status applies only while instance_may_fail_fast allows this `failure`. */
+    bool is_fast_failure;
+    enum failure_kind failure;
     const char *actor; /* the client that sent the request (ACTOR_MAX), or NULL */
 };
 

@@ -56,6 +56,10 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
     }
     if (is_health || is_report)
         resp_text(&w, check_status_name(q->status));
+    if (is_health && q->is_fast_failure)
+        resp_text(&w, failure_kind_name(q->failure));
+    else if (is_health)
+        resp_text(&w, "none");
     if (is_report && q->note != NULL)
         resp_text(&w, q->note);
     if (is_report && q->check != NULL) {

@@ -3,7 +3,7 @@
  *     NODE 1 a TOKEN-OF-THE-RECEIVER        ► TOKEN-OF-A        mutual authentication with tokens stored in etcd
  *     PEER 7 RENEW web 10-0-0-5-80          ► [7, 30]           the lease duration in seconds
  *     PEER 8 REPORT web a PASSING "42 ms"   ► [8, -MOVED ...]
- *     PEER 9 STATE web a FROM SERIAL VALUE critical ► [9, 0]    a health message
+ *     PEER 9 STATE web a FROM SERIAL VALUE critical timeout ► [9, 0]    a health message
  *
  * Replies to PEER carry the request number and may arrive in any order, so a request that waits for a store write does
  * not block the others. Performs no I/O. */
@@ -20,7 +20,7 @@
 #define PEER_PROTOCOL_VERSION "1"
 
 #define PROXY_NUMBER_MAX 0xffffffU
-#define HEALTH_ARGC      9 /* The number of words in a health message. */
+#define HEALTH_ARGC      10 /* The number of words in a health message. */
 
 extern const char *const peer_kind_names[PEER_KINDS];
 

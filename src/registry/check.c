@@ -208,6 +208,24 @@ enum failure_kind check_failure_kind(const char *output)
     return FAILURE_ERROR;
 }
 
+const char *failure_kind_name(enum failure_kind kind)
+{
+    static const char *const names[] = {"error", "refused", "timeout"};
+    must((size_t)kind < sizeof(names) / sizeof(names[0]));
+    return names[kind];
+}
+
+bool failure_kind_parse(const char *name, enum failure_kind *out)
+{
+    for (enum failure_kind kind = FAILURE_ERROR; kind <= FAILURE_TIMEOUT; kind++) {
+        if (strcmp(name, failure_kind_name(kind)) == 0) {
+            *out = kind;
+            return true;
+        }
+    }
+    return false;
+}
+
 const char *check_status_name(enum check_status s)
 {
     static const char *const names[] = {"none", "passing", "warning", "critical"};

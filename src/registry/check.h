@@ -69,6 +69,11 @@ bool check_is_reachable_again(const char *previous_output, const char *output);
 /* Classifies a failed probe by its output, which may be NULL. */
 enum failure_kind check_failure_kind(const char *output);
 
+/* Returns "error", "refused" or "timeout". */
+const char *failure_kind_name(enum failure_kind kind);
+/* The inverse of failure_kind_name. Returns false for any other name. */
+bool failure_kind_parse(const char *name, enum failure_kind *out);
+
 /* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);
 /* The inverse of check_status_name. Returns CHECK_NONE for NULL or an unknown name. */

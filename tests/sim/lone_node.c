@@ -85,9 +85,10 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
         break;
     case PEER_STATE:
     case PEER_STAND_IN:
-        trace(&n->trace, TOPIC_SEND, "%s: %s %s/%s %s at %s, serial %" PRIu64, to->node,
+        trace(&n->trace, TOPIC_SEND, "%s: %s %s/%s %s at %s, fast failure %s", to->node,
               q->kind == PEER_STATE ? "state" : "stand-in", q->service, q->id, status,
-              lone_node_format_revision(n, q->value, text), q->serial);
+              lone_node_format_revision(n, q->value, text),
+              q->is_fast_failure ? failure_kind_name(q->failure) : "none");
         break;
     case PEER_BEHIND:
     case PEER_AHEAD:

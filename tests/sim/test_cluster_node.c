@@ -750,6 +750,7 @@ static void run_from(void)
     } else {
         q.status = (uint8_t)check_status_parse(words[4]);
         q.value = lone_node_parse_revision(&node, words[5]);
+        q.is_fast_failure = failure_kind_parse(words[6], &q.failure);
     }
     if (strchr(words[3], '/') != NULL) {
         q.service = names.service;
@@ -882,7 +883,8 @@ static const struct script_command {
 
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
     {"result", run_result, true}, /* result ID|* STATUS [OUTPUT]: ends the running probes */
-    /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS | state|stand-in PATH STATUS REVISION |
+    /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
+     *           state|stand-in PATH STATUS REVISION [error|refused|timeout] |
      *           behind|ahead REVISION | failed NODE [silent] | ping; all with [serial= times=] */
     {"from", run_from, true},
 

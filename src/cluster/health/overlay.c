@@ -155,8 +155,8 @@ static void record(struct overlay *o, const struct proxy_request *q)
         return;
     r->revision = q->value;
     r->status = q->status;
-    r->is_fast_failure = q->serial != 0;
-    r->kind = (enum failure_kind)(q->serial - 1);
+    r->is_fast_failure = q->is_fast_failure;
+    r->kind = q->failure;
     r->is_from_stand_in = q->kind == PEER_STAND_IN;
     r->received_ms = o->ctx->now_ms;
     (void)context_due_in(o->ctx, SCAN_MS);
@@ -341,9 +341,7 @@ static struct proxy_request result_message(const struct overlay *o, struct insta
         q.status = CHECK_WARNING;
     else
         q.status = CHECK_CRITICAL;
-    enum failure_kind kind;
-    if (instance_has_failed_fast(i, o->deps.time->now_ms, &kind))
-        q.serial = 1 + (uint64_t)kind;
+    q.is_fast_failure = instance_has_failed_fast(i, o->deps.time->now_ms, &q.failure);
     return q;
 }
 
