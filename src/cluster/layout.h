@@ -2,8 +2,8 @@
 #ifndef CLUSTER_LAYOUT_H
 #define CLUSTER_LAYOUT_H
 
-/* The version of this layout and of all values, stored as the field `format` of the key `epoch`. Raise it for any change
- * that a node with the previous version would misread. No version may move or rename that field. */
+/* The version of this layout and of all values, stored as the field `format` of the key `epoch`. Raise it for any
+ * change that a node with the previous version would misread. No version may move or rename that field. */
 #define ETCD_FORMAT 1
 
 #define KEY_MAX 512 /* Buffer size that fits any etcd key written by rollcall. */

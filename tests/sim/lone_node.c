@@ -1,5 +1,6 @@
 #include "tests/sim/lone_node.h"
 
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -150,14 +151,14 @@ static void on_probe(void *arg, const struct probe_job *job)
     (void)snprintf(p->id, sizeof(p->id), "%s", job->id);
 }
 
-size_t lone_node_end_probes(struct lone_node *n, const char *id, enum check_status status, const char *output)
+size_t lone_node_end_probes(struct lone_node *n, const char *pattern, enum check_status status, const char *output)
 {
     size_t n_running = n->n_probes;
     n->n_probes = 0;
     heap_resume();
     for (size_t i = 0; i < n_running; i++) {
         const struct running_probe p = n->probes[i];
-        if (strcmp(id, "*") == 0 || strcmp(id, p.id) == 0)
+        if (fnmatch(pattern, p.id, 0) == 0)
             core_probe_done(n->core, p.probe, status, output, &n->time);
         else
             n->probes[n->n_probes++] = p;
@@ -468,9 +469,7 @@ int lone_node_start(struct lone_node *n, bool has_registry, struct err *e)
                                       .log_arg = n,
                                       .kv_changed = on_kv_changed,
                                       .kv_arg = n};
-    heap_resume();
     int rc = cluster_new(&n->options, &deps, &n->cluster, e);
-    heap_suspend();
     if (rc != 0)
         return rc;
     if (has_registry)

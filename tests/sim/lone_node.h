@@ -91,9 +91,9 @@ void lone_node_end(struct lone_node *n);
 void lone_node_run(struct lone_node *n, uint64_t until_ms); /* Runs all that is due up to that time. */
 
 struct peer_behaviour *lone_node_set_peer(struct lone_node *n, const char *name); /* Returns a zeroed entry. */
-/* Ends the running probes of the instance `id`, or all for "*". Returns their number. A probe runs until this call, so
+/* Ends the running probes whose instance IDs match `pattern`. Returns their number. A probe runs until this call, so
  * that the times in a transcript do not depend on the scheduler. */
-size_t lone_node_end_probes(struct lone_node *n, const char *id, enum check_status status, const char *output);
+size_t lone_node_end_probes(struct lone_node *n, const char *pattern, enum check_status status, const char *output);
 struct known_record lone_node_record(const struct lone_node *n, const char *path);
 /* Public revisions are written as "ETCD-REVISION.POSITION". */
 const char *lone_node_format_revision(const struct lone_node *n, uint64_t revision, char out[LONE_NAME_SIZE]);

@@ -231,6 +231,14 @@ void scripted_etcd_commit(struct scripted_etcd *e, const struct etcd_op *ops, si
     arena_fini(&arena);
 }
 
+static enum call_mode mode_of(const struct scripted_etcd *e, const struct call *c)
+{
+    const struct call_rule *rule = &e->rules[c->kind];
+    if (rule->key != NULL && strcmp(c->range.key + strlen(SCRIPTED_PREFIX), rule->key) != 0)
+        return CALL_OK;
+    return rule->mode;
+}
+
 static void fail(struct call *c, int code)
 {
     c->code = code;
@@ -253,7 +261,7 @@ static void execute(struct scripted_etcd *e, struct call *c)
     const struct etcd_author by = author(e);
     struct etcd_store_lease *lease = etcd_store_lease(&e->store, c->number);
     c->is_executed = true;
-    if (e->rules[c->kind].mode == CALL_FAILS) {
+    if (mode_of(e, c) == CALL_FAILS) {
         fail(c, e->rules[c->kind].code);
     } else if (c->kind == TOPIC_READ || c->kind == TOPIC_RANGE) {
         c->code = etcd_store_range(&e->store, &c->range, e->store.revision, &c->arena, &c->range_result, &c->reason);
@@ -282,7 +290,7 @@ static void free_call(struct call *c)
 
 static bool has_response(const struct scripted_etcd *e, const struct call *c)
 {
-    return c->is_executed && e->rules[c->kind].mode != CALL_DELAYED;
+    return c->is_executed && mode_of(e, c) != CALL_DELAYED;
 }
 
 /* Returns the first call that has a response or has timed out, or NULL. */
@@ -302,7 +310,7 @@ static bool has_events(const struct scripted_etcd *e)
 bool scripted_etcd_prepare(struct scripted_etcd *e)
 {
     LIST_FOR_EACH_SAFE (struct call, c, &e->calls, link) {
-        if (!c->is_executed && e->rules[c->kind].mode != CALL_HELD)
+        if (!c->is_executed && mode_of(e, c) != CALL_HELD)
             execute(e, c);
         if (c->is_executed && c->is_answered)
             free_call(c);

@@ -30,6 +30,7 @@ struct scripted_etcd {
     struct call_rule {
         enum call_mode mode;
         int code;
+        const char *key; /* If not NULL, the rule applies only to a range that starts at this key. */
     } rules[N_CALL_TOPICS];
     enum event_mode event_mode;
     bool refuses_watch; /* As if the client were out of memory. */

@@ -75,7 +75,8 @@ static int parse_code(const char *name)
         const char *name;
         int code;
     } codes[] = {{"unavailable", ERR_UNAVAILABLE}, {"full", ERR_LIMIT},      {"denied", ERR_NOAUTH},
-                 {"compacted", ERR_NOTFOUND},      {"too-large", ERR_NOMEM}, {"nolease", ERR_NOLEASE}};
+                 {"compacted", ERR_NOTFOUND},      {"too-large", ERR_NOMEM}, {"nolease", ERR_NOLEASE},
+                 {"invalid", ERR_BADARG}};
     for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++)
         if (strcmp(name, codes[i].name) == 0)
             return codes[i].code;
@@ -157,7 +158,11 @@ static void run_start(void)
     o->imbalance = (uint32_t)number_option("imbalance", 100);
     if (option("check", NULL) != NULL)
         must(check_spec_new(option("check", NULL), &node.default_check, NULL) == 0);
-    if (lone_node_start(&node, is_word(1, "registry"), &e) != 0)
+    if (is_word(1, "only"))
+        heap_resume();
+    int rc = lone_node_start(&node, is_word(1, "registry"), &e);
+    heap_suspend();
+    if (rc != 0)
         RESULT("%s", e.text);
     if (node.cluster != NULL && is_word(1, "only")) {
         RESULT("ok");
@@ -301,7 +306,7 @@ static void run_nodes(void)
 {
     const struct node_list *list = cluster_nodes(node.cluster);
     struct cluster_node n;
-    must(list->find(list, "nobody") == NULL && cluster_token_of(node.cluster, "nobody") == NULL);
+    must(list->find(list, "unknown") == NULL && cluster_token_of(node.cluster, "unknown") == NULL);
     for (const void *at = NULL; cluster_node_next(node.cluster, &at, &n);) {
         struct buf text = {0};
         buf_printf(&text, " %s", n.name);
@@ -345,16 +350,17 @@ static void run_token(void)
 
 static void run_etcd(void)
 {
-    struct call_rule rule = {CALL_OK, 0};
+    struct call_rule rule = {.mode = CALL_OK};
     if (is_word(1, "holds"))
         rule.mode = CALL_HELD;
     else if (is_word(1, "delays"))
         rule.mode = CALL_DELAYED;
     else if (!is_word(1, "serves"))
-        rule = (struct call_rule){CALL_FAILS, parse_code(words[1])};
+        rule = (struct call_rule){.mode = CALL_FAILS, .code = parse_code(words[1])};
+    rule.key = option("key", NULL);
     for (enum topic kind = 0; kind < N_CALL_TOPICS && is_word(2, ""); kind++)
         node.etcd.rules[kind] = rule;
-    for (size_t i = 2; !is_word(i, ""); i++)
+    for (size_t i = 2; !is_word(i, "") && strchr(words[i], '=') == NULL; i++)
         node.etcd.rules[topic_parse(words[i])] = rule;
 }
 
@@ -853,7 +859,7 @@ static const struct script_command {
     {"stalled", run_stalled, false}, /* stalled SECONDS: whether the latest iteration may still acknowledge then */
     {"token", run_token, false},     /* token NODE: whether this node accepts the token of that one */
 
-    {"etcd", run_etcd, false},   /* etcd serves | holds | delays | ERROR [CALL...]: see enum call_mode */
+    {"etcd", run_etcd, false},   /* etcd serves | holds | delays | ERROR [CALL...] [key=]: see struct call_rule */
     {"watch", run_watch, false}, /* watch delivers | holds | drops | repeats REVISION | ends ERROR | refused [ERROR] */
     {"begin", run_begin, false}, /* begin ... commit: the writes of other clients in between are one transaction */
     {"commit", run_commit, false},
@@ -882,7 +888,7 @@ static const struct script_command {
     {"kv-callback", run_kv_callback, false}, /* kv-callback fails | works */
 
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
-    {"result", run_result, true}, /* result ID|* STATUS [OUTPUT]: ends the running probes */
+    {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
      *           state|stand-in PATH STATUS REVISION [error|refused|timeout] |
      *           behind|ahead REVISION | failed NODE [silent] | ping; all with [serial= times=] */

@@ -1,4 +1,4 @@
-/* Confirmation of failed probes by other nodes, for both sides: the owner of the instance, and the peer that it asks. */
+/* Confirmation of failed probes by other nodes, for the owner of the instance and for the peers that it asks. */
 #ifndef CLUSTER_HEALTH_CONFIRM_H
 #define CLUSTER_HEALTH_CONFIRM_H
 

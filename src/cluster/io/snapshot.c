@@ -1,4 +1,4 @@
-/* Keeps a snapshot of the instances and settings on disk, which the node serves if it restarts while etcd is unreachable.
+/* Keeps a snapshot of the instances and settings on disk, which the node serves if it restarts during an etcd outage.
  *
  * The control thread collects references to the immutable specs, SLICE per iteration, and a thread writes them. A slow,
  * full or read-only disk therefore delays nothing but the snapshot. The interval between saves grows with the registry,

@@ -370,7 +370,7 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
 
 /* ── resync ── */
 
-/* Applies an instance or setting key that a resync has read, unless the registry already has it with the right owner. */
+/* Applies an instance or setting key that a resync has read, unless the registry has it with the right owner. */
 static int resync_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
 {
     struct transaction txn = {.revision = kv->mod_revision};

@@ -146,7 +146,7 @@ static struct key_owner *owner_to_write(struct cluster_store *s, const struct st
     return s->keys.self;
 }
 
-/* Allocates a write of `op` to `path` below `directory`. A NULL value deletes the key. Returns NULL if out of memory. */
+/* Allocates a write of `op` to `path` below `directory`. A NULL value deletes the key. NULL if out of memory. */
 static struct write *write_new(struct cluster_store *s, const struct store_op *op, const char *directory,
                                const char *path, const char *value, size_t value_len)
 {

@@ -119,11 +119,11 @@ static void graceful_leave_flushes_kv_writes(void **state)
     (void)state;
     host_join(&a, &fixture, "a");
     host_join(&b, &fixture, "b");
-    assert_int_equal(host_set_kv(&a, "mail/1", "told"), 0);
+    assert_int_equal(host_set_kv(&a, "mail/1", "sent"), 0);
     cluster_leave(a.cluster, on_left, &has_left);
     cluster_fixture_run(&fixture, 20);
     assert_true(has_left);
-    assert_string_equal(host_stored_kv(&b), "mail/1=told");
+    assert_string_equal(host_stored_kv(&b), "mail/1=sent");
     host_kill(&a);
     host_kill(&b);
 }

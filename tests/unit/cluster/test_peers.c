@@ -309,13 +309,13 @@ static void unknown_request_ids_are_ignored(void **state)
 static void unauthenticated_peer_is_rejected(void **state)
 {
     static const char *const handshakes[] = {"$32\r\n" PEER_TOKEN "\r\n",
-                                             "-NOAUTH who?\r\n",
+                                             "-NOAUTH invalid token\r\n",
                                              "+OK\r\n",
                                              "*2\r\n:0\r\n:30\r\n",
                                              HANDSHAKE_REPLY HANDSHAKE_REPLY,
                                              "-BADARG unknown peer protocol version \"1\"\r\n"};
     static const char *const reasons[] = {"did not return this node's",
-                                          "rejected the handshake: who?",
+                                          "rejected the handshake: invalid token",
                                           "malformed reply",
                                           "did not return this node's",
                                           "second handshake reply",

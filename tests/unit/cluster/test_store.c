@@ -168,10 +168,10 @@ static void invalid_values_count_as_deleted(void **state)
     host_put(&a, "web", "x", "10.0.0.1");
     cluster_fixture_run(&fixture, 100);
     put_directly("/t/instances/web/x", "hello");
-    put_directly("/t/instances/web/y", "owner nobody");
+    put_directly("/t/instances/web/y", "owner unknown");
     put_directly("/t/instances/web", "no instance");
-    put_directly("/t/instances/Web/z", "no name of ours");
-    put_directly(long_key, "no name of anybody's");
+    put_directly("/t/instances/Web/z", "a name that is not folded");
+    put_directly(long_key, "a key that is too long");
     put_directly("/t/nodes/b", "no address");
     assert_trace(&a, "done web/x, web/x gone: deregistered, web/y gone: deregistered");
     host_put(&a, "web", "y", "10.0.0.1");
@@ -189,7 +189,7 @@ static void leader_key_without_lease_is_replaced(void **state)
 {
     (void)state;
     host_join(&a, &fixture, "a");
-    put_directly("/t/leader", "nobody");
+    put_directly("/t/leader", "unknown");
     cluster_fixture_run(&fixture, 5000);
     assert_non_null(host_status(&a).leader);
     assert_string_equal(host_status(&a).leader, "a");
