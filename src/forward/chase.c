@@ -366,13 +366,10 @@ uint8_t *forward_chase_next(struct forward *f, struct forward_waiter *w, size_t 
 
 uint8_t *forward_chase_timeout(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms)
 {
-    const struct forward_chase *chase = chase_of(f, w);
-    if (w->inflight != NULL || now_ms >= chase->deadline_ms) {
-        forward_waiter_leave(f, w, true); /* A late response can still serve the next client. */
-        *len = fail_step(f, chase);
-        uint8_t *response = forward_chase_result(f, w, NULL, f->copy, len);
-        if (response != NULL)
-            return response;
-    }
+    forward_waiter_leave(f, w, true); /* A late response can still serve the next client. */
+    *len = fail_step(f, chase_of(f, w));
+    uint8_t *response = forward_chase_result(f, w, NULL, f->copy, len);
+    if (response != NULL)
+        return response;
     return forward_chase_next(f, w, len, now_ms);
 }

@@ -442,7 +442,6 @@ int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding,
     list_init(&f->free_waiters);
     wheel_init(&f->wheel, now_ms);
     wheel_init(&f->chase_wheel, now_ms);
-    upstreams_reset(f);
     *out = f;
     return 0;
 }
