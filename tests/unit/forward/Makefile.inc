@@ -45,6 +45,6 @@ tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(
 tests_unit_forward_test_submit_SOURCES = tests/unit/forward/test_submit.c $(upstreams)
 tests_unit_forward_test_transport_SOURCES = tests/unit/forward/test_transport.c $(dns_fixture) $(heap) $(packets)
 tests_unit_forward_test_transport_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_forward_test_transport_LDFLAGS = $(WRAP_HEAP)
+tests_unit_forward_test_transport_LDFLAGS = $(WRAP_HEAP) -Wl,--wrap=send,--wrap=recv,--wrap=getrandom
 tests_unit_forward_test_upstream_SOURCES = tests/unit/forward/test_upstream.c $(upstreams)
 tests_unit_forward_test_wire_SOURCES = tests/unit/forward/test_wire.c $(packets)

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 
 #include <cmocka.h>
 #include <ldns/ldns.h>
@@ -29,6 +30,17 @@ struct dns_name packet_name(const char *text)
     struct dns_name name = {0};
     assert_int_equal(dns_name_parse(text, &name, NULL), 0);
     return name;
+}
+
+uint8_t *packet_guarded(const uint8_t *bytes, size_t len)
+{
+    enum { SIZE = 2 * 65536 }; /* A multiple of any page size, and larger than any message. */
+    static uint8_t *memory;
+    if (memory == NULL) {
+        memory = mmap(NULL, 2 * SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+        assert_int_equal(mprotect(memory, SIZE, PROT_READ | PROT_WRITE), 0);
+    }
+    return memcpy(memory + SIZE - len, bytes, len);
 }
 
 /* ── from text ── */

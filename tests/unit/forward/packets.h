@@ -31,6 +31,9 @@ const char *packet_text(const uint8_t *bytes, size_t len);
 /* Returns `head` followed by `n` records. In each, a number from 1 to `n` replaces every # in `record`. */
 const char *packet_repeat(const char *head, const char *record, unsigned n);
 
+/* Returns a copy that ends at an inaccessible page, so that reading beyond it crashes. Valid until the next call. */
+uint8_t *packet_guarded(const uint8_t *bytes, size_t len);
+
 struct forward_query packet_upstream_query(const char *text); /* The query as the forwarder would send it over UDP. */
 struct dns_name packet_name(const char *text);
 

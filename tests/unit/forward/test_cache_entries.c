@@ -32,7 +32,7 @@ static int teardown(void **state)
 static void put_packet(const char *query, const struct packet *p)
 {
     const struct forward_query q = packet_upstream_query(query);
-    forward_cache_put(cache, &q, p->bytes, p->len, START_MS);
+    forward_cache_put(cache, &q, packet_guarded(p->bytes, p->len), p->len, START_MS);
 }
 
 static void put(const char *query, const char *response)
@@ -96,7 +96,7 @@ static void lifetime_is_the_lowest_ttl(void **state)
         {"f SOA", "NOERROR | f 90 SOA", 90},
         {"g ANY", "NOERROR | g TXT x", 60},
         {"h A", "NOERROR | h 90 A 10.0.0.1 | | . 90 SOA", 90},
-        {"i A", "NOERROR | | | . SOA", 0},
+        {"i A", "NOERROR | | . NS a | . SOA", 0},
         {"j A", "NOERROR | | j A 10.0.0.1", 0},
         {"k A", "NXDOMAIN | k A 10.0.0.1", 0},
         {"l A", "NOERROR | l 0 A 10.0.0.1", 0},

@@ -565,6 +565,18 @@ static void served_reverse_zone_has_no_fallback(void **state)
     upstreams_expect(&u, "0 own\n0 a\n20 " REVERSE " NXDOMAIN\n");
 }
 
+static void only_a_valid_subnet_of_this_client_reaches_local_data(void **state)
+{
+    setup();
+    upstreams_script(&u, LOCAL, "web.lan A", "NOERROR");
+    resolve_partial("web.lan A subnet", 0);
+    struct packet *p = packet_query("web.lan A subnet");
+    p->bytes[p->len - 4] = 1; /* The scope must be 0 in a query. */
+    u.is_partial = true;
+    upstreams_submit_packet(&u, "", p->bytes, p->len, false, 1);
+    upstreams_expect(&u, "0 own web.lan A opt subnet\n0 own web.lan A opt\n");
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -608,6 +620,7 @@ int main(void)
         TEST(only_private_reverse_zones_on_the_default_route_fall_back),
         TEST(upstream_that_forwards_a_reverse_query_back_does_not_deadlock),
         TEST(served_reverse_zone_has_no_fallback),
+        TEST(only_a_valid_subnet_of_this_client_reaches_local_data),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

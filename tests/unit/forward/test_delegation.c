@@ -71,6 +71,19 @@ static void referral_is_limited(void **state)
     assert_string_equal(referral_of(text), "sub.lan. .13 n1. n2. n3.");
 }
 
+static void address_of_the_wrong_length_is_ignored(void **state)
+{
+    static const uint16_t types[] = {DNS_A, DNS_AAAA};
+    upstreams_init(&u, 1, 4);
+    const struct dns_name ns = packet_name("ns");
+    for (size_t i = 0; i < 2; i++) {
+        struct packet *p = packet_response("ns A", i == 0 ? "NOERROR | ns AAAA ::1" : "NOERROR | ns A 10.0.0.1");
+        struct forward_zone zone = {0};
+        wire_put16(p->bytes + p->question_end + 2, types[i]);
+        assert_false(forward_zone_add_addresses(&zone, &ns, p->bytes, p->len, p->question_end));
+    }
+}
+
 static void malformed_name_server_is_ignored(void **state)
 {
     upstreams_init(&u, 1, 4);
@@ -183,6 +196,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(referral_has_addresses_and_names_to_look_up),
         TEST(referral_is_limited),
+        TEST(address_of_the_wrong_length_is_ignored),
         TEST(malformed_name_server_is_ignored),
         TEST(only_downward_referrals_are_usable),
         TEST(data_outside_the_zone_is_removed),

@@ -209,6 +209,20 @@ static void held_response_to_a_coalesced_query_starts_a_loop_probe(void **state)
     assert_int_equal(upstreams_counter(&u, prefetched), 1);
 }
 
+static void upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsive(void **state)
+{
+    setup(2);
+    u.servers[1].rcode = DNS_NXDOMAIN;
+    u.servers[0].is_unresponsive = true;
+    resolve("one", 2500); /* Upstream a has timed out twice, and has owed a response since the start. */
+    resolve("two", 20);
+    assert_int_equal(u.n_responses, 0);
+    forward_cancel(u.forward, 1);
+    upstreams_run(&u, 500);
+    resolve("three", 20);
+    assert_int_equal(u.n_responses, 1);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -226,6 +240,7 @@ int main(void)
         TEST(held_response_is_used_at_the_timeout_and_cached_briefly),
         TEST(stale_response_takes_precedence_over_a_held_one),
         TEST(held_response_to_a_coalesced_query_starts_a_loop_probe),
+        TEST(upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

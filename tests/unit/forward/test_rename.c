@@ -27,7 +27,7 @@ static const char *rename_packet(struct forward_renaming rule, const struct pack
     if (rule.ttl_max_s == 0)
         rule.ttl_max_s = UINT32_MAX;
     memset(out, 0xff, 1024);
-    out_len = forward_rename(&rule, p->bytes, p->len, out, cap);
+    out_len = forward_rename(&rule, packet_guarded(p->bytes, p->len), p->len, out, cap);
     return result_text();
 }
 

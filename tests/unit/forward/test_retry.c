@@ -390,7 +390,9 @@ static void duplicates_of_the_last_32_responses_are_ignored(void **state)
         n++;
     }
     assert_int_equal(socket->n_unmatched, 1);
-    upstreams_inject(&u, &(struct upstream_query){.sock = 0}, (const uint8_t *)socket->recent_ids, 1);
+    uint8_t header[DNS_HEADER_LEN] = {0};
+    wire_put16(header, socket->recent_ids[0]);
+    upstreams_inject(&u, &(struct upstream_query){.sock = 0}, header, sizeof(header) - 1);
     assert_int_equal(socket->n_unmatched, 2);
 }
 
@@ -403,6 +405,31 @@ static void open_attempts_on_a_socket_have_different_ids(void **state)
     upstreams_resolve(&u, "two A", 0);
     assert_int_equal(u.queries[0].sock, u.queries[1].sock);
     assert_memory_not_equal(u.queries[0].bytes, u.queries[1].bytes, 2);
+}
+
+static void every_prefix_of_a_response_is_handled(void **state)
+{
+    const char *response = "NOERROR ede=3 | www CNAME x, x A 10.0.0.1 | . SOA | y A 10.0.0.2";
+    setup(1, 8);
+    u.is_quiet = u.servers[0].is_unresponsive = true;
+    const size_t full_len = packet_response("www A opt", response)->len;
+    for (size_t len = 0; len <= full_len; len++) {
+        u.o.timeout_ms++; /* Flushes the cache. */
+        upstreams_configure(&u);
+        upstreams_resolve(&u, "www A opt", 0);
+        const struct upstream_query *q = &u.queries[u.n_queries - 1];
+        const struct packet *p = packet_respond(q->bytes, response);
+        upstreams_inject(&u, q, p->bytes, len);
+        assert_int_equal(u.response_len, len >= p->question_end ? len : 0);
+        if (!forward_is_idle(u.forward))
+            forward_cancel(u.forward, 0);
+    }
+}
+
+static void hash_tables_have_a_random_key(void **state)
+{
+    setup(1, 8);
+    assert_int_not_equal(u.forward->key, 0);
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
@@ -434,6 +461,8 @@ int main(void)
         TEST(each_abandoned_attempt_excuses_one_late_packet),
         TEST(duplicates_of_the_last_32_responses_are_ignored),
         TEST(open_attempts_on_a_socket_have_different_ids),
+        TEST(every_prefix_of_a_response_is_handled),
+        TEST(hash_tables_have_a_random_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

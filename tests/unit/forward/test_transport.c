@@ -1,6 +1,7 @@
 /* Tests the sockets of the forwarder on loopback. One thread plays the client, the worker and the upstream. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -10,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -35,7 +37,54 @@ static struct fixture {
     struct packet response; /* The latest one for the TCP client. */
     unsigned n_responses;
     int n_fds;
+    /* Faults of the next calls in the transport. */
+    int send_errno, recv_errno;
+    bool sends_single_bytes;
+    unsigned n_getrandom;
 } t;
+
+/* ── system calls ── */
+
+ssize_t __real_send(int fd, const void *data, size_t len, int flags);
+ssize_t __wrap_send(int fd, const void *data, size_t len, int flags);
+ssize_t __real_recv(int fd, void *data, size_t len, int flags);
+ssize_t __wrap_recv(int fd, void *data, size_t len, int flags);
+ssize_t __real_getrandom(void *data, size_t len, unsigned flags);
+ssize_t __wrap_getrandom(void *data, size_t len, unsigned flags);
+
+/* Fails a call with the error `*fault`, and clears it. */
+static ssize_t fail_once(int *fault)
+{
+    errno = *fault;
+    *fault = 0;
+    return -1;
+}
+
+ssize_t __wrap_send(int fd, const void *data, size_t len, int flags)
+{
+    if (t.send_errno != 0)
+        return fail_once(&t.send_errno);
+    return __real_send(fd, data, t.sends_single_bytes ? 1 : len, flags);
+}
+
+ssize_t __wrap_recv(int fd, void *data, size_t len, int flags)
+{
+    if (t.recv_errno != 0)
+        return fail_once(&t.recv_errno);
+    return __real_recv(fd, data, len, flags);
+}
+
+/* Signals interrupt every second call, and cut the others short. */
+ssize_t __wrap_getrandom(void *data, size_t len, unsigned flags)
+{
+    t.n_getrandom++;
+    if (t.n_getrandom % 2 == 0)
+        return fail_once(&(int){EINTR});
+    assert_in_range(len, 1, 4096);
+    return __real_getrandom(data, len < 1000 ? len : 1000, flags);
+}
+
+/* ── fixture ── */
 
 static int count_fds(void)
 {
@@ -69,7 +118,7 @@ static void setup(int upstream_type)
 {
     struct sockaddr_storage address;
     memset(&t, 0, sizeof(t));
-    dns_fixture_init(&t.dns, &(struct dns_fixture_options){0});
+    dns_fixture_init(&t.dns, &(struct dns_fixture_options){.cluster = "dc2.service.local", .failover = 1});
     dns_fixture_add(&t.dns, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
     assert_int_equal(dns_fixture_flush(&t.dns), 0);
     t.loop = ev_loop_new(0);
@@ -279,8 +328,13 @@ static int accept_query(void)
     assert_int_equal(submit_tcp(&t.tcp_client, "www A opt"), 0);
     wait_for(t.upstream);
     int fd = accept(t.upstream, NULL, NULL);
-    wait_for(fd);
-    ssize_t len = recv(fd, tcp_query, sizeof(tcp_query), 0);
+    ssize_t len = 0;
+    while (len < 2 || len < 2 + wire_get16(tcp_query)) {
+        wait_for(fd);
+        ssize_t n = read(fd, tcp_query + len, sizeof(tcp_query) - (size_t)len);
+        assert_true(n > 0);
+        len += n;
+    }
     assert_int_equal(wire_get16(tcp_query), len - 2);
     assert_string_equal(packet_query_text(tcp_query + 2, (size_t)len - 2), "www A opt");
     assert_int_equal(setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)), 0);
@@ -403,6 +457,114 @@ static void allocation_failure_fails_the_query_or_the_creation(void **state)
     }
 }
 
+/* ── faults ── */
+
+static void only_a_lasting_send_error_fails_the_socket(void **state)
+{
+    static const int temporary[] = {EAGAIN, ENOBUFS};
+    setup(SOCK_DGRAM);
+    for (size_t i = 0; i < 2; i++) {
+        t.send_errno = temporary[i];
+        submit_udp("www A opt", NULL, 0);
+        ev_run(t.loop, EVRUN_NOWAIT);
+        t.options.timeout_ms++;
+        forwarder_configure(t.forwarder, &t.options); /* Sends the lost query again. */
+        t.recv_errno = EINTR;
+        respond_udp("NOERROR opt");
+        expect_udp_response("NOERROR rd ra opt");
+    }
+    assert_int_equal(forward_counters(forwarder_state(t.forwarder))->unreachable, 0);
+    t.send_errno = ENETUNREACH;
+    submit_udp("www A opt", NULL, 0);
+    expect_udp_response("SERVFAIL rd ra opt ede=23");
+}
+
+static void tcp_exchange_continues_after_short_and_interrupted_calls(void **state)
+{
+    static const int temporary[] = {EAGAIN, EINTR};
+    setup(SOCK_STREAM);
+    t.sends_single_bytes = true;
+    for (size_t i = 0; i < 2; i++) {
+        t.send_errno = t.recv_errno = temporary[i];
+        int fd = accept_query();
+        const struct packet *p = packet_respond(tcp_query + 2, "NOERROR");
+        send_slowly(fd, (const uint8_t[]){0, (uint8_t)p->len}, 2);
+        send_slowly(fd, p->bytes, p->len - 1);
+        t.recv_errno = temporary[i];
+        send_slowly(fd, p->bytes + p->len - 1, 1);
+        expect_tcp_response("NOERROR rd ra");
+        close(fd);
+    }
+    int fd = accept_query();
+    errno = EAGAIN; /* The end of the stream does not set errno. */
+    close(fd);
+    expect_tcp_response("SERVFAIL rd ra opt ede=23");
+}
+
+static void any_file_descriptor_can_be_a_socket(void **state)
+{
+    setup(SOCK_DGRAM);
+    int input = dup(STDIN_FILENO);
+    close(STDIN_FILENO);
+    submit_udp("www A", NULL, 0);
+    respond_udp("NOERROR");
+    expect_udp_response("NOERROR rd ra");
+    forwarder_free(t.forwarder);
+    t.forwarder = NULL;
+    assert_int_equal(dup(input), STDIN_FILENO);
+    close(input);
+}
+
+static void query_fails_without_file_descriptors(void **state)
+{
+    struct rlimit limit;
+    setup(SOCK_DGRAM);
+    getrlimit(RLIMIT_NOFILE, &limit);
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){.rlim_cur = 0, .rlim_max = limit.rlim_max});
+    submit_udp("www A opt", NULL, 0);
+    setrlimit(RLIMIT_NOFILE, &limit);
+    expect_udp_response("SERVFAIL rd ra opt ede=23");
+}
+
+/* ── other sources ── */
+
+/* An IPv4-mapped address works even on a host without the address ::1. */
+static void upstream_can_have_an_ipv6_address(void **state)
+{
+    setup(SOCK_DGRAM);
+    t.options.table.servers[0].is_v6 = true;
+    memcpy(t.options.table.servers[0].address, "\0\0\0\0\0\0\0\0\0\0\377\377\177\0\0\1", 16);
+    forwarder_configure(t.forwarder, &t.options);
+    int fd = socket(AF_INET6, SOCK_DGRAM, 0);
+    bool has_ipv6 = fd >= 0;
+    close(fd);
+    int n_fds = count_fds();
+    submit_udp("www A opt", NULL, 0);
+    if (has_ipv6) {
+        int family = 0;
+        assert_int_equal(count_fds(), n_fds + 1);
+        getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &family, &(socklen_t){sizeof(family)}); /* The number is reused. */
+        assert_int_equal(family, AF_INET6);
+        respond_udp("NOERROR opt");
+    }
+    expect_udp_response(has_ipv6 ? "NOERROR rd ra opt" : "SERVFAIL rd ra opt ede=23");
+}
+
+static void local_target_without_instances_fails_over(void **state)
+{
+    setup(SOCK_DGRAM);
+    t.options.table.routes[1] = (struct forward_route){
+        .domain = packet_name("dc2.service.local"), .number = 1, .servers = 1, .is_cluster = true};
+    t.options.table.n_routes++;
+    forwarder_configure(t.forwarder, &t.options);
+    submit_udp("www A", NULL, 0);
+    respond_udp("NOERROR | www CNAME db.service.local");
+    wait_for(t.upstream);
+    uint8_t query[DNS_UDP_MIN];
+    ssize_t len = read(t.upstream, query, sizeof(query));
+    assert_string_equal(packet_query_text(query, (size_t)len), "db.dc2.service.local A nord opt");
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -421,6 +583,12 @@ int main(void)
         TEST(quota_belongs_to_the_whole_address_on_both_transports),
         TEST(udp_client_can_reuse_the_slot_of_a_tcp_client),
         TEST(allocation_failure_fails_the_query_or_the_creation),
+        TEST(only_a_lasting_send_error_fails_the_socket),
+        TEST(tcp_exchange_continues_after_short_and_interrupted_calls),
+        TEST(any_file_descriptor_can_be_a_socket),
+        TEST(query_fails_without_file_descriptors),
+        TEST(upstream_can_have_an_ipv6_address),
+        TEST(local_target_without_instances_fails_over),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -305,11 +305,9 @@ size_t upstreams_submit(struct upstreams *u, const char *name, uint64_t client)
 
 void upstreams_inject(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len)
 {
-    static uint8_t buffer[DNS_TCP_MAX]; /* A copy, because the forwarder may modify the packet. */
     if (!u->sockets[to->sock].is_open || u->sockets[to->sock].serial != to->serial)
         return; /* The socket has been closed, so the kernel would drop the packet. */
-    memcpy(buffer, packet, len);
-    forward_receive(u->forward, to->sock, buffer, len, u->now_ms);
+    forward_receive(u->forward, to->sock, packet_guarded(packet, len), len, u->now_ms);
 }
 
 static void put_record(struct wire_writer *w, uint16_t type, uint32_t ttl_s, const void *rdata, uint16_t len)
