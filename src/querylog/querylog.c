@@ -42,43 +42,73 @@ static size_t label_before(const struct dns_name *name, size_t end)
     return at;
 }
 
+/* Returns the length of the labels before the longest local domain that contains the name, or 0 if none does. */
+static size_t relative_len(const struct querylog *q, const struct dns_name *name)
+{
+    const struct dns_name *longest = NULL;
+    for (size_t i = 0; i < q->n_domains; i++) {
+        const struct dns_name *domain = &q->domains[i];
+        if (!dns_name_is_under(name, domain))
+            continue;
+        if (longest == NULL || domain->len > longest->len)
+            longest = domain;
+    }
+    if (longest == NULL)
+        return 0;
+    return (size_t)name->len - longest->len;
+}
+
+/* Copies `len` bytes of a label as a string, with '-' for '_'. */
+static void copy_loosely(char *out, const uint8_t *label, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        out[i] = label[i] == '_' ? '-' : (char)label[i];
+    out[len] = '\0';
+}
+
 /* Extracts SERVICE from [LABELS.]SERVICE.DOMAIN or _SERVICE._PROTOCOL.DOMAIN. Yields "" for other names. */
 static void service_of(const struct querylog *q, const struct dns_name *name, char out[DNS_LABEL_MAX + 1])
 {
-    size_t end = SIZE_MAX;
     out[0] = '\0';
-    for (size_t i = 0; i < q->n_domains; i++)
-        if (dns_name_is_under(name, &q->domains[i]) && (size_t)(name->len - q->domains[i].len) < end)
-            end = name->len - q->domains[i].len;
-    if (end == SIZE_MAX || end == 0)
+    size_t apex_at = relative_len(q, name);
+    if (apex_at == 0)
         return;
-    size_t at = label_before(name, end);
-    bool is_srv_form = name->wire[at + 1] == '_';
-    const uint8_t *label = &name->wire[is_srv_form ? label_before(name, at) : at];
-    if (is_srv_form && (at == 0 || label[1] != '_'))
+    size_t last_at = label_before(name, apex_at);
+    const uint8_t *last = &name->wire[last_at];
+    if (last[1] != '_') {
+        copy_loosely(out, last + 1, last[0]);
         return;
-    for (size_t i = 1 + is_srv_form; i <= label[0]; i++)
-        *out++ = label[i] == '_' ? '-' : (char)label[i];
-    *out = '\0';
+    }
+    if (last_at == 0)
+        return;
+    const uint8_t *previous = &name->wire[label_before(name, last_at)];
+    if (previous[1] == '_')
+        copy_loosely(out, previous + 2, previous[0] - 1U);
 }
 
+/* Parses querylog_request.name. */
 static int filter_parse(const struct querylog *q, const char *name, struct querylog_filter *out, struct err *e)
 {
-    *out = (struct querylog_filter){.suffix.len = 1};
+    *out = (struct querylog_filter){.suffix.len = 1}; /* The root. */
     if (strcmp(name, "*") == 0)
         return 0;
     bool is_service = strchr(name, '.') == NULL;
-    int rc = is_service ? service_name_check(name, e) : dns_name_parse(name, &out->suffix, e);
-    if (rc == 0 && is_service && strlen(name) > DNS_LABEL_MAX)
-        return err_set(e, ERR_BADARG, "the service name \"%.40s...\" is too long to appear in DNS", name);
-    if (rc == 0 && is_service) {
+    if (is_service) {
+        int rc = service_name_check(name, e);
+        if (rc != 0)
+            return rc;
+        if (strlen(name) > DNS_LABEL_MAX)
+            return err_set(e, ERR_BADARG, "the service name \"%.40s...\" is too long to appear in DNS", name);
         (void)label_fold(name, out->service);
-    } else if (rc == 0) {
-        dns_name_fold_exact(&out->suffix);
-        service_of(q, &out->suffix, out->service);
-        dns_name_fold_loose(&out->suffix);
+        return 0;
     }
-    return rc;
+    int rc = dns_name_parse(name, &out->suffix, e);
+    if (rc != 0)
+        return rc;
+    dns_name_fold_exact(&out->suffix);
+    service_of(q, &out->suffix, out->service);
+    dns_name_fold_loose(&out->suffix);
+    return 0;
 }
 
 static bool matches(const struct querylog *q, const struct querylog_filter *f, const struct dns_name *name)
@@ -100,9 +130,15 @@ static bool matches(const struct querylog *q, const struct querylog_filter *f, c
 static void read_name(const struct query_entry *entry, struct dns_name *out)
 {
     const uint8_t *question = entry->message + DNS_HEADER_LEN;
-    size_t len = wire_get16(entry->message + 4) > 0 ? dns_name_len(question, entry->len - DNS_HEADER_LEN) : 0;
-    out->wire[0] = 0;
-    out->len = len > 0 ? (uint8_t)len : 1;
+    bool has_question = wire_get16(entry->message + 4) > 0; /* QDCOUNT */
+    size_t len = 0;
+    if (has_question)
+        len = dns_name_len(question, entry->len - DNS_HEADER_LEN);
+    if (len == 0) {
+        *out = (struct dns_name){.len = 1};
+        return;
+    }
+    out->len = (uint8_t)len;
     memcpy(out->wire, question, len);
     dns_name_fold_exact(out);
 }
@@ -119,7 +155,8 @@ void querylog_add(struct querylog *q, const struct query_entry *entry)
             continue;
         r->matched++;
         if (r->ring != NULL) {
-            q->reader_dropped += !query_ring_push(r->ring, entry, entry->message);
+            if (!query_ring_push(r->ring, entry, entry->message))
+                q->reader_dropped++;
             continue;
         }
         ranking_add(&r->rankings[BY_NAME], name.wire, name.len, q->seed);
@@ -156,8 +193,10 @@ static void evict_reader(struct querylog *q)
         size_t n = 0;
         LIST_FOR_EACH (struct query_reader, other, &q->readers, link)
             n += other->token_hash == r->token_hash;
-        victim = n > most ? r : victim;
-        most = n > most ? n : most;
+        if (n > most) {
+            victim = r;
+            most = n;
+        }
     }
     reader_free(q, victim);
 }
@@ -168,8 +207,10 @@ static struct query_reader *reader_new(struct querylog *q, const struct querylog
     if (r == NULL)
         return NULL;
     *r = (struct query_reader){.token_hash = token_hash, .dropped_before = q->worker_dropped};
-    r->rankings = rq->is_top ? calloc(RANKING_KINDS, sizeof(struct ranking)) : NULL;
-    r->ring = rq->is_top ? NULL : query_ring_new();
+    if (rq->is_top)
+        r->rankings = calloc(RANKING_KINDS, sizeof(struct ranking));
+    else
+        r->ring = query_ring_new();
     if (r->rankings == NULL && r->ring == NULL) {
         free(r);
         return NULL;
@@ -181,14 +222,21 @@ static struct query_reader *reader_new(struct querylog *q, const struct querylog
     return r;
 }
 
-/* The filter must be the same, because only that of the request is authorized. */
+static bool filter_is_equal(const struct querylog_filter *a, const struct querylog_filter *b)
+{
+    return strcmp(a->service, b->service) == 0 && dns_name_is_equal(&a->suffix, &b->suffix);
+}
+
+/* Returns the reader with the request's cursor, or NULL. The filter must be the same, because only that of the request
+ * is authorized. */
 static struct query_reader *reader_find(struct querylog *q, const struct querylog_request *rq,
                                         const struct querylog_filter *filter)
 {
-    LIST_FOR_EACH (struct query_reader, r, &q->readers, link)
-        if (strcmp(r->cursor, rq->cursor) == 0 && rq->is_top == (r->ring == NULL) &&
-            strcmp(r->filter.service, filter->service) == 0 && dns_name_is_equal(&r->filter.suffix, &filter->suffix))
+    LIST_FOR_EACH (struct query_reader, r, &q->readers, link) {
+        bool is_top = r->rankings != NULL;
+        if (strcmp(r->cursor, rq->cursor) == 0 && is_top == rq->is_top && filter_is_equal(&r->filter, filter))
             return r;
+    }
     return NULL;
 }
 
@@ -214,7 +262,8 @@ static void write_entry(void *w, const struct query_entry *entry)
 static void write_ranking(struct writer *w, const struct ranking *r, enum ranking_kind kind)
 {
     static const char *const titles[RANKING_KINDS] = {"names", "clients", "nxdomains"};
-    size_t slots[TOP_ROWS], n = ranking_top(r, slots, TOP_ROWS);
+    size_t slots[TOP_ROWS];
+    size_t n = ranking_top(r, slots, TOP_ROWS);
     char name[DNS_NAME_TEXT_MAX];
     writer_open_array(w, titles[kind]);
     for (size_t i = 0; i < n; i++) {
@@ -230,15 +279,19 @@ static void write_ranking(struct writer *w, const struct ranking *r, enum rankin
     writer_close_array(w);
 }
 
+/* Writes the reader's rankings, or the next page of its entries, which it removes. */
 static void write_reply(const struct querylog *q, struct query_reader *r, struct writer *w)
 {
     writer_open_map(w, NULL);
     writer_text(w, "cursor", r->cursor);
     writer_number(w, "total", r->matched);
-    writer_number(w, "dropped", q->worker_dropped - r->dropped_before + (r->ring != NULL ? r->ring->dropped : 0));
-    for (enum ranking_kind kind = 0; r->rankings != NULL && kind < RANKING_KINDS; kind++)
-        write_ranking(w, &r->rankings[kind], kind);
-    if (r->ring != NULL) {
+    uint64_t dropped_by_workers = q->worker_dropped - r->dropped_before;
+    if (r->rankings != NULL) {
+        writer_number(w, "dropped", dropped_by_workers);
+        for (enum ranking_kind kind = 0; kind < RANKING_KINDS; kind++)
+            write_ranking(w, &r->rankings[kind], kind);
+    } else {
+        writer_number(w, "dropped", dropped_by_workers + r->ring->dropped);
         writer_open_array(w, "queries");
         r->delivered += query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, w);
         writer_close_array(w);
@@ -247,28 +300,47 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
     writer_close_map(w);
 }
 
+/* The queries for one service need its read scope. Any other filter needs the admin scope. */
+static int authorize(const struct access_client *client, const struct querylog_filter *filter, struct err *e)
+{
+    bool has_service = filter->service[0] != '\0';
+    if (access_allows(client, has_service ? RIGHT_READ : RIGHT_ADMIN, filter->service))
+        return 0;
+    return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", access_name(client),
+                   has_service ? "read=" : "admin", filter->service);
+}
+
 int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e)
 {
-    const char *token = access_name(rq->client);
-    uint64_t token_hash = hash_bytes(token, strlen(token), q->seed);
     struct querylog_filter filter;
-    if (filter_parse(q, rq->name, &filter, e) != 0)
-        return e->code;
-    if (!access_allows(rq->client, filter.service[0] != '\0' ? RIGHT_READ : RIGHT_ADMIN, filter.service))
-        return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", token,
-                       filter.service[0] != '\0' ? "read=" : "admin", filter.service);
-    if (rq->cursor == NULL && q->n_readers == QUERYLOG_READERS_MAX)
-        evict_reader(q);
-    struct query_reader *r = rq->cursor != NULL ? reader_find(q, rq, &filter) : reader_new(q, rq, token_hash);
-    if (r == NULL && rq->cursor == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    if (r == NULL)
-        return err_set(e, ERR_NOTFOUND,
-                       "cursor \"%.20s\" has expired or belongs to another request; omit it to restart", rq->cursor);
-    r->filter = filter;
+    int rc = filter_parse(q, rq->name, &filter, e);
+    if (rc != 0)
+        return rc;
+    rc = authorize(rq->client, &filter, e);
+    if (rc != 0)
+        return rc;
+
+    struct query_reader *r;
+    if (rq->cursor != NULL) {
+        r = reader_find(q, rq, &filter);
+        if (r == NULL)
+            return err_set(e, ERR_NOTFOUND,
+                           "cursor \"%.20s\" has expired or belongs to another request; omit it to restart",
+                           rq->cursor);
+    } else {
+        if (q->n_readers == QUERYLOG_READERS_MAX)
+            evict_reader(q);
+        const char *token = access_name(rq->client);
+        r = reader_new(q, rq, hash_bytes(token, strlen(token), q->seed));
+        if (r == NULL)
+            return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        r->filter = filter;
+    }
     r->polled_ms = rq->now_ms;
     list_remove(&r->link);
     list_push(&q->readers, &r->link);
     write_reply(q, r, w);
-    return w->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
+    if (w->out->failed)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
 }

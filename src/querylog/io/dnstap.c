@@ -27,6 +27,7 @@
 #define BATCH        128 /* messages per write */
 #define IDLE_US      10000
 #define REOPEN_MS    1000
+#define STOP_WAIT_S  2   /* The thread is abandoned if a write blocks for longer. */
 #define OVERHEAD_MAX 512 /* bytes of a frame besides the DNS message */
 
 struct dnstap {
@@ -44,26 +45,44 @@ struct dnstap {
     size_t n_batch;
 };
 
+/* Returns the PATH of "unix:PATH", or NULL if the target is a file. */
 static const char *socket_path(const char *target)
 {
-    return strncmp(target, "unix:", 5) == 0 ? target + 5 : NULL;
+    static const char prefix[] = "unix:";
+    if (strncmp(target, prefix, strlen(prefix)) != 0)
+        return NULL;
+    return target + strlen(prefix);
+}
+
+/* Returns why the target cannot be used, or NULL if it can. */
+static const char *target_error(const char *target)
+{
+    const char *socket = socket_path(target);
+    const char *path = socket != NULL ? socket : target;
+    if (path[0] != '/')
+        return "expected /PATH for a file, or unix:/PATH for a socket";
+    if (socket != NULL) {
+        if (strlen(path) >= sizeof(((struct sockaddr_un *)NULL)->sun_path))
+            return "the path is too long for a socket";
+        return NULL;
+    }
+    struct stat st;
+    bool exists = lstat(path, &st) == 0;
+    if (exists && !S_ISREG(st.st_mode))
+        return "not a regular file; use unix:/PATH for a socket";
+    char copy[PATH_MAX];
+    snprintf(copy, sizeof(copy), "%s", path);
+    if (access(dirname(copy), W_OK | X_OK) != 0)
+        return "the directory does not exist or is not writable";
+    return NULL;
 }
 
 int dnstap_check(const char *target, struct err *e)
 {
-    const char *path = socket_path(target), *problem = NULL;
-    char copy[PATH_MAX];
-    struct stat st;
-    snprintf(copy, sizeof(copy), "%s", target);
-    if ((path != NULL ? path : target)[0] != '/')
-        problem = "expected /PATH for a file, or unix:/PATH for a socket";
-    else if (path != NULL && strlen(path) >= sizeof(((struct sockaddr_un *)NULL)->sun_path))
-        problem = "the path is too long for a socket";
-    else if (path == NULL && lstat(target, &st) == 0 && !S_ISREG(st.st_mode))
-        problem = "not a regular file; use unix:/PATH for a socket";
-    else if (path == NULL && access(dirname(copy), W_OK | X_OK) != 0)
-        problem = "the directory does not exist or is not writable";
-    return problem != NULL ? err_set(e, ERR_BADARG, "invalid [dns] dnstap \"%.100s\": %s", target, problem) : 0;
+    const char *reason = target_error(target);
+    if (reason != NULL)
+        return err_set(e, ERR_BADARG, "invalid [dns] dnstap \"%.100s\": %s", target, reason);
+    return 0;
 }
 
 /* ── Protocol Buffers encoding of dnstap.proto ── */
@@ -82,49 +101,78 @@ static uint8_t *put_varint(uint8_t *at, uint64_t n)
 static uint8_t *put_field(uint8_t *at, unsigned number, unsigned type, uint64_t n)
 {
     *at++ = (uint8_t)(number << 3 | type);
-    return type == TYPE_FIXED32 ? mempcpy(at, &(uint32_t){htole32((uint32_t)n)}, 4) : put_varint(at, n);
+    if (type != TYPE_FIXED32)
+        return put_varint(at, n);
+    uint32_t little_endian = htole32((uint32_t)n);
+    return mempcpy(at, &little_endian, sizeof(little_endian));
 }
 
+/* Writes the fields of a dnstap Message up to the length of its last one, response_message. Returns the end. */
+static uint8_t *put_message_head(uint8_t *at, const struct query_entry *e)
+{
+    enum { CLIENT_RESPONSE = 6, INET = 1, INET6 = 2, UDP = 1, TCP = 2 };
+    at = put_field(at, 1, TYPE_VARINT, CLIENT_RESPONSE);                    /* type */
+    at = put_field(at, 2, TYPE_VARINT, e->address_len == 4 ? INET : INET6); /* socket_family */
+    at = put_field(at, 3, TYPE_VARINT, e->is_tcp ? TCP : UDP);              /* socket_protocol */
+    at = put_field(at, 4, TYPE_BYTES, e->address_len);                      /* query_address */
+    at = mempcpy(at, e->address, e->address_len);
+    at = put_field(at, 6, TYPE_VARINT, e->port);                       /* query_port */
+    at = put_field(at, 12, TYPE_VARINT, e->wall_us / 1000000);         /* response_time_sec */
+    at = put_field(at, 13, TYPE_FIXED32, e->wall_us % 1000000 * 1000); /* response_time_nsec */
+    return put_field(at, 14, TYPE_BYTES, e->len);                      /* response_message */
+}
+
+/* Appends the entry's Dnstap message to d->frames, and its length to d->batch. Skips it if memory runs out. */
 static void encode(void *arg, const struct query_entry *e)
 {
     struct dnstap *d = arg;
-    uint8_t fields[64], *end = fields, *frame = buf_reserve(&d->frames, OVERHEAD_MAX + e->len), *at = frame;
+    uint8_t *frame = buf_reserve(&d->frames, OVERHEAD_MAX + e->len);
     if (frame == NULL)
         return;
-    end = put_field(end, 1, TYPE_VARINT, 6);                           /* type = CLIENT_RESPONSE */
-    end = put_field(end, 2, TYPE_VARINT, e->address_len == 4 ? 1 : 2); /* socket_family */
-    end = put_field(end, 3, TYPE_VARINT, e->is_tcp ? 2 : 1);           /* socket_protocol */
-    end = put_field(end, 4, TYPE_BYTES, e->address_len);               /* query_address */
-    end = mempcpy(end, e->address, e->address_len);
-    end = put_field(end, 6, TYPE_VARINT, e->port);                       /* query_port */
-    end = put_field(end, 12, TYPE_VARINT, e->wall_us / 1000000);         /* response_time_sec */
-    end = put_field(end, 13, TYPE_FIXED32, e->wall_us % 1000000 * 1000); /* response_time_nsec */
-    end = put_field(end, 14, TYPE_BYTES, e->len);                        /* response_message */
-    size_t len = (size_t)(end - fields), identity_len = strlen(d->identity);
-    at = mempcpy(put_field(at, 1, TYPE_BYTES, identity_len), d->identity, identity_len);
-    at = mempcpy(put_field(at, 14, TYPE_BYTES, len + e->len), fields, len); /* message */
-    at = put_field(mempcpy(at, e->message, e->len), 15, TYPE_VARINT, 1);    /* type = MESSAGE */
-    d->frames.len += d->batch[d->n_batch++].iov_len = (size_t)(at - frame);
+    uint8_t head[64];
+    size_t head_len = (size_t)(put_message_head(head, e) - head);
+    size_t identity_len = strlen(d->identity);
+    uint8_t *at = put_field(frame, 1, TYPE_BYTES, identity_len); /* identity */
+    at = mempcpy(at, d->identity, identity_len);
+    at = put_field(at, 14, TYPE_BYTES, head_len + e->len); /* message */
+    at = mempcpy(at, head, head_len);
+    at = mempcpy(at, e->message, e->len);
+    at = put_field(at, 15, TYPE_VARINT, 1); /* type = MESSAGE */
+    size_t len = (size_t)(at - frame);
+    d->frames.len += len;
+    d->batch[d->n_batch++].iov_len = len;
 }
 
 /* ── targets ── */
+
+static bool has_contents(const char *path)
+{
+    struct stat st;
+    if (stat(path, &st) != 0)
+        return false;
+    return st.st_size > 0;
+}
 
 /* A file holds one stream, so an existing one is renamed. During an upgrade, the old process is still writing it. */
 static fstrm_res file_open(void *arg)
 {
     struct dnstap *d = arg;
-    char previous[PATH_MAX + 24];
-    struct stat st;
-    snprintf(previous, sizeof(previous), "%s.%" PRIu64, d->target, clock_wall_us());
-    if (stat(d->target, &st) == 0 && st.st_size > 0 && rename(d->target, previous) != 0)
-        return fstrm_res_failure;
+    if (has_contents(d->target)) {
+        char previous[PATH_MAX + 24];
+        snprintf(previous, sizeof(previous), "%s.%" PRIu64, d->target, clock_wall_us());
+        if (rename(d->target, previous) != 0)
+            return fstrm_res_failure;
+    }
     d->fd = open(d->target, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     return d->fd >= 0 ? fstrm_res_success : fstrm_res_failure;
 }
 
 static fstrm_res file_close(void *arg)
 {
-    return close(((struct dnstap *)arg)->fd) == 0 ? fstrm_res_success : fstrm_res_failure;
+    struct dnstap *d = arg;
+    if (close(d->fd) != 0)
+        return fstrm_res_failure;
+    return fstrm_res_success;
 }
 
 static fstrm_res file_write(void *arg, const struct iovec *parts, int n)
@@ -134,8 +182,11 @@ static fstrm_res file_write(void *arg, const struct iovec *parts, int n)
     for (int i = 0; i < n; i++)
         buf_append(&d->output, parts[i].iov_base, parts[i].iov_len);
     errno = ENOSPC; /* A short write does not set it. */
-    bool is_written = !d->output.failed && write(d->fd, d->output.data, d->output.len) == (ssize_t)d->output.len;
-    return is_written ? fstrm_res_success : fstrm_res_failure;
+    if (d->output.failed)
+        return fstrm_res_failure;
+    if (write(d->fd, d->output.data, d->output.len) != (ssize_t)d->output.len)
+        return fstrm_res_failure;
+    return fstrm_res_success;
 }
 
 static struct fstrm_writer *writer_new(struct dnstap *d)
@@ -174,27 +225,39 @@ static void record_result(struct dnstap *d, bool is_success)
 /* Opens the target if it is closed, or if log rotation has moved the file. */
 static void reopen(struct dnstap *d)
 {
-    struct stat st;
-    if (socket_path(d->target) == NULL && (stat(d->target, &st) != 0 || st.st_size == 0))
+    bool is_file = socket_path(d->target) == NULL;
+    if (is_file && !has_contents(d->target))
         (void)fstrm_writer_destroy(&d->writer);
-    if (d->writer == NULL) {
-        d->writer = writer_new(d);
-        record_result(d, d->writer != NULL && fstrm_writer_open(d->writer) == fstrm_res_success);
-    }
+    if (d->writer != NULL)
+        return;
+    d->writer = writer_new(d);
+    bool is_open = false;
+    if (d->writer != NULL)
+        is_open = fstrm_writer_open(d->writer) == fstrm_res_success;
+    record_result(d, is_open);
 }
 
 /* ── thread ── */
 
+/* Takes up to BATCH entries from the ring and writes them, or counts them as unwritten. Returns their number. */
 static size_t write_batch(struct dnstap *d)
 {
     buf_reset(&d->frames);
     d->n_batch = 0;
     size_t n = query_ring_drain(d->ring, BATCH, encode, d);
-    for (size_t i = 0, at = 0; i < d->n_batch; at += d->batch[i++].iov_len)
+    size_t at = 0; /* The buffer may have moved while it was filled, so the addresses are set only now. */
+    for (size_t i = 0; i < d->n_batch; i++) {
         d->batch[i].iov_base = d->frames.data + at;
-    if (d->writer != NULL && d->n_batch > 0)
-        record_result(d, fstrm_writer_writev(d->writer, d->batch, (int)d->n_batch) == fstrm_res_success);
-    counter_add(&d->unwritten, d->writer != NULL ? n - d->n_batch : n);
+        at += d->batch[i].iov_len;
+    }
+    size_t n_written = 0;
+    if (d->writer != NULL && d->n_batch > 0) {
+        bool is_written = fstrm_writer_writev(d->writer, d->batch, (int)d->n_batch) == fstrm_res_success;
+        record_result(d, is_written);
+        if (is_written)
+            n_written = d->n_batch;
+    }
+    counter_add(&d->unwritten, n - n_written);
     return n;
 }
 
@@ -202,8 +265,9 @@ static void *run(void *arg)
 {
     struct dnstap *d = arg;
     pthread_setname_np(pthread_self(), "dnstap");
-    for (uint64_t reopen_ms = 0;;) {
-        bool is_stopping = d->is_stopping;
+    uint64_t reopen_ms = 0;
+    for (;;) {
+        bool is_stopping = d->is_stopping; /* Read before the ring, so that no earlier entry is left behind. */
         if (clock_mono_ms() >= reopen_ms) {
             reopen(d);
             reopen_ms = clock_mono_ms() + REOPEN_MS;
@@ -234,7 +298,9 @@ int dnstap_start(const char *target, const char *identity, struct dnstap **out, 
     snprintf(d->target, sizeof(d->target), "%s", target);
     snprintf(d->identity, sizeof(d->identity), "%s", identity);
     d->ring = query_ring_new();
-    int rc = d->ring != NULL ? thread_start(&d->thread, NULL, run, d) : ENOMEM;
+    int rc = ENOMEM;
+    if (d->ring != NULL)
+        rc = thread_start(&d->thread, NULL, run, d);
     if (rc != 0) {
         dnstap_free(d);
         return err_set(e, ERR_IO, "cannot start the dnstap thread: %s", strerror(rc));
@@ -256,7 +322,7 @@ uint64_t dnstap_dropped(const struct dnstap *d)
 void dnstap_stop(struct dnstap *d)
 {
     d->is_stopping = true;
-    if (pthread_timedjoin_np(d->thread, NULL, &(struct timespec){.tv_sec = time(NULL) + 2}) == 0)
+    if (pthread_timedjoin_np(d->thread, NULL, &(struct timespec){.tv_sec = time(NULL) + STOP_WAIT_S}) == 0)
         dnstap_free(d);
     else
         pthread_detach(d->thread);

@@ -41,6 +41,7 @@ static void on_entry(void *self, const struct query_entry *entry)
         dnstap_add(s->dnstap, entry);
 }
 
+/* Passes entries from the workers' rings to the readers and to dnstap, and updates the totals of dropped ones. */
 static void drain(struct querylog_state *s, size_t max_per_worker)
 {
     s->log.worker_dropped = 0;
@@ -52,11 +53,13 @@ static void drain(struct querylog_state *s, size_t max_per_worker)
         s->dnstap_dropped = dnstap_dropped(s->dnstap);
 }
 
-/* Runs before replies are sent, so every query that follows a reader's first reply is logged. */
+/* Turns logging in the workers on or off, as the readers and dnstap require. It runs before replies are sent, so every
+ * query that follows a reader's first reply is logged. */
 static void update_workers(struct querylog_state *s)
 {
     bool is_on = s->log.n_readers > 0 || s->dnstap != NULL;
-    if (is_on == (s->next_ms != UINT64_MAX))
+    bool was_on = s->next_ms != UINT64_MAX;
+    if (is_on == was_on)
         return;
     for (struct query_ring **ring = s->rings; *ring != NULL; ring++)
         (*ring)->is_on = is_on;
@@ -86,8 +89,9 @@ static int load(struct config *c, void **files, struct err *e)
 {
     if (c->dns.dnstap == NULL)
         return 0;
-    return HAVE_FSTRM ? dnstap_check(c->dns.dnstap, e)
-                      : err_set(e, ERR_BADARG, "[dns] dnstap is set, but this server was built without libfstrm");
+    if (HAVE_FSTRM)
+        return dnstap_check(c->dns.dnstap, e);
+    return err_set(e, ERR_BADARG, "[dns] dnstap is set, but this server was built without libfstrm");
 }
 
 static void reloaded(void *self, const struct module_settings *settings)
@@ -116,7 +120,9 @@ int querylog_module_start(struct querylog_state *s, const struct querylog_module
         if (s->rings[i] == NULL)
             return ERR_NOMEM;
     }
-    int rc = HAVE_FSTRM && c->dns.dnstap != NULL ? dnstap_start(c->dns.dnstap, deps->node_name, &s->dnstap, e) : 0;
+    int rc = 0;
+    if (HAVE_FSTRM && c->dns.dnstap != NULL)
+        rc = dnstap_start(c->dns.dnstap, deps->node_name, &s->dnstap, e);
     update_workers(s);
     return rc;
 }
