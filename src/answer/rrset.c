@@ -154,7 +154,7 @@ static void put_target(struct buf *out, const struct member *m, uint64_t upper_c
 /* Returns the member's port for the queried name: the named port that it selects, or else the default port. */
 static uint16_t port_of(const struct member_name *name, const struct member *m)
 {
-    if (name->kind == NAME_TCP_PORT || name->kind == NAME_UDP_PORT) {
+    if (name_is_port(name)) {
         const struct named_port *port = spec_port(m->spec, name->label, name->kind == NAME_UDP_PORT);
         if (port != NULL)
             return port->number;

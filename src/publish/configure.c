@@ -37,21 +37,30 @@ static int fill_snapshot(struct publisher *p, const struct publish_options *o, s
     }
     for (size_t i = 0; i < o->n_clusters; i++)
         snap->domains[o->n_domains + i].apex = o->clusters[i];
+    if (o->regions.n > 0) {
+        int rc = regions_new(&o->regions, &snap->regions);
+        if (rc != 0)
+            return rc;
+    }
     const struct snapshot *old = publisher_snapshot(p);
-    int rc = o->regions.n > 0 ? regions_new(&o->regions, &snap->regions) : 0;
-    if (rc == 0 && old != NULL)
-        rc = table_reserve(&snap->table, &old->table);
-    return rc == 0 ? pub_static_build(p, snap, o) : rc;
+    if (old != NULL) {
+        int rc = table_reserve(&snap->table, &old->table);
+        if (rc != 0)
+            return rc;
+    }
+    return pub_static_build(p, snap, o);
 }
 
 /* ── registered names ── */
 
 static bool has_same_domains(const struct snapshot *a, const struct snapshot *b)
 {
-    bool is_same = a != NULL && a->n_domains == b->n_domains && a->n_clusters == b->n_clusters;
-    for (size_t d = 0; is_same && d < a->n_domains + a->n_clusters; d++)
-        is_same = dns_name_is_equal(&a->domains[d].apex, &b->domains[d].apex);
-    return is_same;
+    if (a->n_domains != b->n_domains || a->n_clusters != b->n_clusters)
+        return false;
+    for (size_t d = 0; d < a->n_domains + a->n_clusters; d++)
+        if (!dns_name_is_equal(&a->domains[d].apex, &b->domains[d].apex))
+            return false;
+    return true;
 }
 
 struct sharing {
@@ -60,6 +69,7 @@ struct sharing {
     int rc;
 };
 
+/* Makes the next flush install the name's nodes again. */
 static void reinstall(struct publisher *p, struct pub_name *n)
 {
     n->layout &= (uint8_t)~LAYOUT_KNOWN;
@@ -73,22 +83,26 @@ static void mark_overlapped(void *arg, struct answer_node *node)
     struct dns_name name = {.len = node->len};
     memcpy(name.wire, node->name, node->len);
     for (const struct snapshot_domain *d = s->snap->domains; d < s->snap->domains + s->snap->n_domains; d++) {
-        struct pub_name *n = dns_name_is_under(&name, &d->apex) ? pub_name_at(s->p, d, &name) : NULL;
+        if (!dns_name_is_under(&name, &d->apex))
+            continue;
+        struct pub_name *n = pub_name_at(s->p, d, &name);
         if (n != NULL)
             reinstall(s->p, n);
     }
 }
 
+/* Inserts a registered node of the old snapshot into the new one. A static node may have shadowed a registered name. */
 static void share_node(void *arg, struct answer_node *node)
 {
     struct sharing *s = arg;
-    if (node->n_loose == 0)
+    if (node_is_static(node))
         mark_overlapped(s, node);
     else if (s->rc == 0)
         s->rc = table_insert(&s->snap->table, node, &s->p->db->batch);
 }
 
-/* The static names are already in the table, so they come first in a lookup even before the flush. */
+/* Adds the nodes of registered names from `old` to `snap`, and marks the names that the new zone files may affect. The
+ * static names are already in the table, so they come first in a lookup even before the flush. */
 static int share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap)
 {
     struct sharing s = {.p = p, .snap = snap};
@@ -98,7 +112,7 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
         if (old->domains[d].has_wildcards == snap->domains[d].has_wildcards)
             continue;
         MAP_FOR_EACH (struct pub_name, n, &p->names, node)
-            if (n->shared.kind >= NAME_TCP_PORT && (n->layout & LAYOUT_DENIED) != 0) /* See plan_nodes. */
+            if (name_is_port(&n->shared) && (n->layout & LAYOUT_DENIED) != 0) /* See needs_aliases. */
                 reinstall(p, n);
     }
     return s.rc;
@@ -112,12 +126,14 @@ static int create_nodes(struct publisher *p, struct snapshot *snap)
     return 0;
 }
 
-/* Each list keeps the regions and the plan that belong together until its turn comes in the background. */
+/* Makes the snapshot's region map current, or gives it the current one if they are equal. After a change, each list
+ * keeps the regions and the plan that belong together until it is published again in the background. */
 static void switch_regions(struct publisher *p, struct snapshot *snap)
 {
     if (regions_are_equal(p->regions, snap->regions)) {
         regions_unref(snap->regions, &p->db->batch);
-        if ((snap->regions = p->regions) != NULL)
+        snap->regions = p->regions;
+        if (p->regions != NULL)
             p->regions->refs++;
         return;
     }
@@ -143,44 +159,78 @@ static void prepare_names(struct publisher *p, struct snapshot *snap)
 
 /* ── snapshots ── */
 
+/* Builds a snapshot and swaps it in. After an error, the old one remains in use. */
 static int replace_snapshot(struct publisher *p, const struct publish_options *o)
 {
-    struct snapshot *old = publisher_snapshot(p), *snap;
+    struct snapshot *old = publisher_snapshot(p);
+    struct snapshot *snap;
     int rc = snapshot_new(o->n_domains, o->n_clusters, &snap);
     if (rc != 0)
         return rc;
     rc = fill_snapshot(p, o, snap);
-    bool is_shared = rc == 0 && has_same_domains(old, snap);
-    if (rc == 0)
-        rc = is_shared ? share_nodes(p, old, snap) : create_nodes(p, snap);
-    if (rc == 0) {
-        switch_regions(p, snap);
-        prepare_names(p, snap);
-        atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
+    if (rc != 0) {
+        snapshot_retire(p->db, snap, false);
+        return rc;
     }
-    if (rc != 0 || old != NULL)
-        snapshot_retire(p->db, rc == 0 ? old : snap, is_shared);
+    bool is_shared = old != NULL && has_same_domains(old, snap);
+    if (is_shared)
+        rc = share_nodes(p, old, snap);
+    else
+        rc = create_nodes(p, snap);
+    if (rc != 0) {
+        snapshot_retire(p->db, snap, is_shared);
+        return rc;
+    }
+    switch_regions(p, snap);
+    prepare_names(p, snap);
+    atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
+    if (old != NULL)
+        snapshot_retire(p->db, old, is_shared);
+    return 0;
+}
+
+static bool is_current_key(const struct publisher *p, const struct buf *key)
+{
+    if (publisher_snapshot(p) == NULL || key->len != p->reload_key.len)
+        return false;
+    return memcmp(key->data, p->reload_key.data, key->len) == 0;
+}
+
+/* Replaces the snapshot if the options require that, which `*is_replaced` reports. */
+static int update_snapshot(struct publisher *p, const struct publish_options *o, bool *is_replaced)
+{
+    struct buf key;
+    buf_init(&key, 0);
+    pub_reload_key_write(&key, o);
+    *is_replaced = false;
+    int rc = 0;
+    if (key.failed) {
+        rc = ERR_NOMEM;
+    } else if (is_current_key(p, &key)) {
+        set_options(publisher_snapshot(p), &o->answer);
+    } else {
+        rc = replace_snapshot(p, o);
+        *is_replaced = rc == 0;
+    }
+    if (*is_replaced) {
+        buf_fini(&p->reload_key);
+        p->reload_key = key;
+    } else {
+        buf_fini(&key);
+    }
     return rc;
 }
 
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms)
 {
-    struct buf key;
-    buf_init(&key, 0);
-    pub_reload_key_write(&key, o);
-    int rc = key.failed ? ERR_NOMEM : 0;
-    bool is_same = publisher_snapshot(p) != NULL && key.len == p->reload_key.len &&
-                   memcmp(key.data, p->reload_key.data, key.len) == 0;
-    if (rc == 0 && is_same)
-        set_options(publisher_snapshot(p), &o->answer);
-    else if (rc == 0)
-        rc = replace_snapshot(p, o);
-    buf_fini(rc == 0 ? &p->reload_key : &key);
+    bool is_replaced;
+    int rc = update_snapshot(p, o, &is_replaced);
     if (rc == 0) {
-        p->reload_key = key;
-        p->now_ms = p->now_ms != 0 ? p->now_ms : now_ms;
-        p->needs_sync |= pub_flush_names(p) != 0; /* The next flush retries. */
-        pub_serial_configure(p, o->serial_clock, !is_same);
+        if (p->now_ms == 0) /* There has been no flush yet. */
+            p->now_ms = now_ms;
+        if (pub_flush_names(p) != 0)
+            p->needs_sync = true; /* The next flush retries. */
+        pub_serial_configure(p, o->serial_clock, is_replaced);
     }
     rcu_flush(&p->db->rcu, &p->db->batch);
     return rc;

@@ -14,7 +14,7 @@ struct failed_service {
     uint64_t until_ms;
 };
 
-static void forget(struct publisher *p, struct failed_service *s)
+static void remove_failed(struct publisher *p, struct failed_service *s)
 {
     struct id_filter *filter = p->db->failed_services;
     id_filter_remove(&filter, (uint32_t)s->node.hash, &p->db->batch);
@@ -25,11 +25,13 @@ static void forget(struct publisher *p, struct failed_service *s)
     free(s);
 }
 
-static void remember(struct publisher *p, uint32_t hash)
+static void add_failed(struct publisher *p, uint32_t hash)
 {
     struct id_filter *filter = p->db->failed_services;
     struct failed_service *s = malloc(sizeof(*s));
-    if (s == NULL || id_filter_add(&filter, hash, &p->db->batch) != 0) {
+    if (s == NULL)
+        return;
+    if (id_filter_add(&filter, hash, &p->db->batch) != 0) {
         free(s);
         return;
     }
@@ -45,9 +47,10 @@ void pub_failed_update(struct publisher *p, const char *folded, enum change_kind
     uint32_t hash = id_filter_hash(folded, strlen(folded), p->db->key);
     struct map_node *earlier = map_first(&p->failed.names, hash);
     if (earlier != NULL)
-        forget(p, CONTAINER_OF(earlier, struct failed_service, node));
-    if (snap != NULL && snap->has_wildcards && (kind == CHANGE_EXPIRED || kind == CHANGE_REMOVED))
-        remember(p, hash);
+        remove_failed(p, CONTAINER_OF(earlier, struct failed_service, node));
+    bool has_failed = kind == CHANGE_EXPIRED || kind == CHANGE_REMOVED;
+    if (has_failed && snap != NULL && snap->has_wildcards)
+        add_failed(p, hash);
 }
 
 void pub_failed_expire(struct publisher *p, uint64_t now_ms)
@@ -55,6 +58,6 @@ void pub_failed_expire(struct publisher *p, uint64_t now_ms)
     LIST_FOR_EACH_SAFE (struct failed_service, s, &p->failed.order, link) {
         if (s->until_ms > now_ms && p->failed.names.len <= FAILED_MAX)
             return;
-        forget(p, s);
+        remove_failed(p, s);
     }
 }

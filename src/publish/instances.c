@@ -8,19 +8,44 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/must.h"
+
 /* ── members ── */
 
+/* Returns when the instance's records expire without a renewal (lease clock). */
 static uint64_t expiry_of(const struct instance *i)
 {
-    return i->state == STATE_LOST ? instance_end_ms(i) : i->deadline_ms;
+    if (i->state == STATE_LOST)
+        return instance_end_ms(i);
+    return i->deadline_ms;
 }
 
 static uint16_t srv_weight_of(const struct instance *i)
 {
-    const char *text = i->state == STATE_WARNING ? spec_meta(i->spec, META_WARNING_WEIGHT) : NULL;
-    uint16_t weight = text != NULL ? (uint16_t)strtoul(text, NULL, 10) : i->spec->weight;
-    weight = weight > 0 ? weight : 1; /* The rotation schedule needs positive weights. */
-    return i->has_override ? instance_overridden_weight(i, weight) : weight;
+    uint16_t weight = i->spec->weight;
+    if (i->state == STATE_WARNING) {
+        const char *text = spec_meta(i->spec, META_WARNING_WEIGHT);
+        if (text != NULL)
+            weight = (uint16_t)strtoul(text, NULL, 10);
+    }
+    if (weight == 0) /* The rotation schedule needs positive weights. */
+        weight = 1;
+    if (i->has_override)
+        return instance_overridden_weight(i, weight);
+    return weight;
+}
+
+/* Returns true if the instance has a member, and that has its current values. `extra` is NULL if it needs none. */
+static bool has_current_member(const struct instance *i, const struct member_extra *extra)
+{
+    const struct member *m = i->publish;
+    if (m == NULL || m->spec != i->spec)
+        return false;
+    if (m->order != i->order || m->priority != instance_priority(i))
+        return false;
+    if (extra == NULL)
+        return !m->has_extra;
+    return m->has_extra && memcmp(m->extra, extra, sizeof(*extra)) == 0;
 }
 
 /* Returns the instance's member if that is up to date, otherwise a new one, or NULL if out of memory. */
@@ -35,12 +60,11 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     if (resolved != NULL)
         extra.addresses = *resolved;
     bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;
+    if (has_current_member(i, has_extra ? &extra : NULL))
+        return i->publish;
+
     size_t extra_size = has_extra ? sizeof(extra) : 0;
-    struct member *m = i->publish;
-    if (m != NULL && m->spec == i->spec && m->order == i->order && m->priority == instance_priority(i) &&
-        m->has_extra == has_extra && memcmp(m->extra, &extra, extra_size) == 0)
-        return m;
-    m = malloc(sizeof(*m) + extra_size);
+    struct member *m = malloc(sizeof(*m) + extra_size);
     if (m == NULL)
         return NULL;
     m->instance = i;
@@ -64,22 +88,48 @@ void pub_member_retire(struct retire_batch *batch, struct member *m)
     retire_holder(batch, &m->retired, release_member);
 }
 
+/* Returns MEMBER_V4 and MEMBER_V6 for the families of all the member's addresses: default, resolved and regional. */
+static unsigned family_flags(const struct member *m)
+{
+    bool has_v4 = m->spec->has_v4;
+    bool has_v6 = m->spec->has_v6;
+    if (m->has_extra) {
+        has_v4 |= m->extra->addresses.n_v4 > 0;
+        has_v6 |= m->extra->addresses.n_v6 > 0;
+    }
+    const struct spec_extra *regional = spec_extra(m->spec);
+    for (size_t k = 0; k < regional->n_addresses; k++) {
+        has_v4 |= regional->addresses[k].has_v4;
+        has_v6 |= regional->addresses[k].has_v6;
+    }
+    unsigned flags = 0;
+    if (has_v4)
+        flags |= MEMBER_V4;
+    if (has_v6)
+        flags |= MEMBER_V6;
+    return flags;
+}
+
+static unsigned health_flags(const struct instance *i)
+{
+    unsigned flags = MEMBER_OTHER;
+    if (instance_is_healthy(i))
+        flags = MEMBER_HEALTHY | MEMBER_EXPECTED;
+    else if (i->is_failed)
+        flags = MEMBER_FAILED;
+    if (i->has_passed)
+        flags |= MEMBER_EXPECTED;
+    if (i->state == STATE_STARTING)
+        flags |= MEMBER_STARTING;
+    return flags;
+}
+
+/* Returns the slot for the current state of an instance that has a member. */
 static member_slot slot_for(const struct publisher *p, const struct instance *i)
 {
     const struct member *m = i->publish;
-    const struct instance_spec *d = m->spec;
-    const struct spec_extra *nat = spec_extra(d);
-    bool has_v4 = d->has_v4 || (m->has_extra && m->extra->addresses.n_v4 > 0);
-    bool has_v6 = d->has_v6 || (m->has_extra && m->extra->addresses.n_v6 > 0);
-    for (size_t k = 0; k < nat->n_addresses; k++) {
-        has_v4 |= nat->addresses[k].has_v4;
-        has_v6 |= nat->addresses[k].has_v6;
-    }
-    unsigned flags = instance_is_healthy(i) ? MEMBER_HEALTHY : i->is_failed ? MEMBER_FAILED : MEMBER_OTHER;
-    flags |= (i->state == STATE_STARTING ? MEMBER_STARTING : 0) |
-             (instance_is_healthy(i) || i->has_passed ? MEMBER_EXPECTED : 0) | (has_v4 ? MEMBER_V4 : 0) |
-             (has_v6 ? MEMBER_V6 : 0);
-    return pub_slot_with_region(p->regions, member_slot_new(m, (uint8_t)flags, 0));
+    uint8_t flags = (uint8_t)(health_flags(i) | family_flags(m));
+    return pub_slot_with_region(p->regions, member_slot_new(m, flags, 0));
 }
 
 /* ── the member index ── */
@@ -91,89 +141,188 @@ struct index_keys {
     uint32_t hash[KEYS];
 };
 
+/* Returns the index hash of ID.SERVICE in wire format. */
+static uint32_t instance_name_hash(const struct publisher *p, const struct member *m)
+{
+    char labels[INSTANCE_ID_MAX + SERVICE_NAME_MAX + 3];
+    label_fold(m->spec->id, labels + 1);
+    size_t id_len = strlen(labels + 1);
+    size_t service_len = strlen(m->service->label);
+    labels[0] = (char)id_len;
+    labels[1 + id_len] = (char)service_len;
+    memcpy(labels + 2 + id_len, m->service->label, service_len);
+    return member_index_hash(labels, 2 + id_len + service_len, p->db->key);
+}
+
+/* Returns the keys under which the index has a member, which may be NULL. */
 static struct index_keys keys_of(const struct publisher *p, const struct member *m)
 {
+    struct index_keys keys = {.is_set = {false}};
     if (m == NULL)
-        return (struct index_keys){.is_set = {false}};
-    const struct instance_spec *d = m->spec;
-    char labels[INSTANCE_ID_MAX + SERVICE_NAME_MAX + 3];
-    size_t id_len = strlen(label_fold(d->id, labels + 1)), len = strlen(m->service->label);
-    labels[0] = (char)id_len;
-    labels[1 + id_len] = (char)len;
-    memcpy(labels + 2 + id_len, m->service->label, len);
+        return keys;
+    const struct instance_spec *spec = m->spec;
     /* all.NAME and peers.NAME are not instance names, so these IDs have only the node all.ID.NAME. */
-    return (struct index_keys){{!label_is_reserved(d->id), d->has_v4, d->has_v6},
-                               {member_index_hash(labels, 2 + id_len + len, p->db->key),
-                                d->has_v4 ? member_index_hash(d->v4, sizeof(d->v4), p->db->key) : 0,
-                                d->has_v6 ? member_index_hash(d->more->v6, sizeof(d->more->v6), p->db->key) : 0}};
+    if (!label_is_reserved(spec->id)) {
+        keys.is_set[KEY_ID] = true;
+        keys.hash[KEY_ID] = instance_name_hash(p, m);
+    }
+    if (spec->has_v4) {
+        keys.is_set[KEY_V4] = true;
+        keys.hash[KEY_V4] = member_index_hash(spec->v4, sizeof(spec->v4), p->db->key);
+    }
+    if (spec->has_v6) {
+        keys.is_set[KEY_V6] = true;
+        keys.hash[KEY_V6] = member_index_hash(spec->more->v6, sizeof(spec->more->v6), p->db->key);
+    }
+    return keys;
+}
+
+/* Adds a member to the index under each of the keys. On ERR_NOMEM nothing has changed. */
+static int index_add(struct publisher *p, const struct index_keys *keys, const struct member *m)
+{
+    for (int k = 0; k < KEYS; k++) {
+        if (!keys->is_set[k])
+            continue;
+        int rc = member_index_add(&p->db->members, keys->hash[k], m, &p->db->batch);
+        if (rc == 0)
+            continue;
+        for (int added = 0; added < k; added++)
+            if (keys->is_set[added])
+                member_index_replace(&p->db->members, keys->hash[added], m, NULL, &p->db->batch);
+        return rc;
+    }
+    return 0;
 }
 
 /* Replaces the index entries of `old` by those of `next`. Either may be NULL. On ERR_NOMEM nothing has changed. */
 static int reindex(struct publisher *p, const struct member *old, const struct member *next)
 {
-    struct member_index *index = &p->db->members;
-    const struct index_keys from = keys_of(p, old), to = keys_of(p, next);
-    bool is_kept[KEYS];
+    const struct index_keys old_keys = keys_of(p, old);
+    struct index_keys new_keys = keys_of(p, next);
+    /* An entry whose key stays the same is replaced in place, so that workers always find one of the two members. */
+    const struct member *replacements[KEYS] = {NULL};
     for (int k = 0; k < KEYS; k++) {
-        is_kept[k] = from.is_set[k] && to.is_set[k] && from.hash[k] == to.hash[k] && old->order == next->order;
-        if (!to.is_set[k] || is_kept[k] || member_index_add(index, to.hash[k], next, &p->db->batch) == 0)
-            continue;
-        while (k-- > 0)
-            if (to.is_set[k] && !is_kept[k])
-                member_index_replace(index, to.hash[k], next, NULL, &p->db->batch);
-        return ERR_NOMEM;
+        bool has_same_key = old_keys.is_set[k] && new_keys.is_set[k] && old_keys.hash[k] == new_keys.hash[k];
+        if (has_same_key && old->order == next->order) {
+            replacements[k] = next;
+            new_keys.is_set[k] = false;
+        }
     }
+    int rc = index_add(p, &new_keys, next);
+    if (rc != 0)
+        return rc;
     for (int k = 0; k < KEYS; k++)
-        if (from.is_set[k])
-            member_index_replace(index, from.hash[k], old, is_kept[k] ? next : NULL, &p->db->batch);
+        if (old_keys.is_set[k])
+            member_index_replace(&p->db->members, old_keys.hash[k], old, replacements[k], &p->db->batch);
     return 0;
 }
 
 /* ── member lists ── */
 
-int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each)
+struct name_walk { /* The arguments of pub_member_names, and the name of the member's service. */
+    struct pub_name *head;
+    member_slot slot;
+    bool may_create;
+    pub_name_fn *each;
+};
+
+/* Calls walk->each for the name of one tag or port, unless the label cannot be part of a DNS name. */
+static int visit_label(struct publisher *p, const struct name_walk *walk, enum member_name_kind kind, const char *label)
 {
-    const struct instance_spec *d = slot_member(slot)->spec;
-    struct pub_name *head = CONTAINER_OF(slot_member(slot)->service, struct pub_name, shared);
-    int rc = each(p, head, slot);
-    for (unsigned k = 0, n_labels = d->n_tags + label_is_reserved(d->id); k < n_labels + d->n_ports && rc == 0; k++) {
-        const struct named_port *port = k >= n_labels ? &d->more->ports[k - n_labels] : NULL;
-        const char *label = port != NULL ? port->name : k < d->n_tags ? d->more->tags[k] : d->id;
-        enum member_name_kind kind = port == NULL ? NAME_LABEL : port->is_udp ? NAME_UDP_PORT : NAME_TCP_PORT;
-        char folded[TAG_NAME_MAX + 1];
-        if (!tag_is_name(label))
-            continue;
-        label_fold(label, folded);
-        struct pub_name *n = may_create ? pub_name_get(p, head, kind, folded) : pub_name_find(p, head, kind, folded);
-        rc = n != NULL ? each(p, n, slot) : may_create ? ERR_NOMEM : 0;
+    if (!tag_is_name(label))
+        return 0;
+    char folded[TAG_NAME_MAX + 1];
+    label_fold(label, folded);
+    struct pub_name *n;
+    if (walk->may_create) {
+        n = pub_name_get(p, walk->head, kind, folded);
+        if (n == NULL)
+            return ERR_NOMEM;
+    } else {
+        n = pub_name_find(p, walk->head, kind, folded);
+        if (n == NULL)
+            return 0;
     }
-    return rc;
+    return walk->each(p, n, walk->slot);
 }
 
-/* Puts the slot into the name's list or, if `is_linked` is false, removes its member unless that has been replaced. */
-static int set_slot(struct publisher *p, struct pub_name *n, member_slot slot, bool is_linked)
+int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each)
 {
-    if (n->has_old_regions && pub_name_edit(p, n) != 0)
-        return ERR_NOMEM;
-    uint64_t key = member_key(slot_member(slot));
-    member_slot old = member_find(pub_list(n), key), next = is_linked ? slot : 0;
-    if (is_linked ? old == slot : slot_member(old) != slot_member(slot))
-        return 0;
-    if (pub_name_edit(p, n) != 0 || member_list_set(&n->draft, key, next, &p->replaced) != 0)
-        return ERR_NOMEM;
+    const struct instance_spec *spec = slot_member(slot)->spec;
+    struct pub_name *head = CONTAINER_OF(slot_member(slot)->service, struct pub_name, shared);
+    const struct name_walk walk = {.head = head, .slot = slot, .may_create = may_create, .each = each};
+    int rc = each(p, head, slot);
+    if (rc != 0)
+        return rc;
+    for (unsigned k = 0; k < spec->n_tags; k++) {
+        rc = visit_label(p, &walk, NAME_LABEL, spec->more->tags[k]);
+        if (rc != 0)
+            return rc;
+    }
+    if (label_is_reserved(spec->id)) { /* Such an ID is published like a tag; see keys_of. */
+        rc = visit_label(p, &walk, NAME_LABEL, spec->id);
+        if (rc != 0)
+            return rc;
+    }
+    for (unsigned k = 0; k < spec->n_ports; k++) {
+        const struct named_port *port = &spec->more->ports[k];
+        rc = visit_label(p, &walk, port->is_udp ? NAME_UDP_PORT : NAME_TCP_PORT, port->name);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Sets `*found` to the name's latest slot with the member's key, or to 0. Outdated regions are assigned first, so that
+ * the slot can be compared and subtracted from the regional weights. */
+static int find_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot *found)
+{
+    if (n->has_old_regions) {
+        int rc = pub_name_edit(p, n);
+        if (rc != 0)
+            return rc;
+    }
+    *found = member_find(pub_list(n), member_key(m));
+    return 0;
+}
+
+/* Replaces the slot `old` of the member's key by `next` in the name's draft. Either may be 0. */
+static int replace_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot old,
+                        member_slot next)
+{
+    int rc = pub_name_edit(p, n);
+    if (rc != 0)
+        return rc;
+    rc = member_list_set(&n->draft, member_key(m), next, &p->replaced);
+    if (rc != 0)
+        return rc;
     p->visits++;
     pub_regions_count(p, n, old, next);
     return 0;
 }
 
+/* Puts the slot into the name's list, unless it is there already. */
 static int link_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
-    return set_slot(p, n, slot, true);
+    member_slot old;
+    int rc = find_slot(p, n, slot_member(slot), &old);
+    if (rc != 0)
+        return rc;
+    if (old == slot)
+        return 0;
+    return replace_slot(p, n, slot_member(slot), old, slot);
 }
 
+/* Removes the slot's member from the name's list, unless it is absent or its successor has taken its place. */
 static int unlink_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
-    return set_slot(p, n, slot, false);
+    member_slot old;
+    int rc = find_slot(p, n, slot_member(slot), &old);
+    if (rc != 0)
+        return rc;
+    if (slot_member(old) != slot_member(slot))
+        return 0;
+    return replace_slot(p, n, slot_member(slot), old, 0);
 }
 
 static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)
@@ -182,7 +331,7 @@ static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)
     return 0;
 }
 
-/* Marks the tag that has the member's ID as its label, if any, because that name serves the member. */
+/* Marks the member's service, and the tag that has its ID as its label, if any, because that name serves the member. */
 static void mark_owned_tag(struct publisher *p, const struct member *m)
 {
     char id[INSTANCE_ID_MAX + 1];
@@ -196,7 +345,8 @@ static void mark_owned_tag(struct publisher *p, const struct member *m)
 /* Removes the members in p->unlinking from the drafts. On ERR_NOMEM some remain. */
 static int unlink_former(struct publisher *p)
 {
-    for (struct member *m; (m = p->unlinking) != NULL;) {
+    while (p->unlinking != NULL) {
+        struct member *m = p->unlinking;
         if (pub_member_names(p, member_slot_new(m, 0, 0), false, unlink_name) != 0)
             return ERR_NOMEM;
         p->unlinking = (struct member *)m->retired.next;
@@ -229,31 +379,45 @@ int pub_instance_update(struct publisher *p, struct pub_name *head, struct insta
     if (i->publish != NULL)
         pub_instance_renewed(p, i);
     struct member *m = member_for(p, head, i);
-    if (m == NULL || (m != i->publish && replace_member(p, i, m) != 0))
+    if (m == NULL)
         return ERR_NOMEM;
+    if (m != i->publish) {
+        int rc = replace_member(p, i, m);
+        if (rc != 0)
+            return rc;
+    }
     /* The new slots overwrite the old ones, which leaves only the names that the instance has lost. */
     int rc = pub_member_names(p, slot_for(p, i), true, link_name);
-    return rc == 0 ? unlink_former(p) : rc;
+    if (rc != 0)
+        return rc;
+    return unlink_former(p);
 }
 
 void pub_instance_remove(struct publisher *p, struct instance *i)
 {
-    if (i->publish != NULL && replace_member(p, i, NULL) == 0)
-        p->needs_sync |= unlink_former(p) != 0;
+    if (i->publish == NULL)
+        return;
+    must(replace_member(p, i, NULL) == 0); /* Removal from the index cannot fail. */
+    if (unlink_former(p) != 0)
+        p->needs_sync = true;
 }
 
 /* Workers notice a longer lease by themselves (answer/source.c). A shorter one must invalidate their templates. */
 void pub_instance_renewed(struct publisher *p, const struct instance *i)
 {
     struct member *m = i->publish;
-    bool is_shortened = expiry_of(i) < atomic_load_explicit(&m->expiry_ms, memory_order_relaxed);
-    atomic_store_explicit(&m->expiry_ms, expiry_of(i), memory_order_relaxed);
-    if (is_shortened && pub_member_names(p, member_slot_new(m, 0, 0), false, mark_name) == 0)
-        mark_owned_tag(p, m);
+    uint64_t expiry_ms = expiry_of(i);
+    bool is_shortened = expiry_ms < member_expiry_ms(m);
+    atomic_store_explicit(&m->expiry_ms, expiry_ms, memory_order_relaxed);
+    if (!is_shortened)
+        return;
+    must(pub_member_names(p, member_slot_new(m, 0, 0), false, mark_name) == 0);
+    mark_owned_tag(p, m);
 }
 
 /* ── recovery ── */
 
+/* Updates all instances of a service that has needs_sync set or had no name yet. */
 static int sync_service(struct publisher *p, struct service *s)
 {
     bool is_new = s->publish == NULL;
@@ -275,8 +439,13 @@ int pub_sync(struct publisher *p)
     if (!p->needs_sync)
         return 0;
     int rc = unlink_former(p);
-    for (struct service *s = NULL; rc == 0 && (s = registry_each(p->registry, s)) != NULL;)
+    if (rc != 0)
+        return rc;
+    for (struct service *s = registry_each(p->registry, NULL); s != NULL; s = registry_each(p->registry, s)) {
         rc = sync_service(p, s);
-    p->needs_sync = rc != 0;
-    return rc;
+        if (rc != 0)
+            return rc;
+    }
+    p->needs_sync = false;
+    return 0;
 }

@@ -8,15 +8,18 @@
 static bool relative_text(char text[DNS_NAME_MAX], const struct dns_name *name, size_t apex_len)
 {
     char *out = text;
-    for (const uint8_t *at = name->wire, *end = name->wire + name->len - apex_len; at < end; at += 1 + *at) {
-        if (memchr(at + 1, 0, *at) != NULL || memchr(at + 1, '.', *at) != NULL)
+    const uint8_t *end = name->wire + name->len - apex_len;
+    for (const uint8_t *at = name->wire; at < end; at += 1 + *at) {
+        const uint8_t *label = at + 1;
+        size_t len = *at;
+        if (memchr(label, 0, len) != NULL || memchr(label, '.', len) != NULL)
             return false;
         if (out != text)
             *out++ = '.';
-        memcpy(out, at + 1, *at);
-        out[*at] = '\0';
+        memcpy(out, label, len);
+        out[len] = '\0';
         label_fold(out + 1, out + 1);
-        out += *at;
+        out += len;
     }
     return out != text;
 }
@@ -62,8 +65,8 @@ static struct name_parts split_port(char *text, const char *service)
         protocol = cut_label(text);
     if (protocol == NULL || !is_protocol(protocol))
         return (struct name_parts){.service = NULL};
-    return (struct name_parts){service, strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT, text + 1,
-                               is_peers};
+    enum member_name_kind kind = strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT;
+    return (struct name_parts){service, kind, text + 1, is_peers};
 }
 
 /* Splits text in one of the forms of plan_nodes (service.c). The result points into `text`. */
@@ -88,14 +91,20 @@ static struct name_parts split_text(char *text)
 
 static struct pub_name *find_parts(const struct publisher *p, struct name_parts parts)
 {
-    struct pub_name *head = parts.service != NULL ? pub_name_find(p, NULL, NAME_SERVICE, parts.service) : NULL;
-    return head != NULL && parts.label != NULL ? pub_name_find(p, head, parts.kind, parts.label) : head;
+    if (parts.service == NULL)
+        return NULL;
+    struct pub_name *head = pub_name_find(p, NULL, NAME_SERVICE, parts.service);
+    if (head == NULL || parts.label == NULL)
+        return head;
+    return pub_name_find(p, head, parts.kind, parts.label);
 }
 
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name)
 {
     char text[DNS_NAME_MAX];
-    return relative_text(text, name, d->apex.len) ? find_parts(p, split_text(text)) : NULL;
+    if (!relative_text(text, name, d->apex.len))
+        return NULL;
+    return find_parts(p, split_text(text));
 }
 
 /* A and AAAA responses are balanced separately. */
@@ -106,6 +115,7 @@ static bool is_weighted_in(const struct member_list *list, uint8_t region)
     return member_list_is_weighted(list, v4) || member_list_is_weighted(list, v6);
 }
 
+/* Returns true if load balancing may omit addresses from the list's responses, in at least one region. */
 static bool is_balanced(const struct service *s, const struct member_list *list)
 {
     enum answer_mode mode = service_answer_mode(s);
@@ -119,48 +129,82 @@ static bool is_balanced(const struct service *s, const struct member_list *list)
     return false;
 }
 
+/* Sets the members of `out` that describe the service and its instances, if the name refers to any. */
 static void lookup_service(const struct publisher *p, struct name_parts parts, struct publish_lookup *out)
 {
-    const struct service *s = parts.service != NULL ? registry_service(p->registry, parts.service) : NULL;
+    if (parts.service == NULL)
+        return;
+    const struct service *s = registry_service(p->registry, parts.service);
     if (s == NULL || s->is_hidden)
         return;
-    const struct pub_name *n = find_parts(p, parts);
-    out->only = parts.kind == NAME_LABEL ? registry_instance(s, parts.label) : NULL;
-    out->is_id = out->only != NULL;
-    if (n == NULL && !out->is_id)
-        return;
+    if (parts.kind == NAME_LABEL)
+        out->only = registry_instance(s, parts.label);
+    if (out->only != NULL) {
+        out->is_id = true;
+        out->label = out->only->spec->id;
+    } else {
+        const struct pub_name *n = find_parts(p, parts);
+        if (n == NULL)
+            return;
+        if (parts.label != NULL)
+            out->label = n->shared.label;
+        out->at.list = pub_list(n);
+    }
     out->service = s;
     out->is_peers = parts.is_peers;
-    out->label = out->is_id ? out->only->spec->id : parts.label != NULL ? n->shared.label : "";
-    out->at.list = out->is_id ? NULL : pub_list(n);
+}
+
+/* Copies the label of relative text that would be the service: the last, or the NAME of _NAME._tcp or _NAME._TAG. */
+static void copy_service_label(const char *text, char out[DNS_NAME_MAX])
+{
+    char front[DNS_NAME_MAX];
+    strcpy(front, text);
+    const char *last = cut_label(front);
+    if (last == NULL)
+        strcpy(out, front);
+    else if (front[0] == '_' && last[0] == '_')
+        strcpy(out, front + 1);
+    else
+        strcpy(out, last);
+}
+
+static void lookup_reverse(const struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
+{
+    const struct member *found[REVERSE_MAX];
+    out->n_at_address = lookup_address(p->db, name->wire, name->len, found, REVERSE_MAX);
+    for (size_t i = 0; i < out->n_at_address; i++)
+        out->at_address[i] = found[i]->instance;
 }
 
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
-    const struct snapshot *snap = publisher_snapshot(p);
-    const struct member *found[REVERSE_MAX];
-    char text[DNS_NAME_MAX];
     *out = (struct publish_lookup){.label = ""};
-    if (snap == NULL || pub_sync(p) != 0)
-        return snap == NULL ? 0 : ERR_NOMEM;
+    const struct snapshot *snap = publisher_snapshot(p);
+    if (snap == NULL)
+        return 0;
+    int rc = pub_sync(p);
+    if (rc != 0)
+        return rc;
     bool is_static = snapshot_has_static(p->db, snap, name, false);
-    out->n_at_address = is_static ? 0 : lookup_address(p->db, name->wire, name->len, found, REVERSE_MAX);
-    for (size_t i = 0; i < out->n_at_address; i++)
-        out->at_address[i] = found[i]->instance;
+    if (!is_static)
+        lookup_reverse(p, name, out);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
     if (out->n_at_address > 0 || d == NULL)
         return 0;
+
     out->is_local = true;
     out->is_static = is_static;
     out->may_be_covered = d->has_wildcards || d->has_cuts;
+    char text[DNS_NAME_MAX];
     if (!relative_text(text, name, d->apex.len))
         return 0;
-    char copy[DNS_NAME_MAX];
-    const char *last = cut_label(strcpy(copy, text));
-    strcpy(out->owner, last == NULL ? copy : copy[0] == '_' && last[0] == '_' ? copy + 1 : last);
-    bool is_plain = !is_static && text[0] != '_' && strncmp(text, "all.", 4) != 0;
+    copy_service_label(text, out->owner);
+    bool is_srv_name = text[0] == '_';
+    bool is_all_name = strncmp(text, LABEL_ALL ".", strlen(LABEL_ALL ".")) == 0;
     lookup_service(p, split_text(text), out);
-    if (is_plain && !out->is_peers && out->at.list != NULL)
+    if (is_static || is_srv_name || is_all_name)
+        return 0;
+    if (!out->is_peers && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);
     return 0;
 }
@@ -168,12 +212,16 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
 const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 {
     const struct instance *only = lookup->only;
+    if (only == NULL)
+        return member_next_instance(&lookup->at);
     lookup->only = NULL;
-    return only != NULL ? only : member_next_instance(&lookup->at);
+    return only;
 }
 
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
 {
     const struct snapshot *snap = publisher_snapshot(p);
-    return snap != NULL && i < snap->n_domains ? &snap->domains[i].apex : NULL;
+    if (snap == NULL || i >= snap->n_domains)
+        return NULL;
+    return &snap->domains[i].apex;
 }

@@ -18,8 +18,8 @@ const struct metric_table publish_metrics = METRIC_TABLE(INFO_DNS, rows);
 
 static void emit_regions(const void *publisher, struct metric_sink *sink)
 {
-    const char *name;
-    for (size_t i = 0; (name = publish_region_name(publisher, i)) != NULL; i++) {
+    for (size_t i = 0; publish_region_name(publisher, i) != NULL; i++) {
+        const char *name = publish_region_name(publisher, i);
         metric_field(sink, name, "spillover_services=%" PRIu64, publish_spillover_count(publisher, i));
         metric_sample(sink, publish_spillover_count(publisher, i), "region", name, NULL);
     }
@@ -34,9 +34,10 @@ const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_row
 void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink)
 {
     uint64_t since_ms = publish_stalled_since_ms(p);
-    struct publish_values v = {.names = publish_name_count(p),
-                               .retired_bytes = answer_db_retired(p->db),
-                               .stalled_ms = since_ms != 0 ? mono_ms - since_ms : 0};
+    struct publish_values v = {.names = publish_name_count(p), .retired_bytes = answer_db_retired(p->db)};
+    if (since_ms != 0)
+        v.stalled_ms = mono_ms - since_ms;
     metrics_emit(sink, &publish_metrics, &v);
-    metrics_emit(sink, &region_metrics, publish_region_name(p, 0) != NULL ? p : NULL);
+    bool has_regions = publish_region_name(p, 0) != NULL;
+    metrics_emit(sink, &region_metrics, has_regions ? p : NULL);
 }

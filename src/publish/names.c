@@ -40,7 +40,9 @@ int pub_name_edit(struct publisher *p, struct pub_name *n)
         n->draft = member_list_draft(name_list(&n->shared));
     if (n->draft == NULL)
         return ERR_NOMEM;
-    return n->has_old_regions ? pub_regions_assign(p, n) : 0;
+    if (n->has_old_regions)
+        return pub_regions_assign(p, n);
+    return 0;
 }
 
 /* ── creation and removal ── */
@@ -54,12 +56,15 @@ static uint64_t name_hash(const struct publisher *p, const struct pub_name *head
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                                const char *label)
 {
-    if (head != NULL && list_is_empty(&head->link))
+    if (head != NULL && list_is_empty(&head->link)) /* Most services have no tags or named ports. */
         return NULL;
     uint64_t hash = name_hash(p, head, kind, label);
-    MAP_FOR_EACH_HASH (struct pub_name, n, &p->names, node, hash)
-        if (n->shared.kind == kind && (head == NULL || pub_head(n) == head) && strcmp(n->shared.label, label) == 0)
+    MAP_FOR_EACH_HASH (struct pub_name, n, &p->names, node, hash) {
+        if (head != NULL && pub_head(n) != head)
+            continue;
+        if (n->shared.kind == kind && strcmp(n->shared.label, label) == 0)
             return n;
+    }
     return NULL;
 }
 
@@ -68,18 +73,21 @@ struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum m
     struct pub_name *n = pub_name_find(p, head, kind, label);
     if (n != NULL)
         return n;
-    size_t len = strlen(label), size = offsetof(struct pub_name, shared.label) + len + 1;
-    n = calloc(1, size > sizeof(*n) ? size : sizeof(*n));
+    size_t len = strlen(label);
+    size_t size = offsetof(struct pub_name, shared.label) + len + 1;
+    n = calloc(1, MAX(size, sizeof(*n))); /* A short label fits in the struct's padding. */
     if (n == NULL)
         return NULL;
     list_init(&n->link);
     list_init(&n->dirty);
     n->region = REGION_UNSET;
-    n->shared.service = head != NULL ? &head->shared : &n->shared;
+    n->shared.service = &n->shared;
     n->shared.kind = (uint8_t)kind;
     memcpy(n->shared.label, label, len + 1);
-    if (head != NULL)
+    if (head != NULL) {
+        n->shared.service = &head->shared;
         list_push(&head->link, &n->link);
+    }
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
     pub_name_mark(p, n);
     return n;
@@ -87,9 +95,13 @@ struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum m
 
 struct pub_name *pub_service_get(struct publisher *p, struct service *s)
 {
-    struct pub_name *head = s->publish;
-    if (head == NULL && (head = s->publish = pub_name_get(p, NULL, NAME_SERVICE, s->folded)) != NULL)
-        head->service = s;
+    if (s->publish != NULL)
+        return s->publish;
+    struct pub_name *head = pub_name_get(p, NULL, NAME_SERVICE, s->folded);
+    if (head == NULL)
+        return NULL;
+    head->service = s;
+    s->publish = head;
     return head;
 }
 
@@ -102,12 +114,13 @@ static void swap_list(struct publisher *p, struct pub_name *n, struct member_lis
         atomic_store_explicit(&n->shared.list, list, memory_order_release);
     atomic_store_explicit(&n->shared.version, version, memory_order_release);
     atomic_store_explicit(&p->db->version, version, memory_order_release);
-    if (old != NULL && old->plan != NULL) {
+    if (old == NULL)
+        return;
+    if (old->plan != NULL) {
         regions_unref(old->plan->regions, &p->db->batch);
         retire(&p->db->batch, &old->plan->retired);
     }
-    if (old != NULL)
-        retire(&p->db->batch, &old->retired);
+    retire(&p->db->batch, &old->retired);
 }
 
 void pub_name_retire(struct publisher *p, struct pub_name *n)
@@ -121,82 +134,136 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
-    if (n != head && head->service == NULL)
+    if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
         pub_name_mark(p, head);
     retire(&p->replaced, &n->retired);
 }
 
 /* ── publishing ── */
 
+/* Returns a mask in which bit i is set if letter i of the name is a capital. */
+static uint64_t upper_case_of(const char *name)
+{
+    uint64_t mask = 0;
+    for (size_t i = 0; name[i] != '\0'; i++)
+        if (isupper((unsigned char)name[i]))
+            mask |= UINT64_C(1) << i;
+    return mask;
+}
+
+/* Copies what workers need to know about the service into the draft of one of its names. */
 static void set_policy(struct member_list *list, const struct service *s)
 {
     const struct service_policy *policy = &s->policy;
-    list->protection_end_ms = s->is_protected ? service_protection_end_ms(s) : 0;
-    list->upper_case = 0;
-    for (size_t i = 0; s->name[i] != '\0'; i++)
-        list->upper_case |= (uint64_t)(isupper((unsigned char)s->name[i]) != 0) << i;
+    list->upper_case = upper_case_of(s->name);
     list->ttl_s = policy->ttl_s;
     memcpy(list->failover, policy->failover, sizeof(list->failover));
     list->max_answers = policy->max_answers;
     list->answer = service_answer_mode(s);
     list->order = policy->order;
     list->is_hidden = s->is_hidden;
-    list->states = MEMBER_HEALTHY | (s->is_protected ? MEMBER_FAILED : 0);
+    list->states = MEMBER_HEALTHY;
+    list->protection_end_ms = 0;
+    if (s->is_protected) {
+        list->states |= MEMBER_FAILED;
+        list->protection_end_ms = service_protection_end_ms(s);
+    }
     if (member_list_served(list) == 0 && policy->on_empty == ON_EMPTY_ALL)
         list->states = MEMBER_ANY_STATE;
+}
+
+/* Returns the member of the instance whose ID equals the label of a tag, or NULL. */
+static const struct member *owner_of(const struct pub_name *n, const struct service *s)
+{
+    if (n->shared.kind != NAME_LABEL)
+        return NULL;
+    const struct instance *owner = registry_instance(s, n->shared.label);
+    if (owner == NULL)
+        return NULL;
+    return owner->publish;
 }
 
 /* Completes the draft of a name whose service exists. Returns the name's enum pub_layout. */
 static unsigned complete_draft(struct pub_name *n, const struct service *s)
 {
     struct member_list *list = n->draft;
-    enum member_name_kind kind = n->shared.kind;
-    const struct instance *owner = kind == NAME_LABEL ? registry_instance(s, n->shared.label) : NULL;
     set_policy(list, s);
-    list->owner = owner != NULL ? owner->publish : NULL;
+    list->owner = owner_of(n, s);
     bool is_denied = list->owner == NULL && member_list_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
     /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
-    bool has_children = (kind == NAME_SERVICE || kind == NAME_LABEL) && list->n > 0;
+    bool has_children = !name_is_port(&n->shared) && list->n > 0;
     list->is_nxdomain = is_denied && !has_children;
-    return LAYOUT_KNOWN | (s->is_hidden ? 0 : LAYOUT_EXISTS) | (list->n > 0 ? LAYOUT_MEMBERS : 0) |
-           (list->owner != NULL ? LAYOUT_OWNER : 0) | (is_denied ? LAYOUT_DENIED : 0) |
-           (s->policy.failover[0] != 0 ? LAYOUT_FAILOVER : 0);
+
+    unsigned layout = LAYOUT_KNOWN;
+    if (!s->is_hidden)
+        layout |= LAYOUT_EXISTS;
+    if (list->n > 0)
+        layout |= LAYOUT_MEMBERS;
+    if (list->owner != NULL)
+        layout |= LAYOUT_OWNER;
+    if (is_denied)
+        layout |= LAYOUT_DENIED;
+    if (s->policy.failover[0] != 0)
+        layout |= LAYOUT_FAILOVER;
+    return layout;
 }
 
+/* The name of a service lasts as long as the service, and that of a tag or port as long as it has members. */
 static bool is_removed(const struct pub_name *n)
 {
-    return pub_head(n)->service == NULL || (n != pub_head(n) && (pub_list(n) == NULL || pub_list(n)->n == 0));
+    if (pub_head(n)->service == NULL)
+        return true;
+    if (n == pub_head(n))
+        return false;
+    const struct member_list *list = pub_list(n);
+    return list == NULL || list->n == 0;
 }
 
-/* `keep` is LAYOUT_KEEP or 0. */
-static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned keep)
+/* Swaps in the name's draft, and updates its nodes if its layout has changed. With `is_add_only`, no node is removed,
+ * so the nodes must be installed again later. */
+static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
-    if (pub_name_edit(p, n) != 0 || pub_regions_plan(p, n) != 0)
-        return ERR_NOMEM;
+    int rc = pub_name_edit(p, n);
+    if (rc != 0)
+        return rc;
+    rc = pub_regions_plan(p, n);
+    if (rc != 0)
+        return rc;
     unsigned layout = complete_draft(n, pub_head(n)->service);
     swap_list(p, n, n->draft);
     n->draft = NULL;
     if (layout == n->layout)
         return 0;
-    int rc = pub_name_install(p, snap, n, layout | keep);
-    n->layout = (uint8_t)(rc == 0 && keep == 0 ? layout : layout & ~(unsigned)LAYOUT_KNOWN);
+    n->layout = (uint8_t)layout;
+    if (is_add_only)
+        layout |= LAYOUT_ADD_ONLY;
+    rc = pub_name_install(p, snap, n, layout);
+    if (rc != 0 || is_add_only)
+        n->layout &= (uint8_t)~LAYOUT_KNOWN;
     return rc;
 }
 
 int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n)
 {
-    return is_removed(n) ? 0 : publish_existing(p, next, n, LAYOUT_KEEP);
+    if (is_removed(n))
+        return 0;
+    return publish_existing(p, next, n, true);
 }
 
 int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
 {
     p->visits++;
-    if (!is_removed(n) && publish_existing(p, snap, n, 0) != 0)
-        return ERR_NOMEM;
+    bool exists = !is_removed(n);
+    if (exists) {
+        int rc = publish_existing(p, snap, n, false);
+        if (rc != 0)
+            return rc;
+    }
     list_remove(&n->dirty);
     n->is_urgent = false;
     /* A service waits for its other names. Retiring the last of them marks it again. */
-    if (is_removed(n) && (n != pub_head(n) || list_is_empty(&n->link))) {
+    bool has_other_names = n == pub_head(n) && !list_is_empty(&n->link);
+    if (!exists && !has_other_names) {
         must(pub_name_install(p, snap, n, 0) == 0);
         pub_name_retire(p, n);
     }

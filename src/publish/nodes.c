@@ -14,12 +14,15 @@
 static bool name_of(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
 {
     char text[NODE_NAME_MAX + sizeof(".node")];
-    snprintf(text, sizeof(text), "%s%s", node->name,
-             apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0 ? "" : ".node");
-    if (dns_name_parse(text, out, NULL) != 0 || out->len - 1 + apex->len > DNS_NAME_MAX)
+    bool is_node_domain = apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
+    snprintf(text, sizeof(text), "%s%s", node->name, is_node_domain ? "" : ".node");
+    if (dns_name_parse(text, out, NULL) != 0)
         return false;
-    memcpy(out->wire + out->len - 1, apex->wire, apex->len);
-    out->len = (uint8_t)(out->len - 1 + apex->len);
+    size_t apex_at = out->len - 1U; /* The apex replaces the root label. */
+    if (apex_at + apex->len > DNS_NAME_MAX)
+        return false;
+    memcpy(out->wire + apex_at, apex->wire, apex->len);
+    out->len = (uint8_t)(apex_at + apex->len);
     dns_name_fold_exact(out);
     return true;
 }
@@ -31,34 +34,67 @@ static int address_template(struct publisher *p, const struct address *a, uint32
     if (template_source_set(&p->source, a->has_v4 ? DNS_A : DNS_AAAA, ttl_s) == NULL)
         return ERR_NOMEM;
     struct template_rr *rr = template_source_rr(&p->source);
-    buf_append(&p->source.bytes, a->has_v4 ? a->v4 : a->v6, a->has_v4 ? sizeof(a->v4) : sizeof(a->v6));
+    if (a->has_v4)
+        buf_append(&p->source.bytes, a->v4, sizeof(a->v4));
+    else
+        buf_append(&p->source.bytes, a->v6, sizeof(a->v6));
     template_source_end(&p->source, rr);
     return template_new(&p->source, out);
 }
 
-/* The name is static, so the snapshot owns its template. A name from a zone file takes precedence. */
+/* Reads the address to publish for a node. Returns false if it is not listed, or has a host name instead. */
+static bool address_of(const struct owner *node, struct address *out)
+{
+    if (!node->is_listed)
+        return false;
+    if (address_parse(node->host, out, NULL) != 0)
+        return false;
+    return out->host == NULL;
+}
+
+/* Publishes a static name with one address. The caller retires the template that it replaces. */
+static int publish_address(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
+                           const struct dns_name *name, const struct address *a)
+{
+    struct node_state state = {.role = NODE_PLAIN};
+    int rc = address_template(p, a, d->failover.ttl_s, &state.tmpl); /* That TTL is [dns] ttl. */
+    if (rc != 0)
+        return rc;
+    struct answer_node *n;
+    rc = snapshot_acquire(p->db, snap, &d->apex, name, 0, &state, &n);
+    if (rc != 0) {
+        template_free(state.tmpl);
+        return rc;
+    }
+    n->is_cluster_node = true;
+    return 0;
+}
+
+/* Adds, updates or removes the name of a cluster node in one domain. A name from a zone file takes precedence. */
 static int build_name(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
                       const struct owner *node)
 {
+    if (d->is_reverse)
+        return 0;
     struct dns_name name;
-    struct address a;
-    struct node_state state = {.role = NODE_PLAIN};
-    if (d->is_reverse || !name_of(node, &d->apex, &name) || snapshot_domain_of(snap, name.wire, name.len) != d)
+    if (!name_of(node, &d->apex, &name))
+        return 0;
+    if (snapshot_domain_of(snap, name.wire, name.len) != d)
         return 0;
     struct answer_node *n = snapshot_get(p->db, snap, &name, 0);
-    n = n != NULL && n->is_owned ? n : NULL;
-    if (n != NULL && !n->is_cluster_node)
+    bool is_published = n != NULL && n->is_owned;
+    if (is_published && !n->is_cluster_node)
         return 0;
-    struct response_template *old = n != NULL ? atomic_load(&n->tmpl) : NULL;
-    if (node->is_listed && address_parse(node->host, &a, NULL) == 0 && a.host == NULL) {
-        if (address_template(p, &a, d->failover.ttl_s, &state.tmpl) != 0)
-            return ERR_NOMEM;
-        if (snapshot_acquire(p->db, snap, &d->apex, &name, 0, &state, &n) != 0) {
-            template_free(state.tmpl);
-            return ERR_NOMEM;
-        }
-        n->is_cluster_node = true;
-    } else if (n != NULL) {
+    struct response_template *old = NULL;
+    if (is_published)
+        old = atomic_load(&n->tmpl);
+
+    struct address a;
+    if (address_of(node, &a)) {
+        int rc = publish_address(p, snap, d, &name, &a);
+        if (rc != 0)
+            return rc;
+    } else if (is_published) {
         snapshot_unpublish(p->db, snap, &d->apex, n);
     }
     if (old != NULL)
@@ -68,11 +104,16 @@ static int build_name(struct publisher *p, struct snapshot *snap, const struct s
 
 int pub_nodes_build(struct publisher *p, struct snapshot *snap)
 {
-    int rc = 0;
-    for (const struct owner *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
-        for (size_t d = 0; rc == 0 && d < snap->n_domains; d++)
-            rc = build_name(p, snap, &snap->domains[d], node);
-    return rc;
+    if (p->nodes == NULL)
+        return 0;
+    for (const struct owner *node = p->nodes->self; node != NULL; node = node->next) {
+        for (size_t d = 0; d < snap->n_domains; d++) {
+            int rc = build_name(p, snap, &snap->domains[d], node);
+            if (rc != 0)
+                return rc;
+        }
+    }
+    return 0;
 }
 
 int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
@@ -81,17 +122,25 @@ int publish_nodes(struct publisher *p, const struct node_list *nodes, const stru
     p->nodes = nodes;
     p->own_addresses = own_addresses;
     p->serial.is_outdated = true;
-    return snap != NULL ? pub_nodes_build(p, snap) : 0;
+    if (snap == NULL)
+        return 0;
+    return pub_nodes_build(p, snap);
 }
 
 /* ── the node of an instance ── */
 
+/* Returns true if the instance's address is this node's name or one of this host's IP addresses. */
 static bool is_own_address(const struct publisher *p, const struct instance_spec *d)
 {
-    char address[ADDRESS_TEXT_MAX], item[ADDRESS_TEXT_MAX + 2];
-    size_t len = (size_t)snprintf(item, sizeof(item), ",%s,", spec_target(d, NULL, address));
-    return strcasecmp(address, p->nodes->self->name) == 0 ||
-           (p->own_addresses->len > 0 && memmem(p->own_addresses->data, p->own_addresses->len, item, len) != NULL);
+    char address[ADDRESS_TEXT_MAX];
+    spec_target(d, NULL, address);
+    if (strcasecmp(address, p->nodes->self->name) == 0)
+        return true;
+    if (p->own_addresses->len == 0)
+        return false;
+    char item[ADDRESS_TEXT_MAX + 2];
+    size_t len = (size_t)snprintf(item, sizeof(item), ",%s,", address);
+    return memmem(p->own_addresses->data, p->own_addresses->len, item, len) != NULL;
 }
 
 /* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
@@ -106,26 +155,58 @@ static bool depends_on_host(const struct instance_spec *d, const struct check_sp
     return d->lease_ms == 0 && !spec_has_health_check(d, fallback);
 }
 
-bool pub_place(const struct publisher *p, const char *service, const struct instance_spec *d, struct spec_input *in)
+/* Returns true if only the node on the instance's host can judge its health. `is_local` says that it is known to run on
+ * a node's host. */
+static bool needs_binding(const struct publisher *p, const struct instance_spec *d, const struct check_spec *fallback,
+                          bool is_local)
+{
+    if (!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local))
+        return true;
+    return is_local && depends_on_host(d, fallback);
+}
+
+/* Returns true if a bound instance repeats its registration here, with the same checks, although it belongs to another
+ * node. Its client has failed over and is remote here, but that node continues to run the same probes. */
+static bool has_failed_over(const struct publisher *p, const struct instance_spec *old, const struct instance_spec *d,
+                            const struct spec_input *in)
+{
+    const char *node = attribute_text(old, ATTRIBUTE_NODE);
+    if (node == NULL || strcmp(node, p->nodes->self->name) == 0)
+        return false;
+    if (in->bound == NULL || !spec_is_bound(old))
+        return false;
+    return author_reach(in->author) == REACH_NETWORK && spec_same_checks(old, d);
+}
+
+bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
+                    struct spec_input *in)
 {
     const struct service *s = registry_service(p->registry, service);
-    const struct check_spec *fallback = s != NULL ? s->policy.check : NULL;
-    const struct instance *old = s != NULL ? registry_instance(s, d->id) : NULL;
+    const struct check_spec *fallback = NULL;
+    const struct instance *old = NULL;
+    if (s != NULL) {
+        fallback = s->policy.check;
+        old = registry_instance(s, d->id);
+    }
     bool is_own = !p->nodes->is_one_host && is_own_address(p, d);
     /* A client that repeats its registration at another node must not move the instance there. */
-    bool is_repeated = !is_own && !in->is_from_agent && old != NULL && spec_same_endpoint(old->spec, d);
-    const char *node = is_repeated ? attribute_text(old->spec, ATTRIBUTE_NODE) : NULL;
+    bool has_same_endpoint = old != NULL && spec_same_endpoint(old->spec, d);
+    bool is_repeated = has_same_endpoint && !is_own && !in->is_from_agent;
     bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
-    if ((!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local)) ||
-        (is_local && depends_on_host(d, fallback)))
+    if (needs_binding(p, d, fallback, is_local))
         in->bound = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
-    /* A local client that fails over is remote here, but its node continues to run the same probes. */
-    if (node != NULL && strcmp(node, p->nodes->self->name) != 0 && in->bound != NULL && spec_is_bound(old->spec) &&
-        author_reach(in->author) == REACH_NETWORK && spec_same_checks(old->spec, d))
-        in->author = spec_author(old->spec);
-    in->node = node != NULL ? node : p->nodes->self->name;
-    in->client = is_own || in->bound != NULL ? NULL : in->client;
+
+    in->node = p->nodes->self->name;
+    if (is_repeated) {
+        const char *node = attribute_text(old->spec, ATTRIBUTE_NODE);
+        if (node != NULL)
+            in->node = node;
+        if (has_failed_over(p, old->spec, d, in))
+            in->author = spec_author(old->spec);
+    }
+    if (is_own || in->bound != NULL)
+        in->client = NULL;
     return true;
 }

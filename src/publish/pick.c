@@ -19,35 +19,45 @@ struct candidates {
     const char *port;            /* Normalised name of the requested port, or NULL for the main port. */
     bool is_all;                 /* No instance is served and on_empty = all, so all instances are eligible. */
     const struct regions *regions;
-    uint8_t region; /* Region to pick from, or 0 for all regions. */
-    uint16_t priority;
-    uint32_t n, n_registered;
-    uint64_t sum, divisor;
+    uint8_t region;               /* Region to pick from, or 0 for all regions. */
+    char port_label[TAG_MAX + 1]; /* The storage of `port`. */
+    /* The results of `collect`. */
+    uint32_t n_registered; /* Instances with the requested ID and port, served or not. */
+    uint16_t priority;     /* The lowest priority value of the candidates. The rest describes those that have it. */
+    uint32_t n;
+    uint64_t sum, divisor; /* The sum and the greatest common divisor of their weights. */
     bool are_weights_equal;
-    uint16_t weight;
+    uint16_t weight; /* That of the first one. */
 };
 
 static bool matches_request(const struct candidates *c, const struct instance *i)
 {
-    return (c->only == NULL || c->only == i) && (c->port == NULL || spec_any_port(i->spec, c->port) != NULL);
+    if (c->only != NULL && c->only != i)
+        return false;
+    return c->port == NULL || spec_any_port(i->spec, c->port) != NULL;
 }
 
 static bool is_in_region(const struct candidates *c, const struct instance *i)
 {
-    uint8_t region = c->region != 0 ? pub_region_of(c->regions, i->spec) : 0;
+    if (c->region == 0)
+        return true;
+    uint8_t region = pub_region_of(c->regions, i->spec);
     return region == 0 || region == c->region;
 }
 
 static bool is_candidate(const struct candidates *c, const struct instance *i)
 {
-    return matches_request(c, i) && (c->is_all || instance_is_served(i)) && is_in_region(c, i);
+    bool is_eligible = c->is_all || instance_is_served(i);
+    return is_eligible && matches_request(c, i) && is_in_region(c, i);
 }
 
+/* Adds a candidate to the totals, which start again at a lower priority value and ignore a higher one. */
 static void add_candidate(struct candidates *c, uint16_t weight, uint16_t priority)
 {
     if (c->n == 0 || priority < c->priority) {
         c->n = 0;
-        c->sum = c->divisor = 0;
+        c->sum = 0;
+        c->divisor = 0;
         c->priority = priority;
         c->weight = weight;
         c->are_weights_equal = true;
@@ -71,39 +81,52 @@ static const struct instance *next(const struct candidates *c, struct member_cur
 {
     if (c->only == NULL)
         return member_next_instance(at);
-    return at->slot++ == 0 ? c->only : NULL;
+    if (at->slot > 0)
+        return NULL;
+    at->slot++;
+    return c->only;
 }
 
+/* Computes the totals for the current filters. */
 static void collect(struct candidates *c)
 {
     struct member_cursor at = begin(c);
-    c->n = c->n_registered = 0;
-    for (const struct instance *i; (i = next(c, &at)) != NULL;) {
+    c->n = 0;
+    c->n_registered = 0;
+    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
         c->n_registered += matches_request(c, i);
         if (is_candidate(c, i))
             add_candidate(c, instance_weight(i), instance_priority(i));
     }
 }
 
+/* Returns the region of the client's address, or else this server's. Returns 0 if there is none or `r` is NULL. */
 static uint8_t region_of_client(const struct regions *r, const struct pick_request *rq)
 {
-    uint8_t region = r != NULL ? regions_at(r, rq->client, rq->client_len) : 0;
-    return region != 0 || r == NULL ? region : r->local;
+    if (r == NULL)
+        return 0;
+    uint8_t region = regions_at(r, rq->client, rq->client_len);
+    if (region == 0)
+        return r->local;
+    return region;
 }
 
 /* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
 static void collect_regional(struct publisher *p, struct candidates *c, const struct pick_request *rq)
 {
     const struct member_list *list = name_list(&c->name->shared);
-    const struct member_plan *plan = list != NULL ? list->plan : NULL;
-    uint8_t client = plan != NULL ? region_of_client(plan->regions, rq) : 0;
+    if (list == NULL || list->plan == NULL)
+        return;
+    const struct member_plan *plan = list->plan;
+    uint8_t client = region_of_client(plan->regions, rq);
     if (client == 0)
         return;
     const struct candidates all = *c;
     c->regions = plan->regions;
     c->region = spillover_pick(plan->shares, plan->regions->n, client, &p->rng);
     collect(c);
-    if (c->n == 0 || (c->n == all.n && c->priority == all.priority)) {
+    bool is_unchanged = c->n == all.n && c->priority == all.priority;
+    if (c->n == 0 || is_unchanged) {
         c->region = 0;
         collect(c);
     }
@@ -130,10 +153,11 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
     return (k % slots) * wrr_step(slots) % slots;
 }
 
+/* Returns the candidate that has a slot. The slots are numbered in list order. */
 static const struct instance *instance_at(const struct candidates *c, uint64_t slot)
 {
     struct member_cursor at = begin(c);
-    for (const struct instance *i; (i = next(c, &at)) != NULL;) {
+    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
         if (!is_candidate(c, i) || instance_priority(i) != c->priority)
             continue;
         uint64_t width = instance_weight(i) / c->divisor;
@@ -154,26 +178,39 @@ static int no_candidates(const struct candidates *c, const struct pick_request *
     return err_set(e, ERR_NOTFOUND, "service \"%s\"%s: %u registered, 0 served", rq->service, which, c->n_registered);
 }
 
+/* Sets c->name, c->only and c->port for the request. Returns false if no instance can have its tag or port. */
+static bool set_filters(const struct publisher *p, const struct pick_request *rq, struct candidates *c)
+{
+    c->name = c->service->publish;
+    if (c->name == NULL)
+        return false;
+    if (rq->port != NULL) {
+        if (strlen(rq->port) >= sizeof(c->port_label))
+            return false;
+        c->port = label_fold(rq->port, c->port_label);
+    }
+    if (rq->tag == NULL)
+        return true;
+    c->only = registry_instance(c->service, rq->tag);
+    if (c->only != NULL) /* An ID takes precedence over a tag. */
+        return true;
+    char label[TAG_MAX + 1];
+    if (strlen(rq->tag) >= sizeof(label))
+        return false;
+    c->name = pub_name_find(p, c->name, NAME_LABEL, label_fold(rq->tag, label));
+    return c->name != NULL;
+}
+
 int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out, struct err *e)
 {
-    char label[TAG_MAX + 1], port_label[TAG_MAX + 1];
     struct service *s = registry_service(p->registry, rq->service);
     if (s == NULL)
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
     if (pub_sync(p) != 0)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     struct candidates c = {.service = s};
-    struct pub_name *n = s->publish;
-    if (rq->port != NULL && strlen(rq->port) < sizeof(port_label))
-        c.port = label_fold(rq->port, port_label);
-    else if (rq->port != NULL)
-        n = NULL;
-    c.only = rq->tag != NULL ? registry_instance(s, rq->tag) : NULL; /* An id takes precedence over a tag. */
-    if (rq->tag != NULL && c.only == NULL && n != NULL)
-        n = strlen(rq->tag) < sizeof(label) ? pub_name_find(p, n, NAME_LABEL, label_fold(rq->tag, label)) : NULL;
-    if (n == NULL)
+    if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);
-    c.name = n;
     collect(&c);
     if (c.n == 0 && s->policy.on_empty == ON_EMPTY_ALL) {
         c.is_all = true;
@@ -183,10 +220,12 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
         return no_candidates(&c, rq, e);
     if (c.only == NULL)
         collect_regional(p, &c, rq);
+
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
-    const struct named_port *named = c.port != NULL ? spec_any_port(i->spec, c.port) : NULL;
-    *out = (struct publish_pick){.instance = i,
-                                 .address = regions_address(p->regions, i->spec, region_of_client(p->regions, rq)),
-                                 .port = named != NULL ? named->number : i->spec->port};
+    out->instance = i;
+    out->address = regions_address(p->regions, i->spec, region_of_client(p->regions, rq));
+    out->port = i->spec->port;
+    if (c.port != NULL)
+        out->port = spec_any_port(i->spec, c.port)->number;
     return 0;
 }

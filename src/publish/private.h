@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "publish/publish.h"
 
 /* The properties of a name that determine its table nodes. */
@@ -24,7 +25,7 @@ enum pub_layout {
     LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag. */
     LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
     LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
-    LAYOUT_KEEP = 64,     /* Only add nodes, because the previous snapshot is still in use. */
+    LAYOUT_ADD_ONLY = 64, /* Only add nodes, because the previous snapshot is still in use. */
 };
 
 struct pub_regions { /* The state of a name whose members are, or were, in different regions. */
@@ -83,7 +84,7 @@ struct publisher {
         uint64_t offset_ms; /* Unix time minus monotonic time. */
     } serial;
     struct rng rng;
-    uint64_t visits;
+    uint64_t visits;           /* See publish_visits. */
     bool needs_sync;           /* Some service needs to be synchronised, or has no pub_name. */
     uint64_t now_ms;           /* Time of the latest flush (lease clock). */
     uint64_t retry_ms;         /* When to retry a failed flush, or 0 if the latest one succeeded. */
@@ -112,7 +113,9 @@ static inline struct pub_name *pub_head(const struct pub_name *n)
 /* Returns the latest members of a name, published or not. May be NULL for a name without any. */
 static inline const struct member_list *pub_list(const struct pub_name *n)
 {
-    return n->draft != NULL ? n->draft : name_list(&n->shared);
+    if (n->draft != NULL)
+        return n->draft;
+    return name_list(&n->shared);
 }
 
 /* names.c: the names of services, tags and named ports. */
@@ -195,7 +198,8 @@ uint64_t pub_spillover_next_ms(const struct publisher *p); /* Time of the next r
 /* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
 /* Infers NODE, BOUND and CLIENT for `d`, which was built from `in`. Returns true if it changed `in`. */
-bool pub_place(const struct publisher *p, const char *service, const struct instance_spec *d, struct spec_input *in);
+bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
+                    struct spec_input *in);
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 
@@ -214,7 +218,7 @@ void pub_reload_key_write(struct buf *out, const struct publish_options *o);
 /* Returns the configured minimum TTL, raised to at least one second. */
 static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 {
-    return o->ttl_min_s > 1 ? o->ttl_min_s : 1;
+    return MAX(o->ttl_min_s, 1);
 }
 
 /* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */

@@ -20,7 +20,10 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     struct publisher *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return ERR_NOMEM;
-    if (map_init(&p->names) != 0 || map_init(&p->failed.names) != 0) {
+    int rc = map_init(&p->names);
+    if (rc == 0)
+        rc = map_init(&p->failed.names);
+    if (rc != 0) {
         map_fini(&p->names);
         free(p);
         return ERR_NOMEM;
@@ -63,8 +66,11 @@ void publisher_free(struct publisher *p)
         pub_name_retire(p, head);
         retire_free_all(&p->replaced);
     }
-    for (struct member *m; (m = p->unlinking) != NULL; pub_member_retire(&p->replaced, m))
+    while (p->unlinking != NULL) {
+        struct member *m = p->unlinking;
         p->unlinking = (struct member *)m->retired.next;
+        pub_member_retire(&p->replaced, m);
+    }
     retire_free_all(&p->replaced);
     pub_failed_expire(p, UINT64_MAX);
     map_fini(&p->names);
@@ -76,6 +82,13 @@ void publisher_free(struct publisher *p)
 
 /* ── registry effects ── */
 
+/* Makes the next flush update all instances of the service from the registry. */
+static void request_sync(struct publisher *p, struct pub_name *head)
+{
+    p->needs_sync = true;
+    head->needs_sync = true;
+}
+
 static void effect_instance(struct publisher *p, struct pub_name *head, const struct effect *x)
 {
     struct instance *i = x->u.change.instance;
@@ -84,20 +97,23 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
     if (x->u.change.is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
         pub_instance_remove(p, i);
     else if (pub_instance_update(p, head, i) != 0)
-        p->needs_sync = head->needs_sync = true;
+        request_sync(p, head);
 }
 
 /* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. */
 static void effect_service(struct publisher *p, struct pub_name *head, const struct effect *x)
 {
     const struct member_list *list = name_list(&head->shared);
-    if (x->u.change.kind != CHANGE_POLICY || list == NULL || list->is_hidden != head->service->is_hidden)
+    bool is_policy = x->u.change.kind == CHANGE_POLICY;
+    bool has_same_visibility = list != NULL && list->is_hidden == head->service->is_hidden;
+    /* A reload may change the policy of every service, so that alone is published in the background. */
+    if (!is_policy || !has_same_visibility)
         pub_name_mark_all(p, head);
     pub_name_defer(p, head);
     LIST_FOR_EACH (struct pub_name, n, &head->link, link)
         pub_name_defer(p, n);
-    if (x->u.change.kind == CHANGE_POLICY && head->service->by_state[STATE_LOST] > 0)
-        p->needs_sync = head->needs_sync = true; /* Their expiry depends on the policy. */
+    if (is_policy && head->service->by_state[STATE_LOST] > 0) /* The expiry of lost instances depends on the policy. */
+        request_sync(p, head);
 }
 
 static void effect_change(struct publisher *p, const struct effect *x)
@@ -122,29 +138,45 @@ static void effect_change(struct publisher *p, const struct effect *x)
 
 void publish_effect(struct publisher *p, const struct effect *x)
 {
-    p->serial.is_outdated |= x->type == EFFECT_CHANGE;
-    if (x->type == EFFECT_CHANGE)
+    if (x->type == EFFECT_CHANGE) {
+        p->serial.is_outdated = true;
         effect_change(p, x);
-    else if (x->type == EFFECT_LEASE && x->u.lease.instance->publish != NULL && x->u.lease.instance->spec != NULL)
-        pub_instance_renewed(p, x->u.lease.instance);
+    } else if (x->type == EFFECT_LEASE) {
+        const struct instance *i = x->u.lease.instance;
+        if (i->publish != NULL && i->spec != NULL)
+            pub_instance_renewed(p, i);
+    }
 }
 
 /* ── flush ── */
 
+static int publish_first(struct publisher *p, struct list *queue)
+{
+    return pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(queue->next, struct pub_name, dirty));
+}
+
+/* Publishes all dirty names, including those that become dirty meanwhile, and a bounded part of the background. */
 int pub_flush_names(struct publisher *p)
 {
     int rc = pub_sync(p);
-    for (uint64_t end = p->visits + BACKGROUND_VISITS; rc == 0;) {
-        struct list *from = list_is_empty(&p->dirty) && p->visits < end ? &p->background : &p->dirty;
-        if (list_is_empty(from))
+    if (rc != 0)
+        return rc;
+    uint64_t background_visits = 0; /* Counted separately, so that they advance however many names are dirty. */
+    for (;;) {
+        if (!list_is_empty(&p->dirty)) {
+            rc = publish_first(p, &p->dirty);
+        } else if (!list_is_empty(&p->background) && background_visits < BACKGROUND_VISITS) {
+            uint64_t before = p->visits;
+            rc = publish_first(p, &p->background);
+            background_visits += p->visits - before;
+        } else {
             break;
-        uint64_t before = p->visits;
-        rc = pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(from->next, struct pub_name, dirty));
-        end += from == &p->dirty ? p->visits - before : 0; /* The background advances however many names are dirty. */
+        }
+        if (rc != 0)
+            return rc;
     }
-    if (rc == 0)
-        retire_move(&p->db->batch, &p->replaced);
-    return rc;
+    retire_move(&p->db->batch, &p->replaced);
+    return 0;
 }
 
 bool publish_is_catching_up(const struct publisher *p)
@@ -158,7 +190,7 @@ static bool has_dirty(const struct publisher *p)
 }
 
 /* Returns true if work is pending but too much retired memory is waiting to be freed. Updates stalled_since_ms. */
-static bool is_stalled(struct publisher *p, uint64_t mono_ms)
+static bool check_stall(struct publisher *p, uint64_t mono_ms)
 {
     struct answer_db *db = p->db;
     rcu_flush(&db->rcu, &db->batch);
@@ -179,24 +211,35 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
 {
     struct answer_db *db = p->db;
     p->now_ms = now_ms;
-    atomic_store_explicit(&db->lease_lag_ms, mono_ms > now_ms ? mono_ms - now_ms : 0, memory_order_relaxed);
+    uint64_t lag_ms = 0;
+    if (mono_ms > now_ms)
+        lag_ms = mono_ms - now_ms;
+    atomic_store_explicit(&db->lease_lag_ms, lag_ms, memory_order_relaxed);
     int rc = 0;
     if (publisher_snapshot(p) != NULL) {
         pub_regions_replan(p);
-        rc = is_stalled(p, mono_ms) ? ERR_UNAVAILABLE : pub_flush_names(p);
+        bool is_stalled = check_stall(p, mono_ms);
+        if (is_stalled)
+            rc = ERR_UNAVAILABLE;
+        else
+            rc = pub_flush_names(p);
         pub_failed_expire(p, now_ms);
         pub_spillover_report(p);
     }
     pub_serial_update(p, mono_ms);
-    p->retry_ms = rc != 0 ? now_ms + RETRY_MS : 0;
+    p->retry_ms = 0;
+    if (rc != 0)
+        p->retry_ms = now_ms + RETRY_MS;
     rcu_flush(&db->rcu, &db->batch);
     return rc;
 }
 
 uint64_t publish_next_ms(const struct publisher *p)
 {
-    if (has_dirty(p) || p->retry_ms != 0)
+    if (p->retry_ms != 0)
         return p->retry_ms;
+    if (has_dirty(p))
+        return 0; /* At once. */
     return clock_earlier(pub_regions_next_ms(p), pub_spillover_next_ms(p));
 }
 

@@ -23,7 +23,9 @@ static void put_bytes(struct buf *out, const void *bytes, size_t len)
 
 static void put_text(struct buf *out, const char *text)
 {
-    put_bytes(out, text, text != NULL ? strlen(text) : 0);
+    if (text == NULL)
+        text = "";
+    put_bytes(out, text, strlen(text));
 }
 
 static void put_rrset(struct buf *out, const struct zone_rrset *set)

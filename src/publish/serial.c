@@ -6,15 +6,27 @@
 /* Serials that are more than 2^31 ms (24 days) apart compare wrongly, so an unchanged zone gets a new one weekly. */
 #define REFRESH_MS (7 * 86400 * UINT64_C(1000))
 
+/* Advances the serial's time after a change, or if it is REFRESH_MS old. */
+static void advance_time(struct publisher *p, uint64_t wall_ms)
+{
+    if (!p->serial.is_outdated && wall_ms < p->serial.time_ms + REFRESH_MS)
+        return;
+    bool was_queried = atomic_exchange(&p->db->is_serial_used, false);
+    if (was_queried)
+        p->serial.time_ms++;
+    p->serial.time_ms = MAX(p->serial.time_ms, wall_ms);
+    p->serial.is_outdated = false;
+}
+
 void pub_serial_update(struct publisher *p, uint64_t mono_ms)
 {
-    uint64_t wall_ms = p->serial.offset_ms + mono_ms;
-    if (p->serial.is_time && (p->serial.is_outdated || wall_ms >= p->serial.time_ms + REFRESH_MS)) {
-        uint64_t next_ms = p->serial.time_ms + atomic_exchange(&p->db->is_serial_used, false);
-        p->serial.time_ms = wall_ms > next_ms ? wall_ms : next_ms;
-        p->serial.is_outdated = false;
+    uint64_t serial;
+    if (p->serial.is_time) {
+        advance_time(p, p->serial.offset_ms + mono_ms);
+        serial = p->serial.time_ms;
+    } else {
+        serial = registry_revision(p->registry);
     }
-    uint64_t serial = p->serial.is_time ? p->serial.time_ms : registry_revision(p->registry);
     atomic_store_explicit(&p->db->serial, (uint32_t)serial, memory_order_relaxed);
 }
 

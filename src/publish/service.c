@@ -9,7 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NODES_PER_NAME 5 /* The name itself, at most two SRV aliases, all.NAME and peers.NAME. */
+/* The nodes of a name, in the order of their creation. */
+enum { PLAN_NAME, PLAN_ALIAS, PLAN_UDP_ALIAS, PLAN_ALL, PLAN_PEERS, NODES_PER_NAME };
 
 /* ── the nodes that a name needs in a domain ── */
 
@@ -20,26 +21,43 @@ struct node_plan {
     bool is_needed; /* Its layout requires the node. */
 };
 
-/* Prepends each string in turn. A string with dots contributes several labels. */
-static bool name_of_labels(struct dns_name *out, const struct dns_name *apex, const char *const *labels)
+/* Prepends the labels of dotted text, the last one first. Returns false if a label or the name is too long. */
+static bool prepend_dotted(struct dns_name *name, const char *text)
 {
-    *out = *apex;
-    for (; *labels != NULL; labels++) {
-        for (size_t end = strlen(*labels), start = end; start > 0; end = start - 1) {
-            for (start = end; start > 0 && (*labels)[start - 1] != '.';)
-                start--;
-            if (end - start > DNS_LABEL_MAX || dns_name_prepend(out, *labels + start, end - start) != 0)
-                return false;
-        }
+    size_t end = strlen(text);
+    while (end > 0) {
+        size_t start = end;
+        while (start > 0 && text[start - 1] != '.')
+            start--;
+        if (end - start > DNS_LABEL_MAX)
+            return false;
+        if (dns_name_prepend(name, text + start, end - start) != 0)
+            return false;
+        if (start == 0)
+            break;
+        end = start - 1;
     }
     return true;
 }
 
-static bool underscored(char out[DNS_LABEL_MAX + 2], const char *label)
+/* Prepends each string of a NULL-terminated array in turn to the apex. Returns false if the name is invalid. */
+static bool name_of_labels(struct dns_name *out, const struct dns_name *apex, const char *const *labels)
 {
-    return snprintf(out, DNS_LABEL_MAX + 2, "_%s", label) <= DNS_LABEL_MAX && strchr(label, '.') == NULL;
+    *out = *apex;
+    for (; *labels != NULL; labels++)
+        if (!prepend_dotted(out, *labels))
+            return false;
+    return true;
 }
 
+/* Writes "_LABEL". Returns false if that is not a single valid label. */
+static bool underscored(char out[DNS_LABEL_MAX + 2], const char *label)
+{
+    int len = snprintf(out, DNS_LABEL_MAX + 2, "_%s", label);
+    return len <= DNS_LABEL_MAX && strchr(label, '.') == NULL;
+}
+
+/* `labels` starts with the one next to the apex. */
 static void plan_node(struct node_plan *plan, const struct dns_name *apex, uint8_t role, bool is_needed,
                       const char *const *labels)
 {
@@ -60,84 +78,141 @@ static bool is_protocol(const char *label)
     return strcmp(label, "tcp") == 0 || strcmp(label, "udp") == 0;
 }
 
-static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d, unsigned layout,
-                       struct node_plan *plans)
+/* Returns true if the name needs its SRV aliases. They vanish when on_empty denies the name, with two exceptions:
+ * without their nodes, they would not fail over, and those of named ports would match a wildcard below the service. */
+static bool needs_aliases(const struct pub_name *n, const struct snapshot_domain *d, unsigned layout)
 {
-    const struct dns_name *apex = &d->apex;
-    const char *service = n->shared.service->label, *label = n->shared.label;
-    /* Without their nodes, the SRV aliases of a service that is down would not fail over, and those of its named ports
-     * would match a wildcard below the service. */
-    bool has_aliases = (layout & (LAYOUT_DENIED | LAYOUT_FAILOVER)) != LAYOUT_DENIED ||
-                       (n->shared.kind >= NAME_TCP_PORT && d->has_wildcards);
-    char under_service[DNS_LABEL_MAX + 2], under_label[DNS_LABEL_MAX + 2];
-    bool fits = underscored(under_service, service);
-    bool label_fits = underscored(under_label, label);
-    switch (n->shared.kind) {
-    case NAME_SERVICE:
-        plan_node(&plans[0], apex, NODE_PLAIN, true, LABELS(service));
-        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, LABEL_ALL));
-        plan_node(&plans[4], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, LABEL_PEERS));
-        if (fits) {
-            plan_node(&plans[1], apex, NODE_SRV_ONLY, has_aliases, LABELS("_tcp", under_service));
-            plan_node(&plans[2], apex, NODE_SRV_ONLY, has_aliases, LABELS("_udp", under_service));
-        }
-        break;
-    case NAME_LABEL:
-        if (!label_is_reserved(label))
-            plan_node(&plans[0], apex, NODE_PLAIN, true, LABELS(service, label));
-        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, label, LABEL_ALL));
-        plan_node(&plans[4], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, label, LABEL_PEERS));
-        if (fits && label_fits && !is_protocol(label))
-            plan_node(&plans[1], apex, NODE_SRV_ONLY, has_aliases && (layout & LAYOUT_OWNER) == 0,
-                      LABELS(under_label, under_service));
-        break;
-    default:
-        if (label_fits) {
-            const char *protocol = n->shared.kind == NAME_UDP_PORT ? "_udp" : "_tcp";
-            plan_node(&plans[0], apex, NODE_SRV_ONLY, has_aliases, LABELS(service, protocol, under_label));
-            plan_node(&plans[4], apex, NODE_SRV_ONLY | NODE_PEERS, true,
-                      LABELS(service, LABEL_PEERS, protocol, under_label));
-        }
-        break;
-    }
+    if ((layout & LAYOUT_DENIED) == 0 || (layout & LAYOUT_FAILOVER) != 0)
+        return true;
+    return name_is_port(&n->shared) && d->has_wildcards;
+}
+
+/* NAME, _NAME._tcp, _NAME._udp, all.NAME and peers.NAME. */
+static void plan_service(const char *service, const struct dns_name *apex, bool has_aliases, struct node_plan *plans)
+{
+    plan_node(&plans[PLAN_NAME], apex, NODE_PLAIN, true, LABELS(service));
+    plan_node(&plans[PLAN_ALL], apex, NODE_COMPLETE, true, LABELS(service, LABEL_ALL));
+    plan_node(&plans[PLAN_PEERS], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, LABEL_PEERS));
+    char under_service[DNS_LABEL_MAX + 2];
+    if (!underscored(under_service, service))
+        return;
+    plan_node(&plans[PLAN_ALIAS], apex, NODE_SRV_ONLY, has_aliases, LABELS("_tcp", under_service));
+    plan_node(&plans[PLAN_UDP_ALIAS], apex, NODE_SRV_ONLY, has_aliases, LABELS("_udp", under_service));
+}
+
+/* TAG.NAME, _NAME._TAG, all.TAG.NAME and peers.TAG.NAME. */
+static void plan_tag(const struct member_name *name, const struct dns_name *apex, bool has_alias,
+                     struct node_plan *plans)
+{
+    const char *service = name->service->label;
+    const char *tag = name->label;
+    if (!label_is_reserved(tag))
+        plan_node(&plans[PLAN_NAME], apex, NODE_PLAIN, true, LABELS(service, tag));
+    plan_node(&plans[PLAN_ALL], apex, NODE_COMPLETE, true, LABELS(service, tag, LABEL_ALL));
+    plan_node(&plans[PLAN_PEERS], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, tag, LABEL_PEERS));
+    char under_service[DNS_LABEL_MAX + 2];
+    char under_tag[DNS_LABEL_MAX + 2];
+    bool is_service_valid = underscored(under_service, service);
+    bool is_tag_valid = underscored(under_tag, tag);
+    if (is_service_valid && is_tag_valid && !is_protocol(tag))
+        plan_node(&plans[PLAN_ALIAS], apex, NODE_SRV_ONLY, has_alias, LABELS(under_tag, under_service));
+}
+
+/* _PORT._tcp.NAME and _PORT._tcp.peers.NAME, or the same with _udp. */
+static void plan_port(const struct member_name *name, const struct dns_name *apex, bool has_alias,
+                      struct node_plan *plans)
+{
+    char under_port[DNS_LABEL_MAX + 2];
+    if (!underscored(under_port, name->label))
+        return;
+    const char *service = name->service->label;
+    const char *protocol = name->kind == NAME_UDP_PORT ? "_udp" : "_tcp";
+    plan_node(&plans[PLAN_NAME], apex, NODE_SRV_ONLY, has_alias, LABELS(service, protocol, under_port));
+    plan_node(&plans[PLAN_PEERS], apex, NODE_SRV_ONLY | NODE_PEERS, true,
+              LABELS(service, LABEL_PEERS, protocol, under_port));
+}
+
+/* Fills in the nodes that the name can have in a domain. `plans` must be zeroed. */
+static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d, unsigned layout,
+                       struct node_plan plans[NODES_PER_NAME])
+{
+    bool has_aliases = needs_aliases(n, d, layout);
+    if (n->shared.kind == NAME_SERVICE)
+        plan_service(n->shared.label, &d->apex, has_aliases, plans);
+    else if (n->shared.kind == NAME_LABEL)
+        plan_tag(&n->shared, &d->apex, has_aliases && (layout & LAYOUT_OWNER) == 0, plans);
+    else
+        plan_port(&n->shared, &d->apex, has_aliases, plans);
 }
 
 /* ── publishing nodes ── */
 
-static int install(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d, struct pub_name *n,
-                   unsigned layout)
+struct installation { /* One name in one domain. */
+    struct answer_db *db;
+    struct snapshot *snap;
+    const struct dns_name *apex;
+    struct member_name *name;
+    unsigned layout;
+    bool may_deny; /* See struct answer_node. */
+};
+
+/* Creates, updates or removes one node, as its plan, the layout and the static names require. */
+static int install_node(const struct installation *in, const struct node_plan *plan)
+{
+    bool exists = (in->layout & LAYOUT_EXISTS) != 0;
+    bool is_shadowed = exists && snapshot_has_static(in->db, in->snap, &plan->name, false);
+    bool has_records = exists && !is_shadowed && plan->is_needed;
+    if (!has_records && (in->layout & LAYOUT_ADD_ONLY) != 0)
+        return 0;
+    bool is_service_node = in->name->kind == NAME_SERVICE && plan->role == NODE_PLAIN;
+    bool is_empty_non_terminal = is_shadowed && is_service_node && (in->layout & LAYOUT_MEMBERS) != 0;
+    uint8_t n_loose = (uint8_t)(plan->name.len - in->apex->len);
+    struct answer_node *node;
+    if (has_records || is_empty_non_terminal) {
+        struct node_state state = {.members = in->name, .role = plan->role, .may_deny = in->may_deny};
+        if (has_records)
+            state.tmpl = &template_registered;
+        return snapshot_acquire(in->db, in->snap, in->apex, &plan->name, n_loose, &state, &node);
+    }
+    node = snapshot_get(in->db, in->snap, &plan->name, n_loose);
+    if (node != NULL && node->is_owned && node_members(node) == in->name)
+        snapshot_unpublish(in->db, in->snap, in->apex, node);
+    return 0;
+}
+
+static int install_in_domain(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
+                             struct pub_name *n, unsigned layout)
 {
     struct node_plan plans[NODES_PER_NAME] = {0};
     plan_nodes(n, d, layout, plans);
     bool exists = (layout & LAYOUT_EXISTS) != 0;
-    bool may_deny = !exists || !snapshot_has_static(p->db, snap, &plans[0].name, true);
+    const struct installation in = {
+        .db = p->db,
+        .snap = snap,
+        .apex = &d->apex,
+        .name = &n->shared,
+        .layout = layout,
+        .may_deny = !exists || !snapshot_has_static(p->db, snap, &plans[PLAN_NAME].name, true),
+    };
     for (unsigned i = 0; i < NODES_PER_NAME; i++) {
-        unsigned k = exists ? i : NODES_PER_NAME - 1 - i; /* NAME must not briefly be an empty non-terminal. */
-        struct node_plan *plan = &plans[k];
+        const struct node_plan *plan = &plans[i];
+        if (!exists) /* Removal is in reverse order, so that NAME is not briefly an empty non-terminal. */
+            plan = &plans[NODES_PER_NAME - 1 - i];
         if (!plan->is_valid || snapshot_is_remote(snap, plan->name.wire, plan->name.len))
             continue;
-        bool is_shadowed = exists && snapshot_has_static(p->db, snap, &plan->name, false);
-        bool has_instances = k == 0 && n->shared.kind == NAME_SERVICE && (layout & LAYOUT_MEMBERS) != 0;
-        uint8_t n_loose = (uint8_t)(plan->name.len - d->apex.len);
-        const struct node_state state = {is_shadowed ? NULL : &template_registered, &n->shared, plan->role, may_deny};
-        struct answer_node *node;
-        if ((layout & LAYOUT_KEEP) != 0 && (!exists || is_shadowed || !plan->is_needed))
-            continue;
-        if (exists && (is_shadowed ? has_instances : plan->is_needed)) {
-            if (snapshot_acquire(p->db, snap, &d->apex, &plan->name, n_loose, &state, &node) != 0)
-                return ERR_NOMEM;
-        } else if ((node = snapshot_get(p->db, snap, &plan->name, n_loose)) != NULL && node->is_owned &&
-                   node_members(node) == &n->shared) {
-            snapshot_unpublish(p->db, snap, &d->apex, node);
-        }
+        int rc = install_node(&in, plan);
+        if (rc != 0)
+            return rc;
     }
     return 0;
 }
 
 int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout)
 {
-    int rc = 0;
-    for (size_t d = 0; d < snap->n_domains && rc == 0; d++)
-        rc = install(p, snap, &snap->domains[d], n, layout);
-    return rc;
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        int rc = install_in_domain(p, snap, &snap->domains[d], n, layout);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }

@@ -143,6 +143,11 @@ struct member_name {
     char label[];                       /* The normalised service name, tag or port name. */
 };
 
+static inline bool name_is_port(const struct member_name *name)
+{
+    return name->kind == NAME_TCP_PORT || name->kind == NAME_UDP_PORT;
+}
+
 static inline const struct member_list *name_list(const struct member_name *name)
 {
     return atomic_load_explicit(&name->list, memory_order_acquire);

@@ -32,6 +32,7 @@ static bool record_unknown(struct region_log *u, const char *name)
     return true;
 }
 
+/* Logs a warning if no region of this name is configured, and it was not logged before. */
 static void check_name(struct region_log *s, const char *service, const char *id, const char *name, const char *reason)
 {
     const struct config *c = s->config;
@@ -42,11 +43,12 @@ static void check_name(struct region_log *s, const char *service, const char *id
             return;
         nearest_offer(&near, c->regions[i].name);
     }
-    if (record_unknown(s, name)) {
-        const char *suggestion = nearest_best(&near);
-        log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "reason", reason,
-                  suggestion != NULL ? "did_you_mean" : NULL, suggestion, NULL);
-    }
+    if (!record_unknown(s, name))
+        return;
+    const char *suggestion = nearest_best(&near);
+    const char *last_key = suggestion != NULL ? "did_you_mean" : NULL; /* A NULL key ends the list. */
+    log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "reason", reason,
+              last_key, suggestion, NULL);
 }
 
 static void check_instance(struct region_log *s, const char *service, const struct instance_spec *d)
@@ -98,9 +100,9 @@ static const char *spillover_reason(const struct publish_shares *now, size_t reg
 {
     if (!begins)
         return "healthy capacity has returned to region_threshold";
-    return now->present[region] < now->expected[region]
-               ? "healthy capacity is below region_threshold, counting recently removed instances"
-               : "healthy capacity is below region_threshold";
+    if (now->present[region] < now->expected[region])
+        return "healthy capacity is below region_threshold, counting recently removed instances";
+    return "healthy capacity is below region_threshold";
 }
 
 static void on_spillover(void *self, const struct service *service, size_t region, const struct publish_shares *now)
@@ -132,10 +134,12 @@ int regions_module_start(struct region_log *s, const struct regions_module_deps 
 /* Returns true if both configurations list the same region names in the same order. */
 static bool has_same_regions(const struct config *a, const struct config *b)
 {
-    bool is_same = a->n_regions == b->n_regions;
-    for (size_t i = 0; is_same && i < a->n_regions; i++)
-        is_same = strcmp(a->regions[i].name, b->regions[i].name) == 0;
-    return is_same;
+    if (a->n_regions != b->n_regions)
+        return false;
+    for (size_t i = 0; i < a->n_regions; i++)
+        if (strcmp(a->regions[i].name, b->regions[i].name) != 0)
+            return false;
+    return true;
 }
 
 static void reloaded(void *self, const struct module_settings *settings)

@@ -15,6 +15,7 @@ static int no_memory(struct err *e)
     return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
+/* Adds a copy of a name, which is relative to its domain, to those that services cannot have. */
 static int reserve(struct zones *n, const char *name)
 {
     char **grown = array_reserve(n->reserved, sizeof(*grown), n->n_reserved, &n->cap_reserved, 16);
@@ -44,12 +45,21 @@ static int reserve_zone(struct zones *n, const struct zone *z)
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
         relative_text(&z->rrsets[i].owner, &z->apex, text);
-        if (text[0] != '\0' && reserve(n, text) != 0)
+        if (text[0] == '\0')
+            continue;
+        if (reserve(n, text) != 0)
             return ERR_NOMEM;
     }
     return 0;
 }
 
+/* Returns true if the server adds the name ns.DOMAIN, because the zone, which may be NULL, has no NS records. */
+static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
+{
+    return z == NULL || zone_find(z, apex, DNS_NS) == NULL;
+}
+
+/* Loads the zone file of domain i, if it has one, and reserves its static names. */
 static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
 {
     struct dns_name apex = c->dns.domains[i];
@@ -64,8 +74,10 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         if (reserve_zone(n, n->zones[i]) != 0)
             return no_memory(e);
     }
-    if ((n->zones[i] == NULL || zone_find(n->zones[i], &apex, DNS_NS) == NULL) && reserve(n, "ns") != 0)
-        return no_memory(e);
+    if (needs_default_ns(n->zones[i], &apex)) {
+        if (reserve(n, "ns") != 0)
+            return no_memory(e);
+    }
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
     n->n_domains++;
     return 0;
@@ -84,9 +96,13 @@ static int cluster_conflict(const struct dns_name *cluster, const struct dns_nam
                             struct err *e)
 {
     char domain[DNS_NAME_TEXT_MAX], name[DNS_NAME_TEXT_MAX];
+    const char *separator = " in ";
+    if (file == NULL) {
+        separator = "";
+        file = "";
+    }
     return err_set(e, ERR_BADARG, "[forward %.100s]: the forwarded domain contains the local name %.100s%s%.100s",
-                   dns_name_text(cluster->wire, domain), dns_name_text(owner->wire, name), file != NULL ? " in " : "",
-                   file != NULL ? file : "");
+                   dns_name_text(cluster->wire, domain), dns_name_text(owner->wire, name), separator, file);
 }
 
 /* Adds a remote cluster's subdomain. Fails if a local static name lies within it. */
@@ -97,7 +113,7 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
     const struct zone *z = n->zones[i];
     struct dns_name ns = {.len = (uint8_t)(3 + apex->len), .wire = "\2ns"};
     memcpy(ns.wire + 3, apex->wire, apex->len);
-    if (dns_name_is_equal(&ns, cluster) && (z == NULL || zone_find(z, apex, DNS_NS) == NULL))
+    if (dns_name_is_equal(&ns, cluster) && needs_default_ns(z, apex))
         return cluster_conflict(cluster, &ns, NULL, e);
     for (size_t k = 0; z != NULL && k < z->n; k++) {
         struct dns_name owner = z->rrsets[k].owner;
@@ -109,18 +125,23 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
     return 0;
 }
 
+/* Adds the subdomains of all remote clusters, and reserves their names. */
 static int load_clusters(const struct config *c, struct zones *n, struct err *e)
 {
     n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters));
-    int rc = n->clusters != NULL ? 0 : no_memory(e);
-    for (size_t i = 0; i < c->n_clusters && rc == 0; i++)
-        rc = load_cluster(c, c->clusters[i], n, e);
-    for (size_t i = 0; i < n->n_clusters && rc == 0; i++) {
-        char part[DNS_NAME_TEXT_MAX];
-        relative_text(&n->clusters[i], &n->domains[parent_domain(c, &n->clusters[i], n)].apex, part);
-        rc = reserve(n, part) == 0 ? 0 : no_memory(e);
+    if (n->clusters == NULL)
+        return no_memory(e);
+    for (size_t i = 0; i < c->n_clusters; i++) {
+        const struct dns_name *cluster = c->clusters[i];
+        int rc = load_cluster(c, cluster, n, e);
+        if (rc != 0)
+            return rc;
+        char text[DNS_NAME_TEXT_MAX];
+        relative_text(cluster, &n->domains[parent_domain(c, cluster, n)].apex, text);
+        if (reserve(n, text) != 0)
+            return no_memory(e);
     }
-    return rc;
+    return 0;
 }
 
 int zones_load(const struct config *c, struct zones *out, struct err *e)
