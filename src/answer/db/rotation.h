@@ -5,6 +5,7 @@
 #ifndef ANSWER_DB_ROTATION_H
 #define ANSWER_DB_ROTATION_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define ROTATION_CLIENTS 4096 /* A power of two. */
