@@ -12,7 +12,7 @@ D = "service.local"
 UNCHECKED = ("CHECK", "ttl 1h")  # The instance is starting until it reports.
 
 
-def ask(s, name, rdtype="A", **kw):
+def resolve(s, name, rdtype="A", **kw):
     return sorted(s.ask(f"{name}.{D}", rdtype, **kw))
 
 
@@ -29,14 +29,14 @@ def test_instances_are_listed_in_every_state(server, options):
                "WEIGHT", n, "PORT", "raft", 7000 + n, "PORT", "gossip", "7946/udp", *UNCHECKED)
 
     def check(numbers):
-        assert ask(s, "peers.db") == ask(s, "PEERS.db") == [f"10.0.0.{n}" for n in numbers]
-        assert ask(s, "peers.db", "AAAA") == [f"fd00::{n}" for n in numbers]
-        assert ask(s, "peers.shard1.db") == [f"10.0.0.{n}" for n in numbers if n % 2 == 1]
+        assert resolve(s, "peers.db") == resolve(s, "PEERS.db") == [f"10.0.0.{n}" for n in numbers]
+        assert resolve(s, "peers.db", "AAAA") == [f"fd00::{n}" for n in numbers]
+        assert resolve(s, "peers.shard1.db") == [f"10.0.0.{n}" for n in numbers if n % 2 == 1]
         for name, port in (("peers.db", lambda n: 5432), ("_raft._tcp.peers.db", lambda n: 7000 + n),
                            ("_gossip._udp.peers.db", lambda n: 7946)):
-            assert ask(s, name, "SRV") == [f"{n} {256 * n} {port(n)} n{n}.db.{D}." for n in numbers]
+            assert resolve(s, name, "SRV") == [f"{n} {256 * n} {port(n)} n{n}.db.{D}." for n in numbers]
         for n in numbers:
-            assert ask(s, f"n{n}.db") == [f"10.0.0.{n}"]
+            assert resolve(s, f"n{n}.db") == [f"10.0.0.{n}"]
         answer = s.query(f"peers.db.{D}", "SRV", use_edns=0)
         assert len(answer.additional) == 2 * len(numbers) and not answer.options
         for parent in ("db", "shard1.db", "_tcp.peers.db"):  # A resolver may stop at NXDOMAIN (RFC 8020).
@@ -46,7 +46,7 @@ def test_instances_are_listed_in_every_state(server, options):
     s.call("REPORT", "db", "n1", "PASSING")
     s.call("REPORT", "db", "n2", "CRITICAL")
     s.call("DRAIN", "db", "n3")
-    assert ask(s, "db") == ["10.0.0.1"]
+    assert resolve(s, "db") == ["10.0.0.1"]
     check([1, 2, 3, 4, 5])
     s.call("DEREGISTER", "db", "n5")
     check([1, 2, 3, 4])
@@ -57,7 +57,7 @@ def test_names_exist_only_while_they_have_instances(server):
     names = ("peers.db", "peers.v1.2.db", "_raft._tcp.peers.db")
     s.call("REGISTER", "db", "10.0.0.1", 80, "ID", "a", "TAG", "v1.2", "PORT", "raft", 7000, *UNCHECKED)
     assert [targets(s, name) for name in names] == 3 * [[f"a.db.{D}."]]
-    assert ask(s, "_raft._tcp.peers.db") == ask(s, "peers.db", "TXT") == []
+    assert resolve(s, "_raft._tcp.peers.db") == resolve(s, "peers.db", "TXT") == []
     for name in ("peers.a.db", "peers.2.db", "x.peers.db", "_raft._udp.peers.db", "peers.web"):
         assert s.dns.rcode(f"{name}.{D}") == "NXDOMAIN", name
     s.call("DEREGISTER", "db", "a")
@@ -72,12 +72,12 @@ def test_precedence_is_all_then_peers_then_id_then_tag(server, service):
     s.call("REGISTER", service, "10.0.0.3", 80, "ID", "c", "TAG", "x", "TAG", "all", *UNCHECKED)
     expected = {"peers": "123", "all": "12", "all.peers": "1", "peers.x": "13", "all.peers.x": "2", "peers.all": "3"}
     for name, numbers in expected.items():
-        assert ask(s, f"{name}.{service}") == [f"10.0.0.{n}" for n in numbers], name
+        assert resolve(s, f"{name}.{service}") == [f"10.0.0.{n}" for n in numbers], name
         assert len(s.cli("explain", f"{name}.{service}").stdout.split(" is served")) == 1 + len(numbers), name
     assert f"all.Peers.{service}.{D}." in targets(s, f"peers.{service}")
     assert s.ask("1.0.0.10.in-addr.arpa", "PTR") == [f"all.Peers.{service}.{D}."]
     s.call("DEREGISTER", service, "peers")
-    assert ask(s, f"all.peers.{service}") == ["10.0.0.2"]
+    assert resolve(s, f"all.peers.{service}") == ["10.0.0.2"]
 
 
 def test_all_regions_are_listed_with_the_addresses_for_the_client(server):
@@ -96,7 +96,7 @@ def test_large_set_is_truncated_over_udp_and_complete_over_tcp(server):
             pipeline.execute_command("REGISTER", "db", address, 80, "TTL", "1h", *UNCHECKED)
         pipeline.execute()
     assert "flags: qr aa tc" in s.dns.dig("+ignore", f"peers.db.{D}")
-    assert ask(s, "peers.db", tcp=True) == addresses
+    assert resolve(s, "peers.db", tcp=True) == addresses
     answer = s.query(f"peers.db.{D}", "SRV", tcp=True)
     assert sum(map(len, answer.answer)) == len(addresses) and "tc" not in flags(answer)
 
@@ -105,10 +105,10 @@ def test_zone_file_shadows_the_name_until_a_reload_removes_it(server):
     s = server(files={"db.zone": "peers.db A 192.0.2.1\n_raft._tcp.peers.db SRV 0 0 1 x\n"},
                options={"dns.zone_file": "{folder}/db.zone"})
     s.call("REGISTER", "db", "10.0.0.1", 80, "ID", "a", "PORT", "raft", 7000, *UNCHECKED)
-    assert (ask(s, "peers.db"), targets(s, "_raft._tcp.peers.db")) == (["192.0.2.1"], [f"x.{D}."])
+    assert (resolve(s, "peers.db"), targets(s, "_raft._tcp.peers.db")) == (["192.0.2.1"], [f"x.{D}."])
     s.write("db.zone", "*.db A 192.0.2.2\n")
     s.signal(signal.SIGHUP)
-    wait_until(lambda: ask(s, "peers.db") == ["10.0.0.1"], what="the registered name appears")
+    wait_until(lambda: resolve(s, "peers.db") == ["10.0.0.1"], what="the registered name appears")
     assert targets(s, "_raft._tcp.peers.db") == [f"a.db.{D}."]
 
 

@@ -35,7 +35,7 @@ def daemon(server):
     return s
 
 
-def ask(s, client, *args, name="all.web.service.local"):
+def resolve(s, client, *args, name="all.web.service.local"):
     """Queries the complete name by default, because a balanced response depends on this host's subnets."""
     return set(s.dns.dig("-b", client, name, "A", "+short", *args).split())
 
@@ -43,11 +43,11 @@ def ask(s, client, *args, name="all.web.service.local"):
 def test_clients_get_instances_of_their_region(daemon):
     for args in ([], ["+tcp"]):
         for client, expected in LOCAL.items():
-            assert ask(daemon, client, *args) == expected
-            assert set() < ask(daemon, client, *args, name="web.service.local") <= expected
-        assert ask(daemon, NO_REGION, *args) == {"10.1.0.1", "10.2.0.1", "192.168.0.2", "10.3.0.1"}
-    assert ask(daemon, US, name="us2.web.service.local") == {"198.51.100.2"}
-    assert ask(daemon, EU, name="us2.web.service.local") == {"192.168.0.2"}
+            assert resolve(daemon, client, *args) == expected
+            assert set() < resolve(daemon, client, *args, name="web.service.local") <= expected
+        assert resolve(daemon, NO_REGION, *args) == {"10.1.0.1", "10.2.0.1", "192.168.0.2", "10.3.0.1"}
+    assert resolve(daemon, US, name="us2.web.service.local") == {"198.51.100.2"}
+    assert resolve(daemon, EU, name="us2.web.service.local") == {"192.168.0.2"}
 
 
 @pytest.mark.invariant
@@ -59,20 +59,20 @@ def test_client_subnet_is_accepted_only_from_trusted_resolvers(daemon):
 
 
 def test_region_fails_over_and_recovers(daemon):
-    assert ask(daemon, EU) == LOCAL[EU]
+    assert resolve(daemon, EU) == LOCAL[EU]
     daemon.call("REGISTER", "web", "10.1.0.1", 80, "ID", "eu1", "TTL", 1)
-    wait_until(lambda: ask(daemon, EU) in (LOCAL[US] - {"198.51.100.2"} | {"192.168.0.2"}, LOCAL[AP]))
-    assert ask(daemon, AP) == LOCAL[AP]
+    wait_until(lambda: resolve(daemon, EU) in (LOCAL[US] - {"198.51.100.2"} | {"192.168.0.2"}, LOCAL[AP]))
+    assert resolve(daemon, AP) == LOCAL[AP]
     daemon.call("REGISTER", "web", "10.1.0.1", 80, "ID", "eu1")
-    assert all(ask(daemon, EU) == LOCAL[EU] for _ in range(8))
+    assert all(resolve(daemon, EU) == LOCAL[EU] for _ in range(8))
 
 
 def test_reload_changes_client_regions(daemon):
-    assert ask(daemon, EU) == LOCAL[EU]
+    assert resolve(daemon, EU) == LOCAL[EU]
     daemon.write("rollcalld.conf", REGIONS.replace("127.1.0.0/16, ", "").replace("[dns]", "[dns]\nregion = ap"))
     daemon.signal(signal.SIGHUP)
     daemon.wait_log("event=reloaded")
-    assert ask(daemon, EU) == ask(daemon, NO_REGION) == LOCAL[AP]
+    assert resolve(daemon, EU) == resolve(daemon, NO_REGION) == LOCAL[AP]
 
 
 def test_nodes_in_different_regions(cluster):
@@ -98,7 +98,7 @@ def test_spillover_is_shown_in_ls_and_metrics(daemon):
     daemon.call("REGISTER", "web", "10.1.0.1", 80, "ID", "eu1", "CHECK", "ttl 1h")
     daemon.call("REPORT", "web", "eu1", "PASSING")
     daemon.call("REPORT", "web", "eu1", "CRITICAL", "no disk")
-    ask(daemon, EU)
+    resolve(daemon, EU)
     assert re.search(r"\sspillover from eu$", daemon.cli("ls").stdout, re.M)
     assert json.loads(daemon.cli("ls", "--json").stdout)[0]["spillover"] == ["eu"]
     assert re.search(r"^eu +0 +1 +1 +us \d+%, ap \d+%$", daemon.cli("ls", "web").stdout, re.M)

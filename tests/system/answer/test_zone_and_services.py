@@ -52,7 +52,7 @@ def query(s, name, rdtype="A", **kw):
     return s.query(name if name.endswith("arpa") else s.name(name), rdtype, flags=0, **kw)
 
 
-def ask(s, name, rdtype="A"):
+def resolve(s, name, rdtype="A"):
     return records(query(s, name, rdtype), rdtype)
 
 
@@ -62,46 +62,46 @@ def is_referral(response):
 
 @pytest.mark.parametrize("name", ["shop.apps", "a.b.apps", "ingress.old", "blue.ingress.old", "shop.apps.old.old"])
 def test_aliases_give_the_healthy_instances_in_rotation(daemon, name):
-    first, second = ask(daemon, name), ask(daemon, name)
+    first, second = resolve(daemon, name), resolve(daemon, name)
     assert {first[0], second[0]} == set(first + second) == HEALTHY
 
 
 @pytest.mark.parametrize("name", ["down", "blue.down", "_down._tcp", "_down._blue", "_sip._udp.down", "x.broken",
                                   "all.down", "down.old", "declared", "_declared._tcp", "red.ingress", "_ingress._red"])
 def test_wildcard_does_not_answer_for_a_known_service(daemon, name):
-    assert ask(daemon, name) == ask(daemon, name, "SRV") == []
+    assert resolve(daemon, name) == resolve(daemon, name, "SRV") == []
 
 
 def test_wildcard_answers_only_while_the_service_is_unknown(daemon):
-    assert ask(daemon, "new") == ["192.0.2.1"]
+    assert resolve(daemon, "new") == ["192.0.2.1"]
     daemon.call("REGISTER", "new", "10.0.4.1", 80, "ID", "a", "TTL", "1h")
-    assert ask(daemon, "new") == ["10.0.4.1"]
+    assert resolve(daemon, "new") == ["10.0.4.1"]
     daemon.call("DEREGISTER", "new", "a")
-    assert ask(daemon, "new") == ["192.0.2.1"]
+    assert resolve(daemon, "new") == ["192.0.2.1"]
 
 
 def test_wildcard_does_not_answer_after_the_last_lease_has_expired(daemon):
     daemon.call("REGISTER", "Has_Crashed", "10.0.4.2", 80, "ID", "a", "TTL", "1s", "TAG", "green")
-    wait_until(lambda: ask(daemon, "has-crashed") != ["10.0.4.2"])
+    wait_until(lambda: resolve(daemon, "has-crashed") != ["10.0.4.2"])
     for name in ("has_crashed", "a.has-crashed", "_has-crashed._tcp", "_has_crashed._green", "has-crashed.old"):
         assert query(daemon, name).rcode() == dns.rcode.NXDOMAIN
-    assert set(ask(daemon, "has-crashed.apps")) == HEALTHY
+    assert set(resolve(daemon, "has-crashed.apps")) == HEALTHY
     daemon.call("REGISTER", "has-crashed", "10.0.4.3", 80, "ID", "a", "TTL", "1h")
-    assert ask(daemon, "has-crashed") == ["10.0.4.3"]
+    assert resolve(daemon, "has-crashed") == ["10.0.4.3"]
     daemon.call("DEREGISTER", "has-crashed", "a")
-    assert ask(daemon, "has-crashed") == ["192.0.2.1"]
+    assert resolve(daemon, "has-crashed") == ["192.0.2.1"]
 
 
 def test_instance_name_blocks_a_wildcard_whether_cached_or_not(daemon):
     for _ in range(2):
         assert query(daemon, "x.drained.down").rcode() == dns.rcode.NXDOMAIN
-        assert ask(daemon, "drained.down") == ["10.0.1.1"]
-        assert ask(daemon, "other.down") == ["192.0.2.2"]
+        assert resolve(daemon, "drained.down") == ["10.0.1.1"]
+        assert resolve(daemon, "other.down") == ["192.0.2.2"]
 
 
 def test_reverse_wildcard_covers_the_neighbours_of_an_instance(daemon):
-    assert ask(daemon, "1.0.0.10.in-addr.arpa", "PTR") == ["a.ingress.service.local."]
-    assert ask(daemon, "77.0.0.10.in-addr.arpa", "PTR") == ["unknown.example."]
+    assert resolve(daemon, "1.0.0.10.in-addr.arpa", "PTR") == ["a.ingress.service.local."]
+    assert resolve(daemon, "77.0.0.10.in-addr.arpa", "PTR") == ["unknown.example."]
 
 
 @pytest.mark.parametrize("name,rdtype", [("1.0.9.10.in-addr.arpa", "PTR"), ("_sip._udp.pbx", "SRV")])
@@ -120,7 +120,7 @@ def test_first_response_has_the_healthy_addresses_of_its_targets(daemon, name, r
 
 
 def test_additional_addresses_vary_without_disturbing_the_rotation(daemon):
-    pairs = [(query(daemon, "front", "MX").additional[0][0].address, ask(daemon, "ingress")[0]) for _ in range(30)]
+    pairs = [(query(daemon, "front", "MX").additional[0][0].address, resolve(daemon, "ingress")[0]) for _ in range(30)]
     extra, direct = zip(*pairs)
     assert set(extra) == HEALTHY and direct.count("10.0.0.1") == 15
 
@@ -132,7 +132,7 @@ def test_only_missing_in_domain_glue_truncates(daemon):
 
 
 def test_compression_avoids_truncation_and_keeps_the_case(daemon):
-    assert ask(daemon, "many", "MX") == [f"{i} mx{i}.Mail-Provider.example." for i in range(20)]
+    assert resolve(daemon, "many", "MX") == [f"{i} mx{i}.Mail-Provider.example." for i in range(20)]
     assert daemon.ask("FRONT.SERVICE.local", "MX") == ["10 ingress.service.local."]
 
 
@@ -143,7 +143,7 @@ def test_newer_types_are_not_compressed(daemon, name, rdtype):
 
 
 def test_chains_end_after_16_links(daemon):
-    assert ask(daemon, "c0") == ["192.0.2.16"]
+    assert resolve(daemon, "c0") == ["192.0.2.16"]
     assert len(records(query(daemon, "x.grow", tcp=True), "CNAME")) == 16
 
 

@@ -88,7 +88,7 @@ static void add(const char *address, unsigned weight, unsigned priority)
     assert_int_equal(dns_fixture_flush(&fixture), 0);
 }
 
-static struct reply ask(const struct test_query *q)
+static struct reply resolve(const struct test_query *q)
 {
     const uint8_t *end = fixture.packet + dns_fixture_query(&fixture, q);
     const uint8_t *at = fixture.packet + DNS_HEADER_LEN + strlen(q->name) + 6;
@@ -235,10 +235,10 @@ static void assert_shares(struct plan *p, unsigned rounds)
     for (unsigned i = 0; i < expected.n; i++)
         for (enum sorter s = 0; s < SORTERS; s++)
             keys[i][s] = sorter_key(s, &p->client, &expected.addresses[i], p->has_v6);
-    int scope = ask(&p->query).scope;
+    int scope = resolve(&p->query).scope;
     for (unsigned i = 0; i < rounds * expected.total; i++) {
         p->query.reader = i % 2;
-        struct reply r = ask(&p->query);
+        struct reply r = resolve(&p->query);
         assert_in_range(r.n, 1, p->max_answers);
         assert_int_equal(r.scope, scope);
         first[r.members[0]]++;
@@ -315,11 +315,11 @@ static void responses_keep_the_interchangeable_addresses(void **state)
         for (const char *const *a = rows[row].addresses; *a != NULL; a++)
             add(*a, 1, 0);
         for (unsigned i = 0; i < expected.n; i++) {
-            struct reply r = ask(&(struct test_query){.name = WEB,
-                                                      .type = rows[row].addresses == v6 ? DNS_AAAA : DNS_A,
-                                                      .has_edns = true,
-                                                      .from = rows[row].from,
-                                                      .subnet = rows[row].subnet});
+            struct reply r = resolve(&(struct test_query){.name = WEB,
+                                                          .type = rows[row].addresses == v6 ? DNS_AAAA : DNS_A,
+                                                          .has_edns = true,
+                                                          .from = rows[row].from,
+                                                          .subnet = rows[row].subnet});
             sizes[r.members[0]] = (char)('0' + r.n);
             assert_int_equal(r.scope, rows[row].scope);
             assert_int_equal(r.has_ede, r.n < expected.n);
@@ -337,7 +337,7 @@ static void unequal_weights_keep_the_most_fallbacks_possible(void **state)
     add("10.0.0.1", 3, 0);
     add("10.0.0.2", 2, 0);
     for (unsigned i = 0; i < 10000; i++)
-        both += ask(&(struct test_query){.name = WEB, .type = DNS_A, .from = "192.0.2.1"}).n == 2;
+        both += resolve(&(struct test_query){.name = WEB, .type = DNS_A, .from = "192.0.2.1"}).n == 2;
     assert_in_range(both, 7850, 8150);
     dns_fixture_fini(&fixture);
 }
@@ -349,14 +349,14 @@ static void standby_instances_take_over(void **state)
     add("10.0.0.1", 1, 0);
     add("10.0.0.2", 1, 5);
     add("fd00::3", 1, 5);
-    assert_int_equal(ask(&a).members[0] + ask(&a).members[0], 0);
-    assert_int_equal(ask(&aaaa).n, 0);
-    assert_int_equal(ask(&(struct test_query){.name = "all." WEB, .type = DNS_A}).n, 2);
-    assert_int_equal(ask(&(struct test_query){.name = "all." WEB, .type = DNS_AAAA}).n, 1);
+    assert_int_equal(resolve(&a).members[0] + resolve(&a).members[0], 0);
+    assert_int_equal(resolve(&aaaa).n, 0);
+    assert_int_equal(resolve(&(struct test_query){.name = "all." WEB, .type = DNS_A}).n, 2);
+    assert_int_equal(resolve(&(struct test_query){.name = "all." WEB, .type = DNS_AAAA}).n, 1);
     dns_fixture_drain(&fixture, "web", "n0", false);
     assert_int_equal(dns_fixture_flush(&fixture), 0);
-    assert_int_equal(ask(&a).members[0], 1);
-    assert_int_equal(ask(&aaaa).n, 1);
+    assert_int_equal(resolve(&a).members[0], 1);
+    assert_int_equal(resolve(&aaaa).n, 1);
     dns_fixture_fini(&fixture);
 }
 
@@ -376,7 +376,7 @@ static struct reply ask_as(unsigned client, bool is_tcp)
 {
     char from[32];
     snprintf(from, sizeof(from), "192.0.2.%u", client);
-    return ask(&(struct test_query){.name = WEB, .type = DNS_A, .from = from, .is_tcp = is_tcp});
+    return resolve(&(struct test_query){.name = WEB, .type = DNS_A, .from = from, .is_tcp = is_tcp});
 }
 
 static void clients_in_lock_step_each_use_every_instance(void **state)
