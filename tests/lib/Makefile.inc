@@ -15,4 +15,4 @@ etcd_model_sources = tests/lib/fakes/etcd_model.c \
 # To inject allocation failures, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
 heap = tests/lib/c/heap.c tests/lib/c/heap.h
 WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc -Wl,--wrap=strdup \
-	-Wl,--wrap=strndup -Wl,--wrap=free
+	-Wl,--wrap=strndup -Wl,--wrap=posix_memalign -Wl,--wrap=free

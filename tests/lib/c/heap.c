@@ -2,6 +2,7 @@
  * decides whether an allocation fails or goes to libc. */
 #include "tests/lib/c/heap.h"
 
+#include <errno.h>
 #include <malloc.h>
 #include <stdlib.h>
 
@@ -21,12 +22,14 @@ void *__real_calloc(size_t n, size_t size);
 void *__real_realloc(void *p, size_t n);
 char *__real_strdup(const char *s);
 char *__real_strndup(const char *s, size_t n);
+int __real_posix_memalign(void **out, size_t alignment, size_t n);
 void __real_free(void *p);
 void *__wrap_malloc(size_t n);
 void *__wrap_calloc(size_t n, size_t size);
 void *__wrap_realloc(void *p, size_t n);
 char *__wrap_strdup(const char *s);
 char *__wrap_strndup(const char *s, size_t n);
+int __wrap_posix_memalign(void **out, size_t alignment, size_t n);
 void __wrap_free(void *p);
 
 void heap_fail_at(unsigned n)
@@ -130,6 +133,16 @@ char *__wrap_strdup(const char *s)
 char *__wrap_strndup(const char *s, size_t n)
 {
     return should_fail() ? NULL : track_block(__real_strndup(s, n));
+}
+
+int __wrap_posix_memalign(void **out, size_t alignment, size_t n)
+{
+    if (should_fail())
+        return ENOMEM;
+    int rc = __real_posix_memalign(out, alignment, n);
+    if (rc == 0)
+        track_block(*out);
+    return rc;
 }
 
 void __wrap_free(void *p)

@@ -1,4 +1,9 @@
 unit_tests += \
+	tests/unit/answer/db/test_db \
+	tests/unit/answer/db/test_member_weights \
+	tests/unit/answer/db/test_regions \
+	tests/unit/answer/db/test_rotation \
+	tests/unit/answer/db/test_selection \
 	tests/unit/answer/db/test_spillover \
 	tests/unit/answer/db/test_table \
 	tests/unit/answer/db/test_wrr \
@@ -6,10 +11,20 @@ unit_tests += \
 	tests/unit/answer/test_balance \
 	tests/unit/answer/test_differential \
 	tests/unit/answer/test_edge_cases \
+	tests/unit/answer/test_edns \
 	tests/unit/answer/test_failover \
+	tests/unit/answer/test_registered_names \
 	tests/unit/answer/test_rrl \
-	tests/unit/answer/test_shares
+	tests/unit/answer/test_shares \
+	tests/unit/answer/test_static_names \
+	tests/unit/answer/test_window
 
+exchange = tests/unit/answer/exchange.c tests/unit/answer/exchange.h $(dns_fixture)
+
+tests_unit_answer_db_test_db_SOURCES = tests/unit/answer/db/test_db.c $(heap)
+tests_unit_answer_db_test_db_LDFLAGS = $(WRAP_HEAP)
+tests_unit_answer_db_test_regions_SOURCES = tests/unit/answer/db/test_regions.c $(heap)
+tests_unit_answer_db_test_regions_LDFLAGS = $(WRAP_HEAP)
 tests_unit_answer_db_test_wrr_SOURCES = tests/unit/answer/db/test_wrr.c $(heap)
 tests_unit_answer_db_test_wrr_LDFLAGS = $(WRAP_HEAP)
 tests_unit_answer_test_answer_SOURCES = tests/unit/answer/test_answer.c $(dns_fixture)
@@ -18,6 +33,13 @@ tests_unit_answer_test_differential_SOURCES = tests/unit/answer/test_differentia
 	tests/unit/answer/reference.c tests/unit/answer/reference.h tests/unit/answer/reference_names.c \
 	tests/unit/answer/reference_private.h $(dns_fixture)
 tests_unit_answer_test_edge_cases_SOURCES = tests/unit/answer/test_edge_cases.c $(dns_fixture)
+tests_unit_answer_test_edns_SOURCES = tests/unit/answer/test_edns.c $(exchange)
+tests_unit_answer_test_registered_names_SOURCES = tests/unit/answer/test_registered_names.c $(exchange) $(heap)
+tests_unit_answer_test_registered_names_LDFLAGS = $(WRAP_HEAP)
+tests_unit_answer_test_static_names_SOURCES = tests/unit/answer/test_static_names.c $(exchange) $(heap)
+tests_unit_answer_test_static_names_LDFLAGS = $(WRAP_HEAP)
+tests_unit_answer_test_window_SOURCES = tests/unit/answer/test_window.c $(heap)
+tests_unit_answer_test_window_LDFLAGS = $(WRAP_HEAP)
 tests_unit_answer_test_failover_SOURCES = tests/unit/answer/test_failover.c $(dns_fixture)
 tests_unit_answer_test_shares_SOURCES = tests/unit/answer/test_shares.c \
 	tests/unit/answer/sorters.c tests/unit/answer/sorters.h $(dns_fixture)

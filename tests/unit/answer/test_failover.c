@@ -165,14 +165,86 @@ static void remote_cluster_subdomain_is_forwarded(void **state)
     assert_int_equal(test_header_parse(s.packet).an, 1);
 }
 
+static void missing_name_fails_over_by_its_form_or_ancestor(void **state)
+{
+    static const struct {
+        const char *name;
+        uint64_t route;
+    } cases[] = {
+        {"all.db", DC3},
+        {"all.v1.db", 0},
+        {"xyz.db", 0},
+        {"peers", DC3},
+        {"peers.db", 0},
+        {"peersx.web", DC2},
+        {"peers.v1.web", 0},
+        {"_raft._tcp.peers.web", 0},
+        {"1.2.3.4.5.6.7.8.web", DC2},
+        {"0.1.2.3.4.5.6.7.8.web", 0},
+        {"x.host.web", 0}, /* A static name lies in between. */
+        {"_x.host", 0},
+        {"x.empty.web", DC2},
+    };
+    /* A wildcard anywhere in the zone selects the general search for missing names. */
+    static const char *const zones[] = {"host A 192.0.2.1\nhost.web A 192.0.2.1\ny.empty.web A 192.0.2.1\n",
+                                        "host A 192.0.2.1\nhost.web A 192.0.2.1\ny.empty.web A 192.0.2.1\n*.z TXT z\n"};
+    setup(&(struct dns_fixture_options){.failover = DC3});
+    for (size_t k = 0; k < 2; k++) {
+        assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){.failover = DC3, .zones = {zones[k]}}),
+                         0);
+        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+            char name[128];
+            snprintf(name, sizeof(name), "%s.service.local", cases[i].name);
+            if (route_of(name, DNS_A, false) != cases[i].route)
+                fail_msg("%s does not go to %u", name, (unsigned)cases[i].route);
+            if (cases[i].route == 0)
+                assert_int_equal(test_header_parse(s.packet).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
+        }
+    }
+}
+
+static void only_names_with_clusters_fail_over(void **state)
+{
+    setup(&(struct dns_fixture_options){.failover = DC3});
+    dns_fixture_add(&s, "db", &(struct test_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h"});
+    dns_fixture_add(&s, "web", &(struct test_instance){.id = "a", .address = "10.0.0.2", .tags = {"a"}});
+    assert_int_equal(dns_fixture_flush(&s), 0);
+    assert_int_equal(route_of("db.service.local", DNS_A, false), 0);
+    assert_int_equal(route_of("v1.db.service.local", DNS_A, false), 0);
+    assert_int_equal(route_of("x.a.web.service.local", DNS_A, false), 0); /* The tag's name is that of an instance. */
+}
+
+static void denied_name_fails_over_for_every_type(void **state)
+{
+    setup_with(&(struct dns_fixture_options){.failover = DC3}, ON_EMPTY_NXDOMAIN);
+    assert_int_equal(route_of("web.service.local", DNS_TXT, false), DC2);
+}
+
+/* The forwarder replaces the domain by that of the remote cluster, so it must know its length. */
+static void cname_fails_over_only_from_a_domain_of_equal_length(void **state)
+{
+    static const char alias[] = "WWW CNAME web.service.local.\n";
+    setup(&(struct dns_fixture_options){
+        .failover = DC3, .domains = {"service.local", "short", "similar.local"}, .zones = {NULL, alias, alias}});
+    assert_int_equal(route_of("www.short", DNS_A, false), 0);
+    assert_int_equal(route_of("WWW.Similar.Local", DNS_A, false), DC2);
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(empty_service_fails_over),         TEST(unknown_service_uses_default_failover),
-        TEST(cname_fails_over_with_its_target), TEST(failover_precedes_on_empty_all),
-        TEST(local_regions_precede_failover),   TEST(remote_cluster_subdomain_is_forwarded),
+        TEST(empty_service_fails_over),
+        TEST(unknown_service_uses_default_failover),
+        TEST(cname_fails_over_with_its_target),
+        TEST(failover_precedes_on_empty_all),
+        TEST(missing_name_fails_over_by_its_form_or_ancestor),
+        TEST(only_names_with_clusters_fail_over),
+        TEST(denied_name_fails_over_for_every_type),
+        TEST(cname_fails_over_only_from_a_domain_of_equal_length),
+        TEST(local_regions_precede_failover),
+        TEST(remote_cluster_subdomain_is_forwarded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

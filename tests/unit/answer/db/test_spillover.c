@@ -116,10 +116,10 @@ static void check_row(const struct topology *w, size_t from, const uint8_t *row,
     for (size_t to = 0; to < w->n; to++) {
         total += row[to];
         if (is_anything_served && row[to] > 0 && w->regions[to].healthy == 0)
-            fail_msg("world %u: clients of %zu are sent to %zu, where nothing is served", round, from, to);
+            fail_msg("round %u: clients of %zu are sent to %zu, where nothing is served", round, from, to);
     }
     if (total != SPILLOVER_SLOTS)
-        fail_msg("world %u: %u slots in the row of %zu", round, total, from);
+        fail_msg("round %u: %u slots in the row of %zu", round, total, from);
 }
 
 static bool is_healthy(const struct spillover_region *r, unsigned threshold)
@@ -145,12 +145,12 @@ static void check_topology(const struct topology *w, unsigned round)
     bound += healthy > 0 ? (double)(w->n - 1) * largest / SPILLOVER_SLOTS / healthy : 0;
     for (size_t to = 0; to < w->n && healthy > 0 && expected < 1 << 28; to++) {
         if (is_healthy(&w->regions[to], w->threshold) && shares[to * w->n + to] != SPILLOVER_SLOTS)
-            fail_msg("world %u: region %zu is healthy, but %u slots stay local", round, to, shares[to * w->n + to]);
+            fail_msg("round %u: region %zu is healthy, but %u slots stay local", round, to, shares[to * w->n + to]);
         double load = 0;
         for (size_t from = 0; from < w->n; from++)
             load += (double)w->regions[from].expected * shares[from * w->n + to] / SPILLOVER_SLOTS;
         if (load > bound * 1.0001 * (double)w->regions[to].healthy)
-            fail_msg("world %u: %zu of %zu regions has %.3f of its normal load, more than %.3f", round, to, w->n,
+            fail_msg("round %u: %zu of %zu regions has %.3f of its normal load, more than %.3f", round, to, w->n,
                      load / (double)w->regions[to].healthy, bound);
     }
 }
@@ -239,9 +239,83 @@ static void deregistration_lowers_baseline(void **state)
     assert_int_equal(expected(&m, 1), 5);
 }
 
+/* Cluster nodes must agree on every slot, so even the rounding is part of the behaviour. */
+static void plans_are_reproducible(void **state)
+{
+    enum { N_MAX = 6 };
+    struct rng rng = {.state = 3};
+    uint64_t digest = 0;
+    for (int round = 0; round < 5000; round++) {
+        struct spillover_region regions[N_MAX];
+        uint8_t fallback[N_MAX][2];
+        uint8_t shares[N_MAX * N_MAX];
+        uint32_t n = 1 + rng_below(&rng, N_MAX);
+        uint32_t scale_bits = 1 + rng_below(&rng, 4) * 13;
+        for (uint32_t i = 0; i < n; i++) {
+            uint32_t shift = rng_below(&rng, scale_bits);
+            regions[i].expected = (uint64_t)rng_below(&rng, 6) << shift;
+            regions[i].healthy = (uint64_t)rng_below(&rng, 4) << shift;
+            fallback[i][0] = (uint8_t)rng_below(&rng, n);
+            fallback[i][1] = (uint8_t)rng_below(&rng, n);
+            regions[i].fallback = fallback[i];
+            regions[i].n_fallback = rng_below(&rng, 3);
+        }
+        spillover_plan(regions, n, 25 + 25 * rng_below(&rng, 4), shares);
+        for (uint32_t i = 0; i < n * n; i++)
+            digest = digest * 1000003 + shares[i];
+    }
+    assert_int_equal(digest, UINT64_C(0x3d4e9fd6f5883fa4));
+}
+
+static void baseline_changes_exactly_at_its_deadlines(void **state)
+{
+    struct spillover_baseline m = {0};
+    const struct spillover_region now = {.expected = 7, .healthy = 2};
+    uint64_t start_ms = SPILLOVER_MEMORY_MS;
+    spillover_observe(&m, 12, start_ms);
+    spillover_remove(&m, 1);
+    spillover_observe(&m, 10, start_ms + 1);
+    spillover_observe(&m, 11, start_ms + SPILLOVER_STEADY_MS - 1);
+    assert_int_equal(spillover_expected(&m, &now), 7);
+    spillover_observe(&m, 4, start_ms + SPILLOVER_STEADY_MS);
+    assert_int_equal(spillover_expected(&m, &now), 10); /* The lowest weight of the period. */
+    assert_int_equal(spillover_expected(&m, &(struct spillover_region){.expected = 20, .healthy = 15}), 15);
+
+    uint64_t forgotten_ms = start_ms + SPILLOVER_STEADY_MS + SPILLOVER_MEMORY_MS;
+    struct spillover_baseline early = m;
+    spillover_observe(&early, 4, forgotten_ms - 1);
+    assert_int_equal(spillover_expected(&early, &now), 10);
+    spillover_observe(&m, 4, forgotten_ms);
+    assert_int_equal(spillover_expected(&m, &now), 4);
+
+    spillover_observe(&m, 9, forgotten_ms + 1);
+    spillover_observe(&m, 1, forgotten_ms + 1 + SPILLOVER_STEADY_MS); /* 9 has lasted although the period had less. */
+    assert_int_equal(spillover_expected(&m, &now), 9);
+    spillover_remove(&m, 100);
+    assert_int_equal(m.present, 0);
+    assert_int_equal(m.normal, 0);
+}
+
+static void picks_follow_the_shares(void **state)
+{
+    static const uint8_t shares[] = {64, 0, 0, 1, 0, 63, 0, 0, 64};
+    struct rng rng = {.state = 1};
+    unsigned counts[4] = {0};
+    for (int i = 0; i < 6400; i++)
+        counts[spillover_pick(shares, 3, 2, &rng)]++;
+    assert_in_range(counts[1], 70, 130);
+    assert_int_equal(counts[1] + counts[3], 6400);
+    assert_int_equal(spillover_pick(shares, 3, 3, &rng), 3);
+    assert_int_equal(spillover_percent(1), 2);
+    assert_int_equal(spillover_percent(63), 98);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(plans_are_reproducible),
+        cmocka_unit_test(baseline_changes_exactly_at_its_deadlines),
+        cmocka_unit_test(picks_follow_the_shares),
         cmocka_unit_test(traffic_stays_local_down_to_threshold),
         cmocka_unit_test(local_share_decreases_linearly),
         cmocka_unit_test(fallback_regions_fill_first_up_to_capacity),

@@ -105,12 +105,54 @@ static void allocation_failure_does_not_leak(void **state)
     assert_int_equal(heap_live(), before);
 }
 
+static void expect_counts(const uint32_t *weights, uint32_t n, const uint32_t *expected)
+{
+    struct wrr_schedule s;
+    assert_int_equal(wrr_init(&s, weights, n), 0);
+    count(&s);
+    assert_memory_equal(counts, expected, n * sizeof(counts[0]));
+    wrr_fini(&s);
+}
+
+static void spare_slots_go_to_the_largest_remainders(void **state)
+{
+    /* The exact shares are 819.04, 1228.55 and 2048.41. */
+    expect_counts((uint32_t[]){2000, 3000, 5002}, 3, (uint32_t[]){819, 1229, 2048});
+    /* After the last has taken one slot, the shares are 1023.75, 1023.75 and 2047.5. */
+    expect_counts((uint32_t[]){2001, 2001, 4002, 1}, 4, (uint32_t[]){1024, 1024, 2047, 1});
+    expect_counts((uint32_t[]){3000, 3000, 2999}, 3, (uint32_t[]){1366, 1365, 1365});
+    /* The first member falls below one slot only after the second has taken one. */
+    expect_counts((uint32_t[]){16, 1, 65519}, 3, (uint32_t[]){1, 1, 4094});
+}
+
+static void step_is_coprime_and_near_the_golden_ratio(void **state)
+{
+    static const uint64_t steps[] = {1, 1, 1, 1, 3, 1, 4, 3, 5, 3, 6, 7};
+    for (uint64_t n = 1; n <= 12; n++)
+        assert_int_equal(wrr_step(n), steps[n - 1]);
+    assert_int_equal(wrr_step(4096), 2531);
+}
+
+static void members_of_equal_weight_are_spread_over_the_cycle(void **state)
+{
+    struct wrr_schedule s;
+    assert_int_equal(wrr_init(&s, (uint32_t[]){1, 1, 1, 1, 4}, 5), 0);
+    assert_memory_equal(s.slots, ((uint16_t[]){0, 4, 2, 4, 1, 4, 3, 4}), 8 * sizeof(s.slots[0]));
+    wrr_fini(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(equal_weights_need_no_slots), cmocka_unit_test(small_weights_are_exact),
-        cmocka_unit_test(large_weights_are_scaled),    cmocka_unit_test(every_member_gets_a_slot),
-        cmocka_unit_test(slots_are_evenly_spaced),     cmocka_unit_test(allocation_failure_does_not_leak),
+        cmocka_unit_test(spare_slots_go_to_the_largest_remainders),
+        cmocka_unit_test(step_is_coprime_and_near_the_golden_ratio),
+        cmocka_unit_test(members_of_equal_weight_are_spread_over_the_cycle),
+        cmocka_unit_test(equal_weights_need_no_slots),
+        cmocka_unit_test(small_weights_are_exact),
+        cmocka_unit_test(large_weights_are_scaled),
+        cmocka_unit_test(every_member_gets_a_slot),
+        cmocka_unit_test(slots_are_evenly_spaced),
+        cmocka_unit_test(allocation_failure_does_not_leak),
     };
     return cmocka_run_group_tests_name("schedule", tests, NULL, NULL);
 }
