@@ -78,20 +78,20 @@ static uint32_t next_slot(const struct index_block *b, uint32_t at)
 }
 
 /* Iterates over the words of a block that have one key. */
-struct probe {
+struct index_cursor {
     struct index_block *block; /* May be NULL. */
     uint32_t key, at;
 };
 
-static inline struct probe probe_begin(struct index_block *b, uint32_t key)
+static inline struct index_cursor probe_begin(struct index_block *b, uint32_t key)
 {
     if (b == NULL)
-        return (struct probe){.block = NULL};
-    return (struct probe){.block = b, .key = key, .at = home_slot(b, key)};
+        return (struct index_cursor){.block = NULL};
+    return (struct index_cursor){.block = b, .key = key, .at = home_slot(b, key)};
 }
 
 /* Returns the next word with the key, or NULL at the end of the probe sequence. */
-static inline _Atomic uint64_t *probe_next(struct probe *p)
+static inline _Atomic uint64_t *probe_next(struct index_cursor *p)
 {
     if (p->block == NULL)
         return NULL;
@@ -197,7 +197,7 @@ static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, c
 {
     struct index_block *overflow = pointer_of(load(word));
     uint64_t wanted = overflow_word(old);
-    struct probe probe = probe_begin(overflow, key_of(wanted));
+    struct index_cursor probe = probe_begin(overflow, key_of(wanted));
     _Atomic uint64_t *found;
     do {
         found = probe_next(&probe);
@@ -263,7 +263,7 @@ int member_index_add(struct member_index *a, uint32_t hash, const struct member 
     uint64_t added = word_of(key_in_shard(hash), m, 0);
     _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX];
     size_t n = 0;
-    struct probe probe = probe_begin(b, key_in_shard(hash));
+    struct index_cursor probe = probe_begin(b, key_in_shard(hash));
     for (_Atomic uint64_t *word = probe_next(&probe); word != NULL; word = probe_next(&probe)) {
         if (is_overflow(load(word)))
             return overflow_add(word, m, batch);
@@ -288,7 +288,7 @@ void member_index_replace(struct member_index *a, uint32_t hash, const struct me
 {
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
-    struct probe probe = probe_begin(b, key_in_shard(hash));
+    struct index_cursor probe = probe_begin(b, key_in_shard(hash));
     _Atomic uint64_t *word;
     do {
         word = probe_next(&probe);
@@ -328,7 +328,7 @@ static struct index_block *block_of(const struct member_index *a, uint32_t hash)
 void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
                        void *arg)
 {
-    struct probe probe = probe_begin(block_of(a, hash), key_in_shard(hash));
+    struct index_cursor probe = probe_begin(block_of(a, hash), key_in_shard(hash));
     for (const _Atomic uint64_t *found = probe_next(&probe); found != NULL; found = probe_next(&probe)) {
         uint64_t word = load(found);
         if (word == TOMBSTONE) /* The control thread has removed the entry since probe_next read it. */
@@ -354,7 +354,7 @@ size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, 
     }
     size_t n_found = 0;
     for (size_t i = 0; i < n; i++) {
-        struct probe probe = probe_begin(block_of(a, hashes[i]), key_in_shard(hashes[i]));
+        struct index_cursor probe = probe_begin(block_of(a, hashes[i]), key_in_shard(hashes[i]));
         const _Atomic uint64_t *found = probe_next(&probe);
         if (found == NULL)
             continue;
