@@ -49,6 +49,13 @@ static int nomem(const struct token_position *p)
     return err_set(p->err, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
+static const char *empty_if_null(const char *text)
+{
+    if (text == NULL)
+        return "";
+    return text;
+}
+
 /* ── parsing a line ── */
 
 /* Adds a service name or a prefix pattern to the token's rights. Modifies `word`. */
@@ -194,8 +201,8 @@ static int add_file(struct access_tokens *t, const struct access_sources *from, 
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e)
 {
     const struct token_position p = {.label = "[access] anonymous", .line = 1, .err = e};
-    const char *password = from->password != NULL ? from->password : "";
-    const char *anonymous = from->anonymous != NULL ? from->anonymous : "";
+    const char *password = empty_if_null(from->password);
+    const char *anonymous = empty_if_null(from->anonymous);
     size_t file_size = from->len + 1;
     size_t password_size = strlen(password) + 1;
     *out = NULL;
@@ -251,9 +258,7 @@ static const struct access_token *authenticate(const struct access_tokens *t, co
 {
     if (t == NULL)
         return &unrestricted;
-    if (secret == NULL)
-        secret = "";
-    const struct access_token *token = find(t, secret);
+    const struct access_token *token = find(t, empty_if_null(secret));
     if (token != NULL && token->is_http_only && !is_http)
         return NULL;
     return token;
