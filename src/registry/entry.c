@@ -295,10 +295,52 @@ void registry_free_dead(struct registry *r)
         list_remove(&s->link);
         service_free(s);
     }
-    spec_unref(r->dead_spec);
-    r->dead_spec = NULL;
-    if (r->settings.dead != NULL) { /* This runs before every renewal. */
+    /* This runs before every renewal, and the tests are cheaper than the calls. */
+    if (r->dead_spec != NULL) {
+        spec_unref(r->dead_spec);
+        r->dead_spec = NULL;
+    }
+    if (r->settings.dead != NULL) {
         free(r->settings.dead);
         r->settings.dead = NULL;
     }
+}
+
+/* ── lookups for other features ── */
+
+struct service *registry_service(const struct registry *r, const char *name)
+{
+    struct service_entry *s = service_find(r, name);
+    if (s == NULL || !service_exists(&s->pub))
+        return NULL;
+    return &s->pub;
+}
+
+struct instance *registry_instance(const struct service *s, const char *id)
+{
+    struct entry *e = entry_find(const_service_entry_of(s), id);
+    if (e == NULL || !entry_is_registered(e))
+        return NULL;
+    return &e->pub;
+}
+
+struct instance *registry_find(const struct registry *r, const char *service, const char *id)
+{
+    const struct service *s = registry_service(r, service);
+    if (s == NULL)
+        return NULL;
+    return registry_instance(s, id);
+}
+
+struct service *registry_each(const struct registry *r, const struct service *after)
+{
+    const struct list *at = &r->order;
+    if (after != NULL)
+        at = &const_service_entry_of(after)->link;
+    for (at = at->next; at != &r->order; at = at->next) {
+        struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
+        if (service_exists(s))
+            return s;
+    }
+    return NULL;
 }

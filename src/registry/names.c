@@ -4,8 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "registry/change.h"
-#include "registry/emit.h"
 #include "registry/entry.h"
 #include "registry/private.h"
 
@@ -80,8 +78,7 @@ void reserved_free(struct map *names)
     map_fini(names);
 }
 
-/* Initializes `out` as a map of the normalized names. On ERR_NOMEM nothing remains allocated. */
-static int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
+int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
 {
     int rc = map_init(out);
     if (rc != 0)
@@ -95,35 +92,6 @@ static int reserved_make(const struct registry *r, const char *const *names, siz
         }
         label_fold(names[i], one->folded);
         map_insert(out, &one->node, name_hash(r, one->folded, len));
-    }
-    return 0;
-}
-
-int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)
-{
-    struct map reserved = {0};
-    (void)now_ms;
-    registry_free_dead(r);
-    uint64_t digest = 0;
-    for (size_t i = 0; i < n; i++)
-        digest += name_hash(r, names[i], strlen(names[i]));
-    if (digest == r->reserved_digest)
-        return 0;
-    int rc = effects_reserve(out, r->services.len, 0);
-    if (rc == 0)
-        rc = reserved_make(r, names, n, &reserved);
-    if (rc != 0)
-        return rc;
-    reserved_free(&r->reserved);
-    r->reserved = reserved;
-    r->reserved_digest = digest;
-    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
-        bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
-        if (is_hidden == s->pub.is_hidden)
-            continue;
-        s->pub.is_hidden = is_hidden;
-        if (service_exists(&s->pub))
-            service_changed(r, s, CHANGE_POLICY, out);
     }
     return 0;
 }

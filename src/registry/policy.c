@@ -1,4 +1,5 @@
-/* Applies the configuration to services: their response options and their default health check.
+/* Applies the configuration to services: their response options, their default health check, and the names that zone
+ * file records reserve.
  *
  * A reload first allocates everything that it needs into a plan. If memory runs out, the plan is discarded and nothing
  * changes. Otherwise the plan is applied, with a CHANGE_POLICY for each affected service. A new check inherits the
@@ -343,5 +344,36 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     r->defaults.check = check_of_block(plan.default_check);
     plan.default_check = NULL;
     plan_free(r, &plan);
+    return 0;
+}
+
+/* ── names reserved by zone file records ── */
+
+int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)
+{
+    struct map reserved = {0};
+    (void)now_ms;
+    registry_free_dead(r);
+    uint64_t digest = 0;
+    for (size_t i = 0; i < n; i++)
+        digest += name_hash(r, names[i], strlen(names[i]));
+    if (digest == r->reserved_digest)
+        return 0;
+    int rc = effects_reserve(out, r->services.len, 0);
+    if (rc == 0)
+        rc = reserved_make(r, names, n, &reserved);
+    if (rc != 0)
+        return rc;
+    reserved_free(&r->reserved);
+    r->reserved = reserved;
+    r->reserved_digest = digest;
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
+        bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
+        if (is_hidden == s->pub.is_hidden)
+            continue;
+        s->pub.is_hidden = is_hidden;
+        if (service_exists(&s->pub))
+            service_changed(r, s, CHANGE_POLICY, out);
+    }
     return 0;
 }

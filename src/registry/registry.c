@@ -1,4 +1,4 @@
-/* Registry creation, event dispatch and lookups.
+/* Registry creation and event dispatch.
  *
  * entry.h describes the life cycle of an entry, and write/op.h the path of a write. */
 #include "registry/registry.h"
@@ -180,43 +180,6 @@ uint64_t registry_next_ms(const struct registry *r)
 uint64_t registry_revision(const struct registry *r)
 {
     return r->revision;
-}
-
-struct service *registry_service(const struct registry *r, const char *name)
-{
-    struct service_entry *s = service_find(r, name);
-    if (s == NULL || !service_exists(&s->pub))
-        return NULL;
-    return &s->pub;
-}
-
-struct instance *registry_instance(const struct service *s, const char *id)
-{
-    struct entry *e = entry_find(const_service_entry_of(s), id);
-    if (e == NULL || !entry_is_registered(e))
-        return NULL;
-    return &e->pub;
-}
-
-struct instance *registry_find(const struct registry *r, const char *service, const char *id)
-{
-    const struct service *s = registry_service(r, service);
-    if (s == NULL)
-        return NULL;
-    return registry_instance(s, id);
-}
-
-struct service *registry_each(const struct registry *r, const struct service *after)
-{
-    const struct list *at = &r->order;
-    if (after != NULL)
-        at = &const_service_entry_of(after)->link;
-    for (at = at->next; at != &r->order; at = at->next) {
-        struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
-        if (service_exists(s))
-            return s;
-    }
-    return NULL;
 }
 
 void registry_counts(const struct registry *r, struct registry_counts *out)

@@ -233,8 +233,8 @@ struct instance *registry_find(const struct registry *r, const char *service, co
 /* Iterates over services in order of creation: pass NULL for the first; returns NULL after the last. */
 struct service *registry_each(const struct registry *r, const struct service *after);
 
-/* Returns the setting after *cursor, which starts at 0, in order of creation, or NULL at the end. The cursor stays valid
- * while the registry changes. The result is valid until the next step. */
+/* Returns the setting after *cursor, which starts at 0, in order of creation, or NULL at the end. The cursor stays
+ * valid while the registry changes. The result is valid until the next step. */
 const struct registry_setting *registry_next_setting(const struct registry *r, uint64_t *cursor);
 
 /* An iterator that stays valid while the registry changes. Each item that existed at the start and has not been removed

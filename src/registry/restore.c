@@ -16,7 +16,8 @@
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
 
-/* Returns whether the server was down for less than the instance's lease, so that its saved health is still credible. */
+/* Returns whether the server was down for less than the instance's lease, so that its saved health is still
+ * credible. */
 static bool is_recent(const struct registry *r, const struct instance_spec *d, const struct store_record *rec)
 {
     uint32_t lease_ms = d->lease_ms != 0 ? d->lease_ms : r->options.lease_default_ms;

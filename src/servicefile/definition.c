@@ -126,7 +126,8 @@ int definition_name_checks(struct decoder *d, struct definition *def, const char
     return 0;
 }
 
-/* Appends the metadata of the check at index `k`. Its CheckID is omitted if it equals `default_id`, which may be NULL. */
+/* Appends the metadata of the check at index `k`. Its CheckID is omitted if it equals `default_id`, which may be
+ * NULL. */
 static int describe_check(struct decoder *d, struct definition *def, const struct definition_check *c, size_t k,
                           const char *default_id)
 {

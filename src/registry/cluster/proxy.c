@@ -108,7 +108,8 @@ static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
 }
 
 /* A paused node rejects every request, but a REPORT still reaches the owner's checks, for the overlay. A paused owner
- * does not acknowledge it, because another node may have adopted the instance, and the client must then report there. */
+ * does not acknowledge it, because another node may have adopted the instance, and the client must then report
+ * there. */
 static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;

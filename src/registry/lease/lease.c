@@ -44,12 +44,6 @@ void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_
         entry_arm(r, e, now_ms);
 }
 
-void reply_renewed(struct registry *r, uint64_t request, const struct entry *e, struct effects *out)
-{
-    r->counts.renews++;
-    reply_ok(r, out, request)->u.reply.lease_ms = e->pub.spec->lease_ms;
-}
-
 /* ── after a pause of this node ── */
 
 /* Gives each TTL check at least half of its duration from the end of the pause. */

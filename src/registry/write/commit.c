@@ -69,7 +69,8 @@ int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effec
     return rc;
 }
 
-/* Counts a committed put by its cause. An adoption or a renewal that rewrites the instance can also change its state. */
+/* Counts a committed put by its cause. An adoption or a renewal that rewrites the instance can also change its
+ * state. */
 static void count_put(struct registry *r, const struct op *op, enum change_kind kind, enum instance_state old_state)
 {
     if (op->cause == OP_REGISTER)
@@ -195,7 +196,8 @@ void reply_drained(struct registry *r, uint64_t request, const struct entry *e, 
         reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
 }
 
-/* Gives the instance the state, the draining flag and the check tags of `op`, and reports the change if there is one. */
+/* Gives the instance the state, the draining flag and the check tags of `op`, and reports the change if there is
+ * one. */
 static void change_state(struct registry *r, const struct op *op, uint64_t revision, uint64_t now_ms,
                          struct effects *out)
 {

@@ -103,12 +103,12 @@ static bool is_leaving(const struct entry *e)
  * requests, to consult the cluster, or to write the instance again. */
 static bool can_renew_at_once(const struct registry *r, const struct entry *e)
 {
-    if (!entry_is_registered(e))
+    if (!entry_is_registered(e) || e->pub.state == STATE_LOST)
         return false;
     bool needs_cluster = e->pub.owner != NULL || e->is_delete_in_doubt || r->is_paused;
-    if (needs_cluster || entry_has_waiting(e))
+    if (needs_cluster)
         return false;
-    return e->pub.state != STATE_LOST && !is_leaving(e);
+    return !entry_has_waiting(e) && !is_leaving(e);
 }
 
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)

@@ -325,5 +325,5 @@ int main(void)
         cmocka_unit_test_setup_teardown(large_update_takes_steps_and_adds_first, setup, teardown),
         cmocka_unit_test_setup_teardown(apply_recovers_from_allocation_failure, setup, teardown),
     };
-    return cmocka_run_group_tests_name("placed", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("reconcile", tests, NULL, NULL);
 }
