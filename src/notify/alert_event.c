@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "notify/alerts.h"
 #include "notify/options.h"
 
@@ -19,7 +20,7 @@ struct alert_tracker {
     const struct registry *registry;
     struct alert_table alerts;
     struct alert_record **ring; /* event history: a ring of `cap` counted references */
-    uint32_t cap, first, n;
+    uint32_t cap, first, n_events;
     uint64_t last;       /* number of the newest event */
     bool has_new_events; /* this process has generated an event, in addition to any restored ones */
 };
@@ -42,90 +43,104 @@ bool alert_kind_is_failure(enum alert_kind k)
 
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out)
 {
-    struct alert_tracker *n = calloc(1, sizeof(*n));
-    if (n == NULL)
+    struct alert_tracker *tracker = calloc(1, sizeof(*tracker));
+    if (tracker == NULL)
         return ERR_NOMEM;
-    n->registry = r;
-    n->cap = cap > 0 ? cap : 1;
-    n->ring = calloc(n->cap, sizeof(struct alert_record *));
-    if (alerts_init(&n->alerts, hash_key) != 0 || n->ring == NULL) {
-        alert_tracker_free(n);
+    tracker->registry = r;
+    tracker->cap = MAX(cap, 1);
+    tracker->ring = calloc(tracker->cap, sizeof(struct alert_record *));
+    int rc = alerts_init(&tracker->alerts, hash_key);
+    if (rc != 0 || tracker->ring == NULL) {
+        alert_tracker_free(tracker);
         return ERR_NOMEM;
     }
-    *out = n;
+    *out = tracker;
     return 0;
 }
 
-void alert_tracker_free(struct alert_tracker *n)
+void alert_tracker_free(struct alert_tracker *tracker)
 {
-    if (n == NULL)
+    if (tracker == NULL)
         return;
-    for (uint32_t i = 0; i < n->n; i++)
-        alert_record_unref(n->ring[(n->first + i) % n->cap]);
-    free(n->ring);
-    alerts_fini(&n->alerts);
-    free(n);
+    for (uint32_t i = 0; i < tracker->n_events; i++)
+        alert_record_unref(tracker->ring[(tracker->first + i) % tracker->cap]);
+    free(tracker->ring);
+    alerts_fini(&tracker->alerts);
+    free(tracker);
 }
 
-const struct service *alert_tracker_service(const struct alert_tracker *n, const struct alert_event *x)
+const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event)
 {
-    return x->service != NULL ? registry_service(n->registry, x->service) : NULL;
+    if (event->service == NULL)
+        return NULL;
+    return registry_service(tracker->registry, event->service);
 }
 
-struct alert_table *alert_tracker_table(struct alert_tracker *n)
+struct alert_table *alert_tracker_table(struct alert_tracker *tracker)
 {
-    return &n->alerts;
+    return &tracker->alerts;
 }
 
 /* ── history ── */
 
-static const struct alert_event *entry(const struct alert_tracker *n, uint32_t i)
+/* Returns event `i` of the history, where 0 is the oldest. */
+static const struct alert_event *history_at(const struct alert_tracker *tracker, uint32_t i)
 {
-    return &n->ring[((uint64_t)n->first + i) % n->cap]->event;
+    return &tracker->ring[((uint64_t)tracker->first + i) % tracker->cap]->event;
 }
 
-static void append_history(struct alert_tracker *n, struct alert_record *r)
+static void append_history(struct alert_tracker *tracker, struct alert_record *r)
 {
-    if (n->n == n->cap) {
-        alert_record_unref(n->ring[n->first]);
-        n->first = (n->first + 1) % n->cap;
-        n->n--;
+    if (tracker->n_events == tracker->cap) {
+        alert_record_unref(tracker->ring[tracker->first]);
+        tracker->first = (tracker->first + 1) % tracker->cap;
+        tracker->n_events--;
     }
-    n->ring[((uint64_t)n->first + n->n++) % n->cap] = alert_record_ref(r);
-    n->last = r->event.number;
+    tracker->ring[((uint64_t)tracker->first + tracker->n_events) % tracker->cap] = alert_record_ref(r);
+    tracker->n_events++;
+    tracker->last = r->event.number;
 }
 
-const struct alert_event *alert_history_next(const struct alert_tracker *n, uint64_t after)
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
 {
-    uint32_t low = 0, high = n->n; /* entries before `low` are <= after; entries from `high` on are > after */
+    uint32_t low = 0;                  /* the events before `low` have numbers up to `after` */
+    uint32_t high = tracker->n_events; /* those from `high` on have higher numbers */
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (entry(n, middle)->number <= after)
+        if (history_at(tracker, middle)->number <= after)
             low = middle + 1;
         else
             high = middle;
     }
-    return low < n->n ? entry(n, low) : NULL;
+    if (low == tracker->n_events)
+        return NULL;
+    return history_at(tracker, low);
 }
 
-bool alert_event_matches(const struct alert_event *n, const char *service)
+bool alert_event_matches(const struct alert_event *event, const char *service)
 {
+    if (service[0] == '\0')
+        return true;
     char folded[SERVICE_NAME_MAX + 1];
-    return service[0] == '\0' || (n->service != NULL && strcmp(label_fold(n->service, folded), service) == 0);
+    return event->service != NULL && strcmp(label_fold(event->service, folded), service) == 0;
 }
 
-void alert_history_restore(struct alert_tracker *n, const struct alert_event *saved)
+void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved)
 {
-    struct alert_record *r;
-    if (n->has_new_events || saved->number <= n->last || alert_record_new(saved, NULL, &r) != 0)
+    if (tracker->has_new_events || saved->number <= tracker->last)
         return;
-    append_history(n, r);
+    struct alert_record *r;
+    if (alert_record_new(saved, NULL, &r) != 0)
+        return;
+    append_history(tracker, r);
     alert_record_unref(r);
 }
 
-uint64_t alert_history_tail(const struct alert_tracker *n, uint32_t count)
+uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
 {
-    return count < n->n ? entry(n, n->n - count - 1)->number : 0;
+    if (count >= tracker->n_events)
+        return 0;
+    return history_at(tracker, tracker->n_events - count - 1)->number;
 }
 
 /* ── raising and resolving alerts ── */
@@ -139,73 +154,100 @@ struct alert_update {
     bool is_cluster_wide;
 };
 
-/* Records the event and updates its alert, which is created if *p is NULL. Returns 0, ERR_NOMEM or ERR_LIMIT. */
-static int record_event(struct alert_tracker *n, struct alert_update *x, struct alert **p)
+/* Records the event and updates its alert, which is created if *in_out is NULL. Returns 0, ERR_NOMEM or ERR_LIMIT. */
+static int record_event(struct alert_tracker *tracker, struct alert_update *update, struct alert **in_out)
 {
-    struct alert_event *event = &x->event;
+    struct alert *alert = *in_out;
+    struct alert_event *event = &update->event;
+    bool is_failure = alert_kind_is_failure(event->kind);
+    if (!update->is_quiet && event->number <= tracker->last) /* The numbers in the history must increase. */
+        event->number = tracker->last + 1;
+    if (!is_failure && alert != NULL)
+        event->since_us = alert->began_us;
     struct alert_record *r;
-    if (!x->is_quiet && event->number <= n->last)
-        event->number = n->last + 1;
-    if (!alert_kind_is_failure(event->kind) && *p != NULL)
-        event->since_us = (*p)->began_us;
-    int rc = alert_record_new(event, x->spec, &r);
+    int rc = alert_record_new(event, update->spec, &r);
     if (rc != 0)
         return rc;
-    if (!x->is_quiet) {
-        append_history(n, r);
-        n->has_new_events = true;
+    if (!update->is_quiet) {
+        append_history(tracker, r);
+        tracker->has_new_events = true;
     }
-    if (*p == NULL) {
-        rc = alerts_add(&n->alerts, r, p);
+    if (alert == NULL) {
+        rc = alerts_add(&tracker->alerts, r, in_out);
         if (rc != 0)
             alert_record_unref(r);
         return rc;
     }
-    if (alert_kind_is_failure(event->kind) && !alert_is_active(*p)) {
-        (*p)->began_us = event->wall_us;
-        (*p)->severity = event->severity;
+    if (is_failure && !alert_is_active(alert)) { /* A resolved alert is raised again. */
+        alert->began_us = event->wall_us;
+        alert->severity = event->severity;
     }
-    alerts_update(&n->alerts, *p, r);
+    alerts_update(&tracker->alerts, alert, r);
     return 0;
 }
 
 /* Attaches the instance spec to an alert that was restored before its instance was registered again. The alert is then
  * re-evaluated, because the spec's tags may match a notifier's filter. */
-static void attach_spec(struct alert_tracker *n, struct alert *p, struct instance_spec *spec)
+static void attach_spec(struct alert_tracker *tracker, struct alert *alert, struct instance_spec *spec)
 {
-    struct alert_record *r = p->newest;
+    struct alert_record *r = alert->newest;
     if (r->spec == NULL && spec != NULL)
         r->spec = spec_ref(spec);
-    r->event.spec = r->event.subject != NULL ? r->spec : NULL;
-    alerts_update(&n->alerts, p, alert_record_ref(r));
+    if (r->event.subject != NULL)
+        r->event.spec = r->spec;
+    alerts_update(&tracker->alerts, alert, alert_record_ref(r));
 }
 
-static void update_alert(struct alert_tracker *n, struct alert_update *x)
+/* Returns true if the update says something that the subject's alert, which may be NULL, does not say yet. */
+static bool needs_record(const struct alert *alert, const struct alert_update *update)
 {
-    bool is_failure = alert_kind_is_failure(x->event.kind);
-    struct alert *p = alerts_find(&n->alerts, x->event.service, x->event.subject);
-    bool is_active = p != NULL && alert_is_active(p);
-    x->is_quiet |= !is_failure && !is_active; /* nothing to resolve; only alert_next_vanished needs the record */
-    if (is_failure ? !is_active || p->newest->event.kind != x->event.kind
-                   : is_active || (x->is_unregistered && x->has_vanished)) {
-        int rc = record_event(n, x, &p);
-        if (rc != 0 && !is_active) {
-            n->alerts.dropped[x->event.kind] += is_failure;
+    bool is_active = alert != NULL && alert_is_active(alert);
+    if (alert_kind_is_failure(update->event.kind))
+        return !is_active || alert->newest->event.kind != update->event.kind;
+    if (is_active)
+        return true;
+    /* There is nothing to resolve, but alert_next_vanished needs a record of a subject that has vanished. */
+    return update->is_unregistered && update->has_vanished;
+}
+
+/* Copies the properties of the update that can change without an event. */
+static void update_flags(struct alert_table *table, struct alert *alert, const struct alert_update *update)
+{
+    bool is_failure = alert_kind_is_failure(update->event.kind);
+    if (alert->is_cluster_wide &&
+        !update->is_cluster_wide) /* This node must now notify, so evaluate the alert again. */
+        alerts_update(table, alert, alert_record_ref(alert->newest));
+    alert->is_cluster_wide = update->is_cluster_wide;
+    bool has_left_registry = update->event.service != NULL && update->is_unregistered;
+    alert->has_vanished = has_left_registry && (is_failure || update->has_vanished);
+    alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
+}
+
+/* Raises, changes or resolves the alert of the subject. Repeating the current state only verifies the alert. */
+static void update_alert(struct alert_tracker *tracker, struct alert_update *update)
+{
+    struct alert_table *table = &tracker->alerts;
+    struct alert *alert = alerts_find(table, update->event.service, update->event.subject);
+    bool is_failure = alert_kind_is_failure(update->event.kind);
+    bool was_active = alert != NULL && alert_is_active(alert);
+    if (!is_failure && !was_active) /* An event that resolves nothing stays out of the history. */
+        update->is_quiet = true;
+
+    if (needs_record(alert, update)) {
+        int rc = record_event(tracker, update, &alert);
+        if (rc != 0 && !was_active) {
+            if (is_failure)
+                table->dropped[update->event.kind]++;
             return;
         }
-        alerts_set_unverified(&n->alerts, p, rc != 0);
-    } else if (p != NULL) {
-        if (p->is_unverified)
-            attach_spec(n, p, x->spec);
-        alerts_set_unverified(&n->alerts, p, false);
+        alerts_set_unverified(table, alert, rc != 0);
+    } else if (alert == NULL) {
+        return;
+    } else if (alert->is_unverified) {
+        attach_spec(tracker, alert, update->spec);
+        alerts_set_unverified(table, alert, false);
     }
-    if (p != NULL) {
-        if (p->is_cluster_wide && !x->is_cluster_wide)
-            alerts_update(&n->alerts, p, alert_record_ref(p->newest)); /* re-evaluate: this node must now notify */
-        p->is_cluster_wide = x->is_cluster_wide;
-        p->has_vanished = x->event.service != NULL && x->is_unregistered && (is_failure || x->has_vanished);
-        alerts_set_evictable(&n->alerts, p, x->is_unregistered || !is_failure);
-    }
+    update_flags(table, alert, update);
 }
 
 /* ── instances ── */
@@ -226,47 +268,68 @@ static bool classify_state(enum instance_state s, enum alert_kind *out)
     return by_state[s].has_event;
 }
 
+/* Chooses the event for an instance that has changed. Returns false if there is none. */
 static bool classify_change(const struct effect *x, enum alert_kind *out)
 {
-    enum instance_state old = x->u.change.old_state;
     if (!x->u.change.is_removed)
         return classify_state(x->u.change.new_state, out);
-    bool has_failed = x->u.change.kind == CHANGE_EXPIRED && old != STATE_DRAINING && old != STATE_MAINTENANCE;
-    *out = has_failed ? ALERT_EXPIRED : ALERT_REMOVED;
+    bool was_drained = x->u.change.old_state == STATE_DRAINING || x->u.change.old_state == STATE_MAINTENANCE;
+    if (x->u.change.kind == CHANGE_EXPIRED && !was_drained)
+        *out = ALERT_EXPIRED;
+    else
+        *out = ALERT_REMOVED;
     return true;
 }
 
-static void count_served(struct alert_event *n, const struct service *s)
+/* Copies the service's name and its instance counts into the event. */
+static void describe_service(struct alert_event *event, const struct service *s)
 {
-    n->service = s->name;
-    n->n_served = service_served_count(s);
-    n->n_registered = s->n_registered;
+    event->service = s->name;
+    event->n_served = service_served_count(s);
+    event->n_registered = s->n_registered;
 }
 
-static void update_instance_alert(struct alert_tracker *n, const struct effect *x, enum alert_kind kind,
+/* Returns the instance's spec after the change, or the one that it had if it was removed. */
+static struct instance_spec *latest_spec(const struct effect *x)
+{
+    if (x->u.change.new_spec != NULL)
+        return x->u.change.new_spec;
+    return x->u.change.old_spec;
+}
+
+/* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
+static uint64_t instance_event_number(uint64_t revision)
+{
+    return 2 * revision;
+}
+
+static void update_instance_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                   uint64_t wall_us)
 {
-    char reason[CHECKS_REASON_MAX] = "";
-    struct instance_spec *spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    struct alert_update update = {.spec = spec,
-                                  .is_quiet = x->u.change.is_quiet,
-                                  .is_unregistered = x->u.change.is_removed,
-                                  .has_vanished =
-                                      x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
-                                  .is_cluster_wide = true};
-    if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING)
-        effect_health_reason(x, reason);
-    update.event = (struct alert_event){
-        .number = 2 * x->u.change.revision,
-        .wall_us = wall_us,
-        .kind = kind,
-        .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
-        .subject = spec->id,
-        .reason =
-            kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED ? "its lease expired during a drain" : reason,
+    char health_reason[CHECKS_REASON_MAX];
+    struct instance_spec *spec = latest_spec(x);
+    struct alert_update update = {
+        .event = {.number = instance_event_number(x->u.change.revision),
+                  .wall_us = wall_us,
+                  .kind = kind,
+                  .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
+                  .subject = spec->id,
+                  .reason = ""},
+        .spec = spec,
+        .is_quiet = x->u.change.is_quiet,
+        .is_unregistered = x->u.change.is_removed,
+        .has_vanished = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
+        .is_cluster_wide = true,
     };
-    count_served(&update.event, x->u.change.service);
-    update_alert(n, &update);
+    if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING) {
+        health_reason[0] = '\0';
+        effect_health_reason(x, health_reason);
+        update.event.reason = health_reason;
+    } else if (kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED) {
+        update.event.reason = "its lease expired during a drain";
+    }
+    describe_service(&update.event, x->u.change.service);
+    update_alert(tracker, &update);
 }
 
 /* ── services ── */
@@ -287,166 +350,231 @@ static bool classify_service(const struct effect *x, bool has_expired, enum aler
     return true;
 }
 
-void alert_tracker_change(struct alert_tracker *n, const struct effect *x, uint64_t wall_us)
+static void update_service_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
+                                 uint64_t wall_us)
 {
-    enum alert_kind kind = ALERT_REMOVED;
-    bool has_event = x->u.change.instance != NULL && classify_change(x, &kind);
-    struct instance_spec *spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    if (has_event)
-        update_instance_alert(n, x, kind, wall_us);
-    if (!classify_service(x, has_event && kind == ALERT_EXPIRED, &kind))
-        return;
+    bool has_expired_in_maintenance = x->u.change.kind == CHANGE_EXPIRED && x->u.change.old_state == STATE_MAINTENANCE;
     struct alert_update update = {
-        .spec = spec,
-        .is_quiet = x->u.change.is_quiet,
-        .is_unregistered = x->u.change.service->n_registered == 0,
-        .has_vanished = x->u.change.kind == CHANGE_REMOVED ||
-                        (x->u.change.kind == CHANGE_EXPIRED && x->u.change.old_state == STATE_MAINTENANCE),
-        .is_cluster_wide = true,
-        .event = {.number = 2 * x->u.change.revision + 1,
+        .event = {.number = instance_event_number(x->u.change.revision) + 1,
                   .wall_us = wall_us,
                   .kind = kind,
-                  .severity = kind == ALERT_SERVICE_DOWN ? SEVERITY_CRITICAL : SEVERITY_INFO}};
-    count_served(&update.event, x->u.change.service);
-    update_alert(n, &update);
+                  .severity = kind == ALERT_SERVICE_DOWN ? SEVERITY_CRITICAL : SEVERITY_INFO},
+        .spec = latest_spec(x),
+        .is_quiet = x->u.change.is_quiet,
+        .is_unregistered = x->u.change.service->n_registered == 0,
+        .has_vanished = x->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
+        .is_cluster_wide = true,
+    };
+    describe_service(&update.event, x->u.change.service);
+    update_alert(tracker, &update);
+}
+
+void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
+{
+    enum alert_kind kind;
+    bool has_expired = false;
+    if (change->u.change.instance != NULL && classify_change(change, &kind)) {
+        update_instance_alert(tracker, change, kind, wall_us);
+        has_expired = kind == ALERT_EXPIRED;
+    }
+    if (classify_service(change, has_expired, &kind))
+        update_service_alert(tracker, change, kind, wall_us);
 }
 
 /* ── server self-checks ── */
 
-void alert_tracker_condition(struct alert_tracker *n, const struct condition *c, uint64_t wall_us)
+void alert_tracker_condition(struct alert_tracker *tracker, const struct condition *c, uint64_t wall_us)
 {
-    struct alert_update update = {.is_unregistered = c->is_cluster_wide,
-                                  .is_cluster_wide = c->is_cluster_wide,
-                                  .event = {.number = 2 * registry_revision(n->registry),
-                                            .wall_us = wall_us,
-                                            .kind = c->reason != NULL ? ALERT_DEGRADED : ALERT_RESTORED,
-                                            .severity = c->reason != NULL ? c->severity : SEVERITY_INFO,
-                                            .subject = c->subject,
-                                            .reason = c->reason}};
-    update_alert(n, &update);
+    struct alert_update update = {
+        .event = {.number = instance_event_number(registry_revision(tracker->registry)),
+                  .wall_us = wall_us,
+                  .kind = ALERT_RESTORED,
+                  .severity = SEVERITY_INFO,
+                  .subject = c->subject,
+                  .reason = c->reason},
+        .is_unregistered = c->is_cluster_wide, /* A lost node may never return, so its alert must be evictable. */
+        .is_cluster_wide = c->is_cluster_wide,
+    };
+    if (c->reason != NULL) {
+        update.event.kind = ALERT_DEGRADED;
+        update.event.severity = c->severity;
+    }
+    update_alert(tracker, &update);
 }
 
 /* ── alerts saved by a previous process or leader ── */
 
-struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_event *saved, uint64_t began_us,
-                                    enum alert_severity s)
+/* Returns the registered instance that the event is about, or NULL. */
+static const struct instance *instance_of(const struct alert_tracker *tracker, const struct alert_event *event)
 {
-    struct alert *p = alerts_find(&n->alerts, saved->service, saved->subject);
-    struct alert_record *r;
-    if (p == NULL) {
-        bool is_instance = saved->service != NULL && saved->subject != NULL;
-        const struct instance *i = is_instance ? registry_find(n->registry, saved->service, saved->subject) : NULL;
-        if (alert_record_new(saved, i != NULL ? i->spec : NULL, &r) != 0)
-            return NULL;
-        if (alerts_add(&n->alerts, r, &p) != 0) {
-            alert_record_unref(r);
-            return NULL;
-        }
-        p->severity = s;
-        p->is_cluster_wide = saved->service != NULL;
-        alerts_set_unverified(&n->alerts, p, alert_is_active(p));
-    } else if (saved->service != NULL && saved->number > p->newest->event.number &&
-               alert_record_new(saved, p->newest->spec, &r) == 0) {
-        alerts_update(&n->alerts, p, r); /* another notifier's saved copy was older; use the newer event */
-        alerts_set_unverified(&n->alerts, p, alert_is_active(p));
-    }
-    p->began_us = began_us;
-    return p;
+    if (event->service == NULL || event->subject == NULL)
+        return NULL;
+    return registry_find(tracker->registry, event->service, event->subject);
 }
 
-static void verify_alert(struct alert_tracker *n, struct alert *p, uint64_t wall_us)
+/* Adds the alert for a saved event. Returns NULL if memory runs out or the table is full. */
+static struct alert *add_saved_alert(struct alert_tracker *tracker, const struct alert_event *saved,
+                                     enum alert_severity severity)
 {
-    struct alert_event *saved = &p->newest->event;
-    struct alert_update update = {.is_cluster_wide = true,
-                                  .event = {.wall_us = wall_us, .kind = ALERT_REMOVED, .subject = saved->subject}};
-    const struct service *s = saved->service != NULL ? registry_service(n->registry, saved->service) : NULL;
-    const struct instance *i = s != NULL && saved->subject != NULL ? registry_instance(s, saved->subject) : NULL;
+    const struct instance *i = instance_of(tracker, saved);
+    struct alert_record *r;
+    if (alert_record_new(saved, i != NULL ? i->spec : NULL, &r) != 0)
+        return NULL;
+    struct alert *alert;
+    if (alerts_add(&tracker->alerts, r, &alert) != 0) {
+        alert_record_unref(r);
+        return NULL;
+    }
+    alert->severity = severity;
+    alert->is_cluster_wide = saved->service != NULL;
+    alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
+    return alert;
+}
+
+struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
+                                    enum alert_severity severity)
+{
+    struct alert *alert = alerts_find(&tracker->alerts, saved->service, saved->subject);
+    if (alert == NULL) {
+        alert = add_saved_alert(tracker, saved, severity);
+        if (alert == NULL)
+            return NULL;
+    } else if (saved->service != NULL && saved->number > alert->newest->event.number) {
+        /* Another notifier's saved copy was older, so use the newer event. */
+        struct alert_record *r;
+        if (alert_record_new(saved, alert->newest->spec, &r) == 0) {
+            alerts_update(&tracker->alerts, alert, r);
+            alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
+        }
+    }
+    alert->began_us = began_us;
+    return alert;
+}
+
+/* Returns the kind of event that describes an instance now. `i` is NULL if it is not registered, and `last` is the kind
+ * of its latest event. */
+static enum alert_kind current_kind(const struct instance *i, enum alert_kind last)
+{
+    if (i == NULL)
+        return last == ALERT_EXPIRED ? ALERT_EXPIRED : ALERT_REMOVED;
+    enum alert_kind kind;
+    if (!classify_state(i->state, &kind))
+        return last;
+    return kind;
+}
+
+/* Brings an unverified alert up to date with the registry. An alert about the server is removed. */
+static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uint64_t wall_us)
+{
+    const struct alert_event *saved = &alert->newest->event;
     if (saved->service == NULL) {
-        alerts_remove(&n->alerts, p); /* a self-check would have reported the fault again if it persisted */
+        alerts_remove(&tracker->alerts, alert); /* a self-check would have reported the fault again if it persisted */
         return;
     }
-    update.event.service = saved->service;
+    struct alert_update update = {.event = {.wall_us = wall_us, .service = saved->service, .subject = saved->subject},
+                                  .is_cluster_wide = true};
+    const struct service *s = alert_tracker_service(tracker, saved);
     if (s != NULL)
-        count_served(&update.event, s);
-    if (i != NULL) {
-        update.spec = i->spec;
-        update.event.number = 2 * i->revision;
+        describe_service(&update.event, s);
+    if (saved->subject == NULL) {
+        update.event.kind = update.event.n_served > 0 ? ALERT_SERVICE_UP : ALERT_SERVICE_DOWN;
+        update.is_unregistered = update.event.n_registered == 0;
+    } else {
+        const struct instance *i = instance_of(tracker, saved);
+        update.event.kind = current_kind(i, saved->kind);
+        update.is_unregistered = i == NULL;
+        if (i != NULL) {
+            update.spec = i->spec;
+            update.event.number = instance_event_number(i->revision);
+        }
     }
-    if (saved->subject == NULL)
-        update.event.kind = s != NULL && service_served_count(s) > 0 ? ALERT_SERVICE_UP : ALERT_SERVICE_DOWN;
-    else if (i == NULL && saved->kind == ALERT_EXPIRED)
-        update.event.kind = ALERT_EXPIRED;
-    else if (i != NULL && !classify_state(i->state, &update.event.kind))
-        update.event.kind = saved->kind;
-    update.is_unregistered = saved->subject != NULL ? i == NULL : s == NULL || s->n_registered == 0;
-    update_alert(n, &update);
+    update_alert(tracker, &update);
 }
 
 /* Returns true if the event's instance or service is registered and its health is known, so that the alert can be
  * verified before the registry is fully loaded. */
-static bool is_health_known(const struct alert_tracker *n, const struct alert_event *x)
+static bool is_health_known(const struct alert_tracker *tracker, const struct alert_event *event)
 {
-    enum alert_kind kind;
-    const struct service *s = alert_tracker_service(n, x);
-    if (s == NULL || x->subject == NULL)
-        return s != NULL && (service_served_count(s) > 0 || s->n_registered > s->by_state[STATE_STARTING]);
-    const struct instance *i = registry_instance(s, x->subject);
-    return i != NULL && classify_state(i->state, &kind);
+    const struct service *s = alert_tracker_service(tracker, event);
+    if (s == NULL)
+        return false;
+    if (event->subject == NULL)
+        return service_served_count(s) > 0 || s->n_registered > s->by_state[STATE_STARTING];
+    const struct instance *i = registry_instance(s, event->subject);
+    enum alert_kind ignored;
+    return i != NULL && classify_state(i->state, &ignored);
 }
 
-void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wall_us)
+void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us)
 {
-    struct list *next;
-    for (struct list *at = n->alerts.all.next; n->alerts.n_unverified > 0 && at != &n->alerts.all; at = next) {
-        struct alert *p = CONTAINER_OF(at, struct alert, link);
-        next = at->next;
-        if (p->is_unverified && (is_complete || is_health_known(n, &p->newest->event)))
-            verify_alert(n, p, wall_us);
+    LIST_FOR_EACH_SAFE (struct alert, alert, &tracker->alerts.all, link) {
+        if (tracker->alerts.n_unverified == 0)
+            return;
+        if (!alert->is_unverified)
+            continue;
+        if (is_complete || is_health_known(tracker, &alert->newest->event))
+            verify_alert(tracker, alert, wall_us);
     }
 }
 
 /* ── vanished instances and services ── */
 
-static bool is_registered(const struct alert_tracker *n, const struct alert_event *x)
+static bool is_registered(const struct alert_tracker *tracker, const struct alert_event *event)
 {
-    const struct service *s = alert_tracker_service(n, x);
-    return s != NULL && (x->subject == NULL || registry_instance(s, x->subject) != NULL);
+    const struct service *s = alert_tracker_service(tracker, event);
+    if (s == NULL)
+        return false;
+    return event->subject == NULL || registry_instance(s, event->subject) != NULL;
 }
 
-void alert_tracker_recall(struct alert_tracker *n, uint64_t wall_us)
+/* Replays the last day's events of subjects that are not registered, oldest first. */
+void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
 {
-    uint64_t first_change = n->alerts.n_changes;
-    for (uint32_t i = 0; i < n->n; i++) {
-        const struct alert_event *x = entry(n, i);
-        if (x->service == NULL || x->wall_us + ALERT_RETENTION_MS * 1000 < wall_us || is_registered(n, x))
+    uint64_t changes_before = tracker->alerts.n_changes;
+    for (uint32_t i = 0; i < tracker->n_events; i++) {
+        const struct alert_event *event = history_at(tracker, i);
+        bool is_too_old = event->wall_us + ALERT_RETENTION_MS * 1000 < wall_us;
+        if (event->service == NULL || is_too_old || is_registered(tracker, event))
             continue;
-        struct alert *p = alerts_find(&n->alerts, x->service, x->subject);
-        bool has_vanished = x->kind == ALERT_EXPIRED || x->kind == ALERT_SERVICE_DOWN;
-        if (p == NULL && has_vanished)
-            update_alert(
-                n, &(struct alert_update){*x, .is_quiet = true, .is_unregistered = true, .is_cluster_wide = true});
-        else if (p != NULL && p->change <= first_change) /* from a notifier's state */
-            p->has_vanished = has_vanished;
-        else if (p != NULL && !has_vanished)
-            alerts_remove(&n->alerts, p);
+        struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
+        bool has_vanished = event->kind == ALERT_EXPIRED || event->kind == ALERT_SERVICE_DOWN;
+        if (alert == NULL) {
+            struct alert_update update = {*event, .is_quiet = true, .is_unregistered = true, .is_cluster_wide = true};
+            if (has_vanished)
+                update_alert(tracker, &update);
+        } else if (alert->change <= changes_before) { /* It comes from a notifier's saved state. */
+            alert->has_vanished = has_vanished;
+        } else if (!has_vanished) { /* This loop added it for an earlier event, and the subject came back later. */
+            alerts_remove(&tracker->alerts, alert);
+        }
     }
 }
 
-const struct alert_event *alert_latest(const struct alert_tracker *n, const char *service, const char *id)
+const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id)
 {
-    const struct alert *p = alerts_find(&n->alerts, service, id);
-    return p != NULL ? &p->newest->event : NULL;
+    const struct alert *alert = alerts_find(&tracker->alerts, service, id);
+    if (alert == NULL)
+        return NULL;
+    return &alert->newest->event;
 }
 
-const struct alert_event *alert_next_vanished(const struct alert_tracker *n, const struct access_client *c,
+/* Returns true for an event about an instance of `service` or, if that is NULL, about any whole service. */
+static bool is_in_scope(const struct alert_event *event, const char *service)
+{
+    if (service == NULL)
+        return event->subject == NULL;
+    return event->subject != NULL && alert_event_matches(event, service);
+}
+
+const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,
                                               const char *service, struct alert **at)
 {
-    while ((*at = alerts_next(&n->alerts, *at)) != NULL) {
-        const struct alert_event *x = &(*at)->newest->event;
-        if ((*at)->has_vanished && (x->subject == NULL) == (service == NULL) &&
-            (service == NULL || alert_event_matches(x, service)) && !is_registered(n, x) &&
-            access_allows(c, RIGHT_READ, x->service))
-            return x;
+    for (*at = alerts_next(&tracker->alerts, *at); *at != NULL; *at = alerts_next(&tracker->alerts, *at)) {
+        const struct alert_event *event = &(*at)->newest->event;
+        if (!(*at)->has_vanished || !is_in_scope(event, service))
+            continue;
+        if (!is_registered(tracker, event) && access_allows(c, RIGHT_READ, event->service))
+            return event;
     }
     return NULL;
 }

@@ -46,11 +46,13 @@ struct alert_event {
 };
 
 /* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
-static inline bool alert_event_duration(const struct alert_event *n, uint64_t *ms)
+static inline bool alert_event_duration(const struct alert_event *event, uint64_t *ms)
 {
-    bool is_known = n->since_us > 0 && n->since_us <= n->wall_us; /* the wall clock can step backwards */
-    *ms = is_known ? (n->wall_us - n->since_us) / 1000 : 0;
-    return is_known;
+    *ms = 0;
+    if (event->since_us == 0 || event->since_us > event->wall_us) /* the wall clock can step backwards */
+        return false;
+    *ms = (event->wall_us - event->since_us) / 1000;
+    return true;
 }
 
 struct alert_tracker;
@@ -58,9 +60,9 @@ struct alert_tracker;
 /* Creates a tracker with a history of `cap` events (at least one). `hash_key` seeds name hashing. Borrows the registry.
  * Returns 0 or ERR_NOMEM. */
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
-void alert_tracker_free(struct alert_tracker *n); /* accepts NULL */
+void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Call for every EFFECT_CHANGE. Changes marked is_quiet update the alerts but are not added to the history. */
-void alert_tracker_change(struct alert_tracker *n, const struct effect *change, uint64_t wall_us);
+void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us);
 
 /* The result of a self-check of one server component. */
 struct condition {
@@ -70,17 +72,17 @@ struct condition {
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
 /* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */
-void alert_tracker_condition(struct alert_tracker *n, const struct condition *c, uint64_t wall_us);
+void alert_tracker_condition(struct alert_tracker *tracker, const struct condition *c, uint64_t wall_us);
 
 /* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next
  * change or condition is reported. */
-const struct alert_event *alert_history_next(const struct alert_tracker *n, uint64_t after);
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after);
 /* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
-bool alert_event_matches(const struct alert_event *n, const char *service);
+bool alert_event_matches(const struct alert_event *event, const char *service);
 /* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
  * generated an event, or if memory runs out. */
-void alert_history_restore(struct alert_tracker *n, const struct alert_event *saved);
+void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved);
 /* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
-uint64_t alert_history_tail(const struct alert_tracker *n, uint32_t count);
+uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count);
 
 #endif

@@ -1,4 +1,4 @@
-/* Saved lines may have been edited by hand or written by another version, so they are parsed as untrusted input. */
+/* Saved lines may have been edited by hand, so they are parsed as untrusted input. */
 #include "notify/alert_line.h"
 
 #include <inttypes.h>
@@ -7,44 +7,69 @@
 
 #define NO_NAME "-"
 
-void alert_line_write(const struct alert_event *n, struct buf *out)
+void alert_line_write(const struct alert_event *event, struct buf *out)
 {
-    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)n->kind,
-               (int)n->severity, n->number, n->wall_us, n->since_us, n->n_served, n->n_registered,
-               n->service != NULL ? n->service : NO_NAME, n->subject != NULL ? n->subject : "", n->reason);
+    const char *service = event->service != NULL ? event->service : NO_NAME;
+    const char *subject = event->subject != NULL ? event->subject : "";
+    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)event->kind,
+               (int)event->severity, event->number, event->wall_us, event->since_us, event->n_served,
+               event->n_registered, service, subject, event->reason);
 }
 
-const char *alert_line_next(const char *at, const char *end, char out[ALERT_LINE_MAX])
+bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
 {
-    const char *newline = at < end ? memchr(at, '\n', (size_t)(end - at)) : NULL;
+    if (*at == end)
+        return false;
+    const char *newline = memchr(*at, '\n', (size_t)(end - *at));
     if (newline == NULL)
-        return NULL;
-    size_t len = (size_t)(newline - at) < ALERT_LINE_MAX ? (size_t)(newline - at) : 0;
-    memcpy(out, at, len);
+        return false;
+    size_t len = (size_t)(newline - *at);
+    if (len >= ALERT_LINE_MAX)
+        len = 0;
+    memcpy(out, *at, len);
     out[len] = '\0';
-    return newline + 1;
+    *at = newline + 1;
+    return true;
+}
+
+static bool has_valid_names(const struct alert_event *event)
+{
+    if (event->service == NULL) /* The subject is a component of the server. */
+        return event->subject != NULL;
+    if (service_name_check(event->service, NULL) != 0)
+        return false;
+    return event->subject == NULL || instance_id_check(event->subject, NULL) == 0;
 }
 
 bool alert_line_parse(char *line, struct alert_event *out)
 {
     unsigned kind, severity;
-    int at = 0;
+    int numbers_len = 0;
     *out = (struct alert_event){0};
-    if (sscanf(line, "%u %u %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu32 " %" SCNu32 " %n", &kind, &severity,
-               &out->number, &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &at) != 7 ||
-        at == 0)
+    int n_numbers =
+        sscanf(line, "%u %u %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu32 " %" SCNu32 " %n", &kind, &severity,
+               &out->number, &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &numbers_len);
+    if (n_numbers != 7 || numbers_len == 0)
         return false;
-    char *service = line + at, *subject = strchr(service, ' '),
-         *reason = subject != NULL ? strchr(subject, '\t') : NULL;
-    if (reason == NULL || kind >= ALERT_KINDS || severity > SEVERITY_CRITICAL)
+    if (kind >= ALERT_KINDS || severity > SEVERITY_CRITICAL)
         return false;
-    *subject++ = *reason++ = '\0';
+    char *service = line + numbers_len;
+    char *space = strchr(service, ' ');
+    if (space == NULL)
+        return false;
+    char *subject = space + 1;
+    char *tab = strchr(subject, '\t');
+    if (tab == NULL)
+        return false;
+    *space = '\0';
+    *tab = '\0';
+
     out->kind = (enum alert_kind)kind;
     out->severity = (enum alert_severity)severity;
-    out->service = strcmp(service, NO_NAME) != 0 ? service : NULL;
-    out->subject = subject[0] != '\0' ? subject : NULL;
-    out->reason = reason;
-    return out->service == NULL ? out->subject != NULL
-                                : service_name_check(service, NULL) == 0 &&
-                                      (out->subject == NULL || instance_id_check(subject, NULL) == 0);
+    if (strcmp(service, NO_NAME) != 0)
+        out->service = service;
+    if (subject[0] != '\0')
+        out->subject = subject;
+    out->reason = tab + 1;
+    return has_valid_names(out);
 }

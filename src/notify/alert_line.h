@@ -13,10 +13,10 @@
 #define ALERT_LINE_MAX 1024
 
 /* Appends the event as one line, including the newline. */
-void alert_line_write(const struct alert_event *n, struct buf *out);
-/* Copies the first line of [at, end) to `out`; an overlong line yields "". Returns the start of the next line, or NULL
- * if there is no complete line. */
-const char *alert_line_next(const char *at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
+void alert_line_write(const struct alert_event *event, struct buf *out);
+/* Copies the first line of [*at, end) to `out`, and advances *at to the next one. An overlong line yields "". Returns
+ * false if there is no complete line. */
+bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
 /* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
 bool alert_line_parse(char *line, struct alert_event *out);
 

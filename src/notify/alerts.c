@@ -16,35 +16,43 @@
 
 /* ── records ── */
 
-/* Copies a string to *at, replacing control characters with spaces so that check output stays on one line. */
+/* Copies a string to *at and advances *at past it. Control characters become spaces, so that check output stays on one
+ * line. Returns the copy, or NULL if `text` is NULL. */
 static char *put_text(char **at, const char *text)
 {
-    char *begin = *at;
     if (text == NULL)
         return NULL;
-    for (; *text != '\0'; text++)
-        *(*at)++ = iscntrl((unsigned char)*text) ? ' ' : *text;
-    *(*at)++ = '\0';
-    return begin;
+    size_t size = strlen(text) + 1;
+    char *copy = memcpy(*at, text, size);
+    for (char *c = copy; *c != '\0'; c++)
+        if (iscntrl((unsigned char)*c))
+            *c = ' ';
+    *at += size;
+    return copy;
 }
 
 static size_t text_size(const char *text)
 {
-    return text != NULL ? strlen(text) + 1 : 0;
+    if (text == NULL)
+        return 0;
+    return strlen(text) + 1;
 }
 
-int alert_record_new(const struct alert_event *n, struct instance_spec *spec, struct alert_record **out)
+int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out)
 {
+    const char *reason = event->reason != NULL ? event->reason : "";
     struct alert_record *r =
-        malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->reason) + 1);
+        malloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
     if (r == NULL)
         return ERR_NOMEM;
-    *r = (struct alert_record){.refs = 1, .event = *n, .spec = spec != NULL ? spec_ref(spec) : NULL};
+    *r = (struct alert_record){.refs = 1, .event = *event};
+    if (spec != NULL)
+        r->spec = spec_ref(spec);
     char *at = r->strings;
-    r->event.service = put_text(&at, n->service);
-    r->event.subject = put_text(&at, n->subject);
-    r->event.reason = put_text(&at, n->reason != NULL ? n->reason : "");
-    r->event.spec = n->subject != NULL ? r->spec : NULL;
+    r->event.service = put_text(&at, event->service);
+    r->event.subject = put_text(&at, event->subject);
+    r->event.reason = put_text(&at, reason);
+    r->event.spec = event->subject != NULL ? r->spec : NULL; /* An event about a whole service shows no spec. */
     *out = r;
     return 0;
 }
@@ -57,7 +65,10 @@ struct alert_record *alert_record_ref(struct alert_record *r)
 
 void alert_record_unref(struct alert_record *r)
 {
-    if (r != NULL && --r->refs == 0) {
+    if (r == NULL)
+        return;
+    r->refs--;
+    if (r->refs == 0) {
         spec_unref(r->spec);
         free(r);
     }
@@ -94,41 +105,46 @@ struct alert *alerts_find(const struct alert_table *table, const char *service, 
 {
     char key[KEY_MAX];
     size_t len = make_key(service, subject, key);
-    MAP_FOR_EACH_HASH (struct alert, p, &table->by_key, by_key, hash_bytes(key, len, table->hash_key))
-        if (strcmp(p->key, key) == 0)
-            return p;
+    MAP_FOR_EACH_HASH (struct alert, alert, &table->by_key, by_key, hash_bytes(key, len, table->hash_key))
+        if (strcmp(alert->key, key) == 0)
+            return alert;
     return NULL;
 }
 
 struct alert *alerts_next(const struct alert_table *table, const struct alert *after)
 {
-    struct list *next = after != NULL ? after->link.next : table->all.next;
-    return next != &table->all ? CONTAINER_OF(next, struct alert, link) : NULL;
+    struct list *next = table->all.next;
+    if (after != NULL)
+        next = after->link.next;
+    if (next == &table->all)
+        return NULL;
+    return CONTAINER_OF(next, struct alert, link);
 }
 
 struct alert *alerts_since(const struct alert_table *table, uint64_t change)
 {
-    struct alert *first = NULL, *p;
+    struct alert *first = NULL;
     for (struct list *at = table->all.prev; at != &table->all; at = at->prev) {
-        p = CONTAINER_OF(at, struct alert, link);
-        if (p->change <= change)
+        struct alert *alert = CONTAINER_OF(at, struct alert, link);
+        if (alert->change <= change)
             break;
-        first = p;
+        first = alert;
     }
     return first;
 }
 
 /* Returns true if a notifier has yet to receive the alert or its recovery. */
-static bool has_pending_notification(const struct alert *p)
+static bool has_pending_notification(const struct alert *alert)
 {
-    return p->due != 0 || (p->notified != 0 && !alert_is_active(p));
+    return alert->due != 0 || (alert->notified != 0 && !alert_is_active(alert));
 }
 
 static void evict_oldest(struct alert_table *table)
 {
-    struct alert *p = CONTAINER_OF(table->evictable.next, struct alert, evictable);
-    table->dropped[p->newest->event.kind] += has_pending_notification(p);
-    alerts_remove(table, p);
+    struct alert *alert = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+    if (has_pending_notification(alert))
+        table->dropped[alert->newest->event.kind]++;
+    alerts_remove(table, alert);
 }
 
 int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out)
@@ -137,77 +153,89 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
     size_t len = make_key(r->event.service, r->event.subject, key);
     if (table->by_key.len >= ALERTS_MAX && list_is_empty(&table->evictable))
         return ERR_LIMIT;
-    struct alert *p = malloc(sizeof(*p) + len + 1);
-    if (p == NULL)
+    struct alert *alert = malloc(sizeof(*alert) + len + 1);
+    if (alert == NULL)
         return ERR_NOMEM;
     if (table->by_key.len >= ALERTS_MAX)
         evict_oldest(table);
-    *p = (struct alert){.began_us = r->event.wall_us,
-                        .severity = r->event.severity,
-                        .service = key[0] != '/' ? hash_bytes(key, strcspn(key, "/"), table->hash_key) : 0};
-    memcpy(p->key, key, len + 1);
-    list_init(&p->link);
-    list_init(&p->evictable);
-    map_insert(&table->by_key, &p->by_key, hash_bytes(key, len, table->hash_key));
-    alerts_update(table, p, r);
-    *out = p;
+    *alert = (struct alert){.began_us = r->event.wall_us, .severity = r->event.severity};
+    if (r->event.service != NULL)
+        alert->service_hash = hash_bytes(key, strcspn(key, "/"), table->hash_key);
+    memcpy(alert->key, key, len + 1);
+    list_init(&alert->link);
+    list_init(&alert->evictable);
+    map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
+    alerts_update(table, alert, r);
+    *out = alert;
     return 0;
 }
 
-void alerts_update(struct alert_table *table, struct alert *p, struct alert_record *r)
+void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r)
 {
-    alert_record_unref(p->newest);
-    p->newest = r;
-    p->change = ++table->n_changes;
-    list_remove(&p->link);
-    list_push(&table->all, &p->link);
+    alert_record_unref(alert->newest);
+    alert->newest = r;
+    table->n_changes++;
+    alert->change = table->n_changes;
+    list_remove(&alert->link);
+    list_push(&table->all, &alert->link);
 }
 
-void alerts_set_evictable(struct alert_table *table, struct alert *p, bool is_evictable)
+void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable)
 {
-    if (is_evictable != list_is_empty(&p->evictable))
+    bool was_evictable = !list_is_empty(&alert->evictable);
+    if (is_evictable == was_evictable)
         return;
-    list_remove(&p->evictable);
-    p->evictable_ms = 0;
+    list_remove(&alert->evictable);
+    alert->evictable_ms = 0;
     if (is_evictable)
-        list_push(&table->evictable, &p->evictable);
+        list_push(&table->evictable, &alert->evictable);
 }
 
-void alerts_set_unverified(struct alert_table *table, struct alert *p, bool is_unverified)
+void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified)
 {
-    table->n_unverified += (uint32_t)is_unverified - (uint32_t)p->is_unverified;
-    p->is_unverified = is_unverified;
+    if (is_unverified == alert->is_unverified)
+        return;
+    if (is_unverified)
+        table->n_unverified++;
+    else
+        table->n_unverified--;
+    alert->is_unverified = is_unverified;
 }
 
-void alerts_remove(struct alert_table *table, struct alert *p)
+void alerts_remove(struct alert_table *table, struct alert *alert)
 {
-    alerts_set_unverified(table, p, false);
-    map_remove(&table->by_key, &p->by_key);
-    list_remove(&p->link);
-    list_remove(&p->evictable);
-    alert_record_unref(p->newest);
-    free(p);
+    alerts_set_unverified(table, alert, false);
+    map_remove(&table->by_key, &alert->by_key);
+    list_remove(&alert->link);
+    list_remove(&alert->evictable);
+    alert_record_unref(alert->newest);
+    free(alert);
+}
+
+/* Notes the time in the alerts that have become evictable since the last call, which are at the end of the list. */
+static void stamp_evictable(struct alert_table *table, uint64_t now_ms)
+{
+    for (struct list *at = table->evictable.prev; at != &table->evictable; at = at->prev) {
+        struct alert *alert = CONTAINER_OF(at, struct alert, evictable);
+        if (alert->evictable_ms != 0)
+            break;
+        alert->evictable_ms = now_ms;
+    }
 }
 
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms)
 {
-    struct alert *p;
-    for (struct list *at = table->evictable.prev; at != &table->evictable; at = at->prev) {
-        p = CONTAINER_OF(at, struct alert, evictable);
-        if (p->evictable_ms != 0)
-            break;
-        p->evictable_ms = now_ms;
-    }
+    stamp_evictable(table, now_ms);
     while (!list_is_empty(&table->evictable)) {
-        p = CONTAINER_OF(table->evictable.next, struct alert, evictable);
-        if (now_ms - p->evictable_ms < after_ms)
+        struct alert *oldest = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+        if (now_ms - oldest->evictable_ms < after_ms)
             return;
-        if (!has_pending_notification(p)) {
-            alerts_remove(table, p);
-            continue;
+        if (has_pending_notification(oldest)) { /* Keep it for another period. */
+            oldest->evictable_ms = now_ms;
+            list_remove(&oldest->evictable);
+            list_push(&table->evictable, &oldest->evictable);
+        } else {
+            alerts_remove(table, oldest);
         }
-        p->evictable_ms = now_ms;
-        list_remove(&p->evictable);
-        list_push(&table->evictable, &p->evictable);
     }
 }

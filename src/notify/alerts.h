@@ -20,7 +20,7 @@ struct alert_record {
 };
 
 /* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. Returns 0 or ERR_NOMEM. */
-int alert_record_new(const struct alert_event *n, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
+int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
 struct alert_record *alert_record_ref(struct alert_record *r);
 void alert_record_unref(struct alert_record *r); /* accepts NULL */
 
@@ -40,10 +40,10 @@ struct alert {
     uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
     uint64_t sent, sent_active;
-    uint64_t matched; /* bitmask of the notifiers whose filters match the alert */
-    bool is_silenced; /* a silence covers the alert */
-    uint64_t service; /* hash of the service name, or 0 for an alert about the server */
-    char key[];       /* normalised "service/id", "service/" or "/component" */
+    uint64_t matched;      /* bitmask of the notifiers whose filters match the alert */
+    bool is_silenced;      /* a silence covers the alert */
+    uint64_t service_hash; /* hash of the service name, or 0 for an alert about the server */
+    char key[];            /* normalised "service/id", "service/" or "/component" */
 };
 
 struct alert_table {
@@ -54,9 +54,9 @@ struct alert_table {
     uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
 };
 
-static inline bool alert_is_active(const struct alert *p) /* True if the alert's latest event is a failure. */
+static inline bool alert_is_active(const struct alert *alert) /* True if the alert's latest event is a failure. */
 {
-    return alert_kind_is_failure(p->newest->event.kind);
+    return alert_kind_is_failure(alert->newest->event.kind);
 }
 
 int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
@@ -71,31 +71,31 @@ struct alert *alerts_next(const struct alert_table *table, const struct alert *a
 /* Returns the first alert updated after change number `change`, or NULL. */
 struct alert *alerts_since(const struct alert_table *table, uint64_t change);
 /* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
-void alerts_update(struct alert_table *table, struct alert *p, struct alert_record *r);
-void alerts_set_evictable(struct alert_table *table, struct alert *p, bool is_evictable);
-void alerts_set_unverified(struct alert_table *table, struct alert *p, bool is_unverified);
-void alerts_remove(struct alert_table *table, struct alert *p);
+void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r);
+void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
+void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified);
+void alerts_remove(struct alert_table *table, struct alert *alert);
 /* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
 
 /* Returns the alert table, which the tracker owns. */
-struct alert_table *alert_tracker_table(struct alert_tracker *n);
+struct alert_table *alert_tracker_table(struct alert_tracker *tracker);
 /* Returns the event's service, or NULL if it is not in the registry. */
-const struct service *alert_tracker_service(const struct alert_tracker *n, const struct alert_event *x);
+const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event);
 /* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
  * unverified. Returns NULL if memory runs out or the table is full. */
-struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_event *saved, uint64_t began_us,
-                                    enum alert_severity s);
+struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
+                                    enum alert_severity severity);
 /* Rebuilds the alerts of vanished subjects from the restored history, because only notified alerts are saved. */
-void alert_tracker_recall(struct alert_tracker *n, uint64_t wall_us);
+void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
-const struct alert_event *alert_latest(const struct alert_tracker *n, const char *service, const char *id);
+const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
 /* Iterates over the vanished instances of `service`, or over the services whose last instance vanished if it is NULL.
  * The name is normalised by label_fold, and `*at` starts as NULL. Skips what `c` may not read. Ends with NULL. */
-const struct alert_event *alert_next_vanished(const struct alert_tracker *n, const struct access_client *c,
+const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,
                                               const char *service, struct alert **at);
 /* Compares unverified alerts with the registry. Until the registry is fully loaded (`is_complete`), only registered
  * instances and services whose health is known are verified. */
-void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wall_us);
+void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us);
 
 #endif

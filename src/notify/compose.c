@@ -7,68 +7,90 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "notify/private.h"
 
 /* ── selecting alerts ── */
 
-static bool should_repeat(const struct notify *n, const struct notify_receiver *to, struct alert *p)
+/* Returns true if the alert belongs in the next message of a reminder. */
+static bool should_repeat(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
 {
-    const struct alert_event *event = &p->newest->event;
-    /* The alert of an expired instance is not repeated, because the operator cannot resolve it. */
-    bool is_unregistered = event->service != NULL && event->subject != NULL && p->evictable.next != &p->evictable;
-    return p->change > to->repeat_cursor && (p->notified & to->bit) != 0 && alert_is_active(p) && !is_unregistered &&
-           notify_is_responsible(n, p) && !notify_is_muted(to, p);
-}
-
-/* Returns true if the alert must still be sent. Clears its due bit if the notifier already knows that it is active, or
- * if the notifier's `events` filter excludes its recovery. */
-static bool is_still_due(const struct notify_receiver *to, struct alert *p)
-{
-    bool is_active = alert_is_active(p), is_notified = (p->notified & to->bit) != 0;
-    if ((p->due & to->bit) == 0)
+    if (alert->change <= to->repeat_cursor) /* An earlier message of this reminder had it. */
         return false;
-    if ((is_active && !is_notified) ||
-        (!is_active && (to->config->events & (UINT32_C(1) << p->newest->event.kind)) != 0))
-        return true;
-    p->due &= ~to->bit;
-    if (!is_active)
-        p->notified &= ~to->bit;
-    return false;
+    if (!alert_is_active(alert) || (alert->notified & to->bit) == 0)
+        return false;
+    /* The alert of an expired instance is not repeated, because the operator cannot resolve it. */
+    const struct alert_event *event = &alert->newest->event;
+    bool is_about_instance = event->service != NULL && event->subject != NULL;
+    bool is_unregistered = !list_is_empty(&alert->evictable);
+    if (is_about_instance && is_unregistered)
+        return false;
+    return notify_is_responsible(n, alert) && !notify_is_muted(to, alert);
 }
 
-static bool should_include(const struct notify *n, const struct notify_receiver *to, struct alert *p)
+/* Withdraws a due alert that need not be sent any more: the notifier already knows that it is active, or the notifier's
+ * `events` filter excludes its recovery. */
+static void withdraw_if_obsolete(const struct notify_receiver *to, struct alert *alert)
 {
-    return to->is_repeat ? should_repeat(n, to, p) : is_still_due(to, p);
+    if (alert_is_active(alert)) {
+        if ((alert->notified & to->bit) != 0)
+            alert->due &= ~to->bit;
+    } else if (!notify_wants_kind(to, alert->newest->event.kind)) {
+        alert->due &= ~to->bit;
+        alert->notified &= ~to->bit;
+    }
+}
+
+/* Returns true if the alert belongs in the message. May withdraw an alert that was due. */
+static bool select_alert(const struct notify *n, const struct notify_receiver *to, struct alert *alert)
+{
+    if (to->is_repeat)
+        return should_repeat(n, to, alert);
+    if ((alert->due & to->bit) != 0)
+        withdraw_if_obsolete(to, alert);
+    return (alert->due & to->bit) != 0;
 }
 
 /* ── building the message ── */
 
-/* Counts distinct services. `names` is a zeroed scratch hash table whose size `cap` exceeds the number of services. */
-static uint32_t count_services(const struct alert *const *all, size_t n, uint64_t *names, size_t cap)
+/* Counts the distinct services of the alerts. Returns 0 or ERR_NOMEM. */
+static int count_services(const struct alert *const *selected, size_t n_selected, uint32_t *out)
 {
-    uint32_t distinct = 0;
-    for (size_t i = 0; i < n; i++) {
-        size_t at = all[i]->service % cap;
-        while (names[at] != 0 && names[at] != all[i]->service)
-            at = (at + 1) % cap;
-        distinct += names[at] != all[i]->service;
-        names[at] = all[i]->service;
+    size_t cap = 2 * n_selected + 1;
+    uint64_t *seen = calloc(cap, sizeof(*seen)); /* a hash set with linear probing; 0 is an empty slot */
+    if (seen == NULL)
+        return ERR_NOMEM;
+    *out = 0;
+    for (size_t i = 0; i < n_selected; i++) {
+        uint64_t hash = selected[i]->service_hash;
+        if (hash == 0) /* The alert is about the server. */
+            continue;
+        size_t slot = hash % cap;
+        while (seen[slot] != 0 && seen[slot] != hash)
+            slot = (slot + 1) % cap;
+        if (seen[slot] == 0) {
+            seen[slot] = hash;
+            (*out)++;
+        }
     }
-    return distinct;
+    free(seen);
+    return 0;
 }
 
-static void count(struct notify_message *m, const struct alert_event *x)
+static void count_event(struct notify_message *m, const struct alert_event *event)
 {
-    m->n_by_kind[x->kind]++;
-    m->id = x->number > m->id ? x->number : m->id;
-    m->severity = x->severity > m->severity ? x->severity : m->severity;
+    m->n_by_kind[event->kind]++;
+    m->id = MAX(m->id, event->number);
+    m->severity = MAX(m->severity, event->severity);
 }
 
 /* Adds dropped alerts to the counts. Their services are unknown, so notifiers with service or tag filters omit them. */
 static void count_dropped(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
     memcpy(to->dropped_in_flight, n->alerts->dropped, sizeof(to->dropped_in_flight));
-    for (size_t k = 0; k < ALERT_KINDS && to->config->n_services + to->config->n_tags == 0; k++)
+    if (to->config->n_services > 0 || to->config->n_tags > 0)
+        return;
+    for (size_t k = 0; k < ALERT_KINDS; k++)
         m->n_by_kind[k] += to->dropped_in_flight[k] - to->dropped[k];
 }
 
@@ -82,7 +104,9 @@ static bool lists_all(const struct config_notify *c)
 static int list_events(struct notify *n, const struct notify_receiver *to, const struct alert *const *all, size_t n_all,
                        struct notify_message *m)
 {
-    size_t n_listed = lists_all(to->config) || n_all < NOTIFY_LISTED ? n_all : NOTIFY_LISTED;
+    size_t n_listed = n_all;
+    if (!lists_all(to->config))
+        n_listed = MIN(n_all, NOTIFY_LISTED);
     free(n->listed);
     n->listed = calloc(n_listed, sizeof(*n->listed));
     if (n->listed == NULL)
@@ -93,54 +117,72 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
                 n->listed[m->n_events++] = all[i]->newest->event;
     }
     /* After the receiver rejected a message, omit all client-supplied text except names. */
-    for (size_t i = 0; to->is_minimal && i < m->n_events; i++) {
-        n->listed[i].reason = "";
-        n->listed[i].spec = NULL;
+    if (to->is_minimal) {
+        for (size_t i = 0; i < m->n_events; i++) {
+            n->listed[i].reason = "";
+            n->listed[i].spec = NULL;
+        }
     }
     m->events = n->listed;
     return 0;
 }
 
+/* Collects the alerts of the message in `out`, marks them as in flight, and sets the message's ID, severity and counts.
+ * Returns their number. */
 static size_t select_alerts(struct notify *n, struct notify_receiver *to, const struct alert **out,
                             struct notify_message *m)
 {
-    size_t n_all = 0, max = lists_all(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
+    size_t max = lists_all(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
+    size_t n_selected = 0;
     bool has_local = false;
-    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
-        p->sent &= ~to->bit;
-        if (n_all == max || !should_include(n, to, p))
+    LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
+        alert->sent &= ~to->bit;
+        if (n_selected == max)
             continue;
-        count(m, &p->newest->event);
-        p->sent |= to->bit;
-        p->sent_active = alert_is_active(p) ? p->sent_active | to->bit : p->sent_active & ~to->bit;
-        has_local = has_local || !p->is_cluster_wide;
-        out[n_all++] = p;
+        if (!select_alert(n, to, alert))
+            continue;
+        count_event(m, &alert->newest->event);
+        alert->sent |= to->bit;
+        notify_set_bit(&alert->sent_active, to, alert_is_active(alert));
+        if (!alert->is_cluster_wide)
+            has_local = true;
+        out[n_selected++] = alert;
     }
-    to->cursor_in_flight = n_all == max ? out[n_all - 1]->change : 0;
+    to->cursor_in_flight = 0;
+    if (n_selected == max) /* More alerts may follow in another message. */
+        to->cursor_in_flight = out[n_selected - 1]->change;
     if (to->is_repeat)
         m->id = to->repeat_id;
     if (has_local)
         m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
-    return n_all;
+    return n_selected;
 }
 
-bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
-                    int *code)
+/* Does the work of notify_compose. `selected` has room for all alerts. */
+static int fill_message(struct notify *n, struct notify_receiver *to, const struct alert **selected,
+                        struct notify_message *m)
 {
-    size_t cap = 2 * n->alerts->by_key.len + 1;
-    const struct alert **all = malloc(cap * sizeof(*all));
-    uint64_t *names = calloc(cap, sizeof(*names));
+    size_t n_selected = select_alerts(n, to, selected, m);
+    if (n_selected == 0)
+        return ERR_NOTFOUND;
+    int rc = list_events(n, to, selected, n_selected, m);
+    if (rc != 0)
+        return rc;
+    rc = count_services(selected, n_selected, &m->n_services);
+    if (rc != 0)
+        return rc;
+    count_dropped(n, to, m);
+    return 0;
+}
+
+int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m)
+{
     *m = (struct notify_message){
         .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
-    *code = all != NULL && names != NULL ? 0 : ERR_NOMEM;
-    size_t n_all = *code == 0 ? select_alerts(n, to, all, m) : 0;
-    if (n_all > 0)
-        *code = list_events(n, to, all, n_all, m);
-    if (n_all > 0 && *code == 0) {
-        m->n_services = count_services(all, n_all, names, cap);
-        count_dropped(n, to, m);
-    }
-    free(all);
-    free(names);
-    return n_all > 0 && *code == 0;
+    const struct alert **selected = malloc((n->alerts->by_key.len + 1) * sizeof(*selected));
+    if (selected == NULL)
+        return ERR_NOMEM;
+    int rc = fill_message(n, to, selected, m);
+    free(selected);
+    return rc;
 }

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/json.h"
+#include "base/minmax.h"
 #include "notify/text.h"
 
 #define QUOTED_LINE_MAX  76                                  /* line length limit, excluding CRLF */
@@ -22,8 +23,20 @@
 
 /* ── mail ── */
 
+/* Returns true if a byte must be encoded. A mail server may strip a trailing space or a leading dot. */
+static bool needs_encoding(uint8_t c, bool starts_line, bool ends_line)
+{
+    if (c == '.')
+        return starts_line;
+    if (c == ' ')
+        return ends_line;
+    return c < ' ' || c > '~' || c == '=';
+}
+
+/* Appends the text as quoted-printable, with CRLF line endings. */
 static void put_quoted(const struct buf *text, struct buf *out)
 {
+    const size_t encoded_len = strlen("=XX");
     size_t column = 0;
     for (size_t i = 0; i < text->len; i++) {
         uint8_t c = text->data[i];
@@ -32,14 +45,18 @@ static void put_quoted(const struct buf *text, struct buf *out)
             column = 0;
             continue;
         }
-        if (column + 3 > QUOTED_LINE_MAX - 1) { /* leave room for the '=' of a soft line break */
+        if (column + encoded_len > QUOTED_LINE_MAX - 1) { /* leave room for the '=' of a soft line break */
             buf_puts(out, "=\r\n");
             column = 0;
         }
-        bool is_last = i + 1 == text->len || text->data[i + 1] == '\n';
-        bool is_plain = c >= ' ' && c <= '~' && c != '=' && !(c == '.' && column == 0) && !(c == ' ' && is_last);
-        buf_printf(out, is_plain ? "%c" : "=%02X", c);
-        column += is_plain ? 1 : 3;
+        bool ends_line = i + 1 == text->len || text->data[i + 1] == '\n';
+        if (needs_encoding(c, column == 0, ends_line)) {
+            buf_printf(out, "=%02X", c);
+            column += encoded_len;
+        } else {
+            buf_putc(out, (char)c);
+            column++;
+        }
     }
 }
 
@@ -71,17 +88,19 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
  * Markdown, where a line break needs two trailing spaces. */
 static const char *escape(char c, bool is_slack)
 {
-    switch (c) {
-    case '@':
+    if (c == '@')
         return "@" ZERO_WIDTH_SPACE;
+    if (!is_slack)
+        return NULL;
+    switch (c) {
     case '<':
-        return is_slack ? "&lt;" : NULL;
+        return "&lt;";
     case '>':
-        return is_slack ? "&gt;" : NULL;
+        return "&gt;";
     case '&':
-        return is_slack ? "&amp;" : NULL;
+        return "&amp;";
     case '\n':
-        return is_slack ? "  \n" : NULL;
+        return "  \n";
     default:
         return NULL;
     }
@@ -93,15 +112,20 @@ static void write_chat(const struct notify_message *m, size_t max, bool is_slack
     buf_init(&plain, 0);
     notify_text(m, max, &plain);
     for (size_t i = 0; i < plain.len; i++) {
-        const char one[] = {(char)plain.data[i], '\0'}, *other = escape(one[0], is_slack);
-        if (one[0] == '(' && i > 0 && plain.data[i - 1] == ']')
+        char c = (char)plain.data[i];
+        if (c == '(' && i > 0 && plain.data[i - 1] == ']')
             buf_puts(out, ZERO_WIDTH_SPACE); /* break up "](" to prevent Markdown links and remote images */
-        buf_puts(out, other != NULL ? other : one);
+        const char *replacement = escape(c, is_slack);
+        if (replacement != NULL)
+            buf_puts(out, replacement);
+        else
+            buf_putc(out, c);
     }
     out->failed |= plain.failed;
     buf_fini(&plain);
 }
 
+/* Writes the message as a JSON member. Halves the number of listed events until the text fits CHAT_MAX. */
 static void put_chat(const struct notify_message *m, const char *key, bool is_slack, struct json *j)
 {
     struct buf text;
@@ -133,36 +157,47 @@ static void put_time(struct json *j, const char *key, uint64_t wall_us)
 }
 
 /* Each alert name has a fixed severity: the recovery needs the same labels, but lacks the original severity. */
-static const struct alert_labels {
+struct alert_labels {
     const char *name, *severity;
-} instance_failed = {"RollcallInstanceFailed", "warning"}, service_down = {"RollcallServiceDown", "critical"},
-  registry_degraded = {"RollcallDegraded", "warning"};
+};
 
-static void put_alert(const struct notify_message *m, const struct alert_event *n, uint64_t end_us, struct json *j)
+static struct alert_labels labels_of(const struct alert_event *event)
 {
-    const struct alert_labels *alert = n->service == NULL   ? &registry_degraded
-                                       : n->subject == NULL ? &service_down
-                                                            : &instance_failed;
-    bool is_resolved = n->severity == SEVERITY_INFO;
+    if (event->service == NULL)
+        return (struct alert_labels){"RollcallDegraded", "warning"};
+    if (event->subject == NULL)
+        return (struct alert_labels){"RollcallServiceDown", "critical"};
+    return (struct alert_labels){"RollcallInstanceFailed", "warning"};
+}
+
+/* Writes one event as an Alertmanager alert. If it is a failure, it ends at `end_us` unless it is sent again. */
+static void put_alert(const struct notify_message *m, const struct alert_event *event, uint64_t end_us, struct json *j)
+{
+    const struct alert_labels labels = labels_of(event);
     char summary[NOTIFY_SUMMARY_MAX];
-    struct notify_message one = {.events = n, .n_events = 1, .n_services = n->service != NULL};
-    one.n_by_kind[n->kind] = 1;
+    struct notify_message one = {.events = event, .n_events = 1, .n_services = event->service != NULL};
+    one.n_by_kind[event->kind] = 1;
     json_open(j, NULL, '{');
     json_open(j, "labels", '{');
-    json_text(j, "alertname", alert->name);
-    json_text(j, "severity", alert->severity);
-    put_optional(j, "service", n->service);
-    put_optional(j, "instance", n->subject);
+    json_text(j, "alertname", labels.name);
+    json_text(j, "severity", labels.severity);
+    put_optional(j, "service", event->service);
+    put_optional(j, "instance", event->subject);
     json_close(j, '}');
     json_open(j, "annotations", '{');
     put_optional(j, "summary", notify_summary(&one, summary));
-    put_optional(j, "description", n->reason);
+    put_optional(j, "description", event->reason);
     put_optional(j, "sender", m->sender);
     json_close(j, '}');
-    if (!is_resolved || n->since_us != 0)
-        /* The wall clock can step backwards, and startsAt must not be later than endsAt. */
-        put_time(j, "startsAt", is_resolved && n->since_us < n->wall_us ? n->since_us : n->wall_us);
-    put_time(j, "endsAt", is_resolved ? n->wall_us : end_us);
+    bool is_resolved = event->severity == SEVERITY_INFO;
+    if (is_resolved) {
+        if (event->since_us != 0) /* The wall clock can step backwards, and startsAt must not be later than endsAt. */
+            put_time(j, "startsAt", MIN(event->since_us, event->wall_us));
+        put_time(j, "endsAt", event->wall_us);
+    } else {
+        put_time(j, "startsAt", event->wall_us);
+        put_time(j, "endsAt", end_us);
+    }
     json_close(j, '}');
 }
 
@@ -183,12 +218,15 @@ static void put_test_alert(const struct notify_message *m, struct json *j)
 
 static void put_alerts(const struct notify_message *m, const struct config_notify *to, struct json *j)
 {
-    uint64_t lifetime_us = to->repeat_ms > 0 ? REPEATS * (uint64_t)to->repeat_ms * US_PER_MS : LIFETIME_US;
+    uint64_t lifetime_us = LIFETIME_US;
+    if (to->repeat_ms > 0)
+        lifetime_us = REPEATS * (uint64_t)to->repeat_ms * US_PER_MS;
     json_open(j, NULL, '[');
     if (m->is_test)
         put_test_alert(m, j);
-    for (size_t i = 0; !m->is_test && i < m->n_events; i++)
-        put_alert(m, &m->events[i], m->wall_us + lifetime_us, j);
+    else
+        for (size_t i = 0; i < m->n_events; i++)
+            put_alert(m, &m->events[i], m->wall_us + lifetime_us, j);
     json_close(j, ']');
 }
 

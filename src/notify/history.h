@@ -28,7 +28,7 @@ struct history {
 };
 
 /* Borrows the tracker and copies the callbacks. */
-void history_init(struct history *h, struct alert_tracker *n, const struct history_callbacks *callbacks);
+void history_init(struct history *h, struct alert_tracker *tracker, const struct history_callbacks *callbacks);
 /* Loads a saved chunk. Call at startup, in key order. Keys outside history/ are ignored. */
 void history_load(struct history *h, const char *key, const void *value, size_t len);
 /* Saves new events; the leader calls this after each event loop iteration. Returns the monotonic time at which to call

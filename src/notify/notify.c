@@ -17,6 +17,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
+#include "base/minmax.h"
+
 #define BACKOFF_MIN_MS 1000 /* initial retry delay; doubles with each failure */
 #define BACKOFF_MAX_MS (5 * 60 * 1000)
 #define MUTED_POLL_MS  30000 /* interval for rechecking alerts muted by a silence or quiet hours */
@@ -56,45 +59,53 @@ struct notify_receiver *notify_find(struct notify *n, const char *name)
 
 /* ── filters ── */
 
-static bool has_name(char *const *list, size_t n, const char *name)
+static bool matches_any(char *const *patterns, size_t n_patterns, const char *name)
 {
-    size_t i = 0;
-    while (i < n && !notify_matches(list[i], name))
-        i++;
-    return i < n;
+    for (size_t i = 0; i < n_patterns; i++)
+        if (notify_matches(patterns[i], name))
+            return true;
+    return false;
 }
 
-static bool has_tag(const struct config_notify *c, const struct instance_spec *d)
+/* Returns true if the spec, which may be NULL, has a tag of the notifier's filter. */
+static bool has_tag(const struct config_notify *c, const struct instance_spec *spec)
 {
-    uint16_t i = 0;
-    while (d != NULL && i < d->n_tags && !has_name(c->tags, c->n_tags, d->more->tags[i]))
-        i++;
-    return d != NULL && i < d->n_tags;
+    if (spec == NULL)
+        return false;
+    for (uint16_t i = 0; i < spec->n_tags; i++)
+        if (matches_any(c->tags, c->n_tags, spec->more->tags[i]))
+            return true;
+    return false;
 }
 
 /* For an alert about a whole service, returns true if any of its instances has a tag in the notifier's filter. */
-static bool has_service_tag(const struct notify *n, const struct config_notify *c, const struct alert_event *x)
+static bool has_service_tag(const struct notify *n, const struct config_notify *c, const struct alert_event *event)
 {
-    const struct service *s = x->subject == NULL ? alert_tracker_service(n->tracker, x) : NULL;
-    struct list *at = s != NULL ? s->ordered.next : NULL;
-    while (s != NULL && at != &s->ordered && !has_tag(c, CONTAINER_OF(at, struct instance, link)->spec))
-        at = at->next;
-    return s != NULL && at != &s->ordered;
+    if (event->subject != NULL)
+        return false;
+    const struct service *s = alert_tracker_service(n->tracker, event);
+    if (s == NULL)
+        return false;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (has_tag(c, i->spec))
+            return true;
+    return false;
 }
 
-static bool matches_kind(const struct notify_receiver *to, enum alert_kind k)
-{
-    return (to->config->events & (UINT32_C(1) << k)) != 0;
-}
-
-static bool matches_filters(const struct notify *n, const struct notify_receiver *to, const struct alert *p)
+/* Applies the notifier's options `events`, `severity`, `services` and `tags`. */
+static bool matches_filters(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
 {
     const struct config_notify *c = to->config;
-    const struct alert_record *r = p->newest;
-    return matches_kind(to, r->event.kind) && p->severity >= c->severity &&
-           (c->n_services == 0 ||
-            (r->event.service != NULL && has_name(c->services, c->n_services, r->event.service))) &&
-           (c->n_tags == 0 || has_tag(c, r->spec) || has_service_tag(n, c, &r->event));
+    const struct alert_event *event = &alert->newest->event;
+    if (!notify_wants_kind(to, event->kind) || alert->severity < c->severity)
+        return false;
+    if (c->n_services > 0) {
+        if (event->service == NULL || !matches_any(c->services, c->n_services, event->service))
+            return false;
+    }
+    if (c->n_tags == 0)
+        return true;
+    return has_tag(c, alert->newest->spec) || has_service_tag(n, c, event);
 }
 
 static bool in_quiet_hours(const struct notify *n, const struct notify_receiver *to, uint64_t wall_us)
@@ -103,11 +114,15 @@ static bool in_quiet_hours(const struct notify *n, const struct notify_receiver 
     if (h->from == h->to)
         return false;
     unsigned minute = n->callbacks.minute(n->callbacks.arg, wall_us);
-    return h->from < h->to ? minute >= h->from && minute < h->to : minute >= h->from || minute < h->to;
+    bool spans_midnight = h->from > h->to;
+    if (spans_midnight)
+        return minute >= h->from || minute < h->to;
+    return minute >= h->from && minute < h->to;
 }
 
 /* ── grouping window ── */
 
+/* Makes sure that a grouping window ends in at most `ms` milliseconds. */
 static void open_window(struct notify_receiver *to, const struct loop_time *t, uint64_t ms)
 {
     if (t->mono_ms + ms < to->window_end_ms)
@@ -116,48 +131,65 @@ static void open_window(struct notify_receiver *to, const struct loop_time *t, u
 
 /* Applies the notifier's filters and opens its grouping window if needed. Even unsent alerts are saved, because the
  * next process or leader could not rediscover an expired lease. */
-static void evaluate_alert(struct notify *n, struct notify_receiver *to, struct alert *p, const struct loop_time *t)
+static void evaluate_alert(struct notify *n, struct notify_receiver *to, struct alert *alert, const struct loop_time *t)
 {
-    p->matched |= matches_filters(n, to, p) ? to->bit : 0;
-    bool is_unreported = (notify_unreported(n, p) & to->bit) != 0;
+    if (matches_filters(n, to, alert))
+        alert->matched |= to->bit;
+    bool is_unreported = (notify_unreported(n, alert) & to->bit) != 0;
     if (is_unreported)
         open_window(to, t, to->config->group_ms);
-    to->values.is_dirty = to->values.is_dirty || is_unreported || ((p->notified | p->due) & to->bit) != 0;
+    bool is_in_saved_state = ((alert->notified | alert->due) & to->bit) != 0;
+    if (is_unreported || is_in_saved_state)
+        to->values.is_dirty = true;
 }
 
 bool notify_evaluate(struct notify *n, const struct loop_time *t)
 {
-    struct alert *p = n->evaluated != n->alerts->n_changes ? alerts_since(n->alerts, n->evaluated) : NULL;
-    for (size_t names = 0; p != NULL && names < MATCH_BUDGET; p = alerts_next(n->alerts, p)) {
-        p->is_silenced = silence_covers(n, p);
-        p->matched = 0;
-        names += 1 + n->n_silences;
+    if (n->evaluated == n->alerts->n_changes)
+        return true;
+    size_t n_comparisons = 0;
+    for (struct alert *alert = alerts_since(n->alerts, n->evaluated); alert != NULL;
+         alert = alerts_next(n->alerts, alert)) {
+        if (n_comparisons >= MATCH_BUDGET)
+            return false;
+        alert->is_silenced = silence_covers(n, alert);
+        alert->matched = 0;
+        n_comparisons += 1 + n->n_silences;
         for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
             struct notify_receiver *to = &n->notifiers[i];
             if (to->config == NULL)
                 continue;
-            evaluate_alert(n, to, p, t);
-            names += to->config->n_services + to->config->n_tags;
+            evaluate_alert(n, to, alert, t);
+            n_comparisons += to->config->n_services + to->config->n_tags;
         }
-        n->evaluated = p->change;
+        n->evaluated = alert->change;
     }
-    n->evaluated = p == NULL ? n->alerts->n_changes : n->evaluated;
-    return p == NULL;
+    n->evaluated = n->alerts->n_changes;
+    return true;
 }
 
+/* Has the notifier's state saved without waiting for the minimum interval between saves. */
+static void save_soon(struct notify_receiver *to)
+{
+    to->values.is_dirty = true;
+    to->values.next_ms = 0;
+}
+
+/* Makes the notifier's unreported alerts due. Muted ones get another window. */
 static void close_window(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
-    bool has_muted = false, has_new = false;
+    bool has_muted = false;
+    bool has_new = false;
     to->window_end_ms = NEVER_MS;
-    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
-        if ((notify_unreported(n, p) & to->bit) == 0)
+    LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
+        if ((notify_unreported(n, alert) & to->bit) == 0)
             continue;
-        if (!matches_kind(to, p->newest->event.kind)) {
-            p->notified &= ~to->bit; /* resolved, but the notifier's `events` filter excludes this recovery */
-        } else if (notify_is_muted(to, p)) {
+        if (!notify_wants_kind(to, alert->newest->event.kind)) {
+            alert->notified &= ~to->bit; /* resolved, but the notifier's `events` filter excludes this recovery */
+        } else if (notify_is_muted(to, alert)) {
             has_muted = true;
         } else {
-            p->due |= to->bit;
+            alert->due |= to->bit;
             has_new = true;
         }
     }
@@ -165,44 +197,76 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
         open_window(to, t, MUTED_POLL_MS);
     if (has_new) {
         to->has_due = true;
-        to->values.is_dirty = true;
-        to->values.next_ms = 0;
+        save_soon(to);
     }
 }
 
 /* ── sending ── */
 
+/* Schedules the next attempt after a failed one. */
 static void back_off(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
 {
+    if (to->backoff_ms == 0)
+        to->backoff_ms = BACKOFF_MIN_MS;
+    else
+        to->backoff_ms = MIN(2 * to->backoff_ms, BACKOFF_MAX_MS);
+    bool is_rejected = o->code == ERR_BADARG;
+    if (is_rejected) {
+        if (to->is_minimal) /* There is nothing more to omit, so an early retry cannot help. */
+            to->backoff_ms = BACKOFF_MAX_MS;
+        to->is_minimal = true;
+    }
     uint64_t requested_ms = (uint64_t)o->retry_after_s * 1000;
-    to->backoff_ms = to->backoff_ms == 0 ? BACKOFF_MIN_MS : 2 * to->backoff_ms;
-    if (to->backoff_ms > BACKOFF_MAX_MS || (o->code == ERR_BADARG && to->is_minimal))
-        to->backoff_ms = BACKOFF_MAX_MS;
-    to->is_minimal = to->is_minimal || o->code == ERR_BADARG;
-    to->retry_ms = t->mono_ms + (requested_ms > to->backoff_ms ? requested_ms : to->backoff_ms);
+    to->retry_ms = t->mono_ms + MAX(requested_ms, to->backoff_ms);
 }
 
+/* Ends the current reminder, if any, and schedules the next one. */
 static void arm_repeat(struct notify_receiver *to, const struct loop_time *t)
 {
-    to->repeat_id = to->repeat_cursor = 0;
-    to->repeat_ms = to->config->repeat_ms > 0 ? t->mono_ms + to->config->repeat_ms : NEVER_MS;
+    to->repeat_id = 0;
+    to->repeat_cursor = 0;
+    to->repeat_ms = NEVER_MS;
+    if (to->config->repeat_ms > 0)
+        to->repeat_ms = t->mono_ms + to->config->repeat_ms;
 }
 
+/* Sends the due alerts or, if there are none, the reminder. */
 static void send_message(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
-    int code = 0;
     to->is_repeat = !to->has_due;
-    if (notify_compose(n, to, t, &m, &code)) {
+    int rc = notify_compose(n, to, t, &m);
+    if (rc == 0) {
         to->in_flight = m.id;
         n->callbacks.send(n->callbacks.arg, to->config, &m);
-    } else if (code != 0) {
-        back_off(to, &(struct notify_outcome){.code = code}, t);
+    } else if (rc != ERR_NOTFOUND) {
+        back_off(to, &(struct notify_outcome){.code = rc}, t);
     } else if (to->is_repeat) {
         arm_repeat(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {
         to->has_due = false;
     }
+}
+
+/* Records that the notifier now knows the alerts of the delivered message, in the state that the message showed. */
+static void mark_notified(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
+{
+    bool had_notified = false;
+    to->has_due = false;
+    LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
+        if ((alert->notified & to->bit) != 0)
+            had_notified = true;
+        if ((alert->sent & to->bit) != 0) {
+            notify_set_bit(&alert->notified, to, (alert->sent_active & to->bit) != 0);
+            alert->due &= ~to->bit;
+        }
+        if ((alert->due & to->bit) != 0) /* For example, the previous leader left it unsent. */
+            to->has_due = true;
+    }
+    if (!had_notified) /* Otherwise the reminder timer of the oldest alert keeps running. */
+        arm_repeat(to, t);
+    open_window(to, t, to->config->group_ms); /* Pick up changes made during the delivery. */
+    save_soon(to);
 }
 
 static void handle_delivered(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
@@ -213,30 +277,14 @@ static void handle_delivered(struct notify *n, struct notify_receiver *to, const
     to->retry_ms = 0;
     to->failing[0] = '\0';
     memcpy(to->dropped, to->dropped_in_flight, sizeof(to->dropped));
-    if (to->is_repeat && to->cursor_in_flight != 0) {
+    if (!to->is_repeat) {
+        mark_notified(n, to, t);
+    } else if (to->cursor_in_flight != 0) { /* The reminder continues in another message. */
         to->repeat_cursor = to->cursor_in_flight;
         to->repeat_id = t->wall_us;
-        return;
-    }
-    if (to->is_repeat) {
+    } else {
         arm_repeat(to, t);
-        return;
     }
-    bool had_notified = false;
-    to->has_due = false;
-    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
-        had_notified = had_notified || (p->notified & to->bit) != 0;
-        if ((p->sent & to->bit) != 0) {
-            p->notified = (p->notified & ~to->bit) | (p->sent_active & to->bit);
-            p->due &= ~to->bit;
-        }
-        to->has_due = to->has_due || (p->due & to->bit) != 0; /* e.g. left unsent by the previous leader */
-    }
-    if (!had_notified)
-        arm_repeat(to, t);                    /* otherwise the reminder timer of the oldest alert keeps running */
-    open_window(to, t, to->config->group_ms); /* pick up changes made during the delivery */
-    to->values.is_dirty = true;
-    to->values.next_ms = 0;
 }
 
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
@@ -252,12 +300,21 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
     }
     bool is_first = to->failing[0] == '\0';
     to->failed++;
-    (void)snprintf(to->failing, sizeof(to->failing), "%s", o->reason[0] != '\0' ? o->reason : err_string(o->code));
+    const char *reason = o->reason;
+    if (reason[0] == '\0')
+        reason = err_string(o->code);
+    (void)snprintf(to->failing, sizeof(to->failing), "%s", reason);
     back_off(to, o, t);
     return is_first;
 }
 
 /* ── periodic work ── */
+
+/* Returns true if alerts or a reminder are due. */
+static bool has_message(const struct notify_receiver *to)
+{
+    return to->has_due || to->repeat_id != 0;
+}
 
 /* Runs one notifier's timers. Returns true after a scan of all alerts, which uses up this event loop iteration. */
 static bool tick_receiver(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
@@ -273,52 +330,72 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
         to->repeat_ms = NEVER_MS;
         to->repeat_id = t->wall_us;
     }
-    if ((!to->has_due && to->repeat_id == 0) || t->mono_ms < to->retry_ms || notify_save_ms(to) <= t->mono_ms)
+    if (!has_message(to) || t->mono_ms < to->retry_ms)
+        return false;
+    if (notify_save_ms(to) <= t->mono_ms) /* Save the due alerts first, so that a crash cannot lose them. */
         return false;
     send_message(n, to, t);
     return true;
 }
 
+/* Each call does at most one long piece of work: evaluating alerts, a scan for one notifier, or saving one value. */
 void notify_tick(struct notify *n, const struct loop_time *t)
 {
+    bool has_settled = t->mono_ms >= n->settle_ms;
     alerts_expire(n->alerts, t->mono_ms, ALERT_RETENTION_MS);
     silences_tick(n, t);
-    alert_tracker_verify(n->tracker, t->mono_ms >= n->settle_ms, t->wall_us);
-    bool has_time = notify_evaluate(n, t), is_verified = n->alerts->n_unverified == 0 || t->mono_ms >= n->settle_ms;
-    for (size_t i = 0; i < CONFIG_NOTIFY_MAX && is_verified && has_time; i++)
-        has_time = !tick_receiver(n, &n->notifiers[i], t);
-    if (has_time)
-        (void)notify_save(n, t);
+    alert_tracker_verify(n->tracker, has_settled, t->wall_us);
+    bool is_evaluated = notify_evaluate(n, t);
+    if (!is_evaluated)
+        return;
+    if (has_settled || n->alerts->n_unverified == 0) {
+        for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+            bool has_scanned = tick_receiver(n, &n->notifiers[i], t);
+            if (has_scanned)
+                return;
+        }
+    }
+    (void)notify_save(n, t);
+}
+
+/* Returns when tick_receiver next has work for the notifier. */
+static uint64_t receiver_next_ms(const struct notify_receiver *to)
+{
+    if (to->in_flight != 0)
+        return NEVER_MS;
+    uint64_t next_ms = MIN(to->window_end_ms, to->repeat_ms);
+    if (has_message(to))
+        next_ms = MIN(next_ms, to->retry_ms);
+    return next_ms;
 }
 
 uint64_t notify_next_ms(const struct notify *n)
 {
-    uint64_t next_ms = n->evaluated != n->alerts->n_changes ? 0 : NEVER_MS, first_save_ms = NEVER_MS;
+    uint64_t work_ms = NEVER_MS;
+    uint64_t save_ms = NEVER_MS;
+    if (n->evaluated != n->alerts->n_changes)
+        work_ms = 0;
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         const struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL)
             continue;
-        uint64_t save_ms = notify_save_ms(to);
-        first_save_ms = save_ms < first_save_ms ? save_ms : first_save_ms;
-        if (to->in_flight != 0)
-            continue;
-        uint64_t own_ms = to->window_end_ms < to->repeat_ms ? to->window_end_ms : to->repeat_ms;
-        if ((to->has_due || to->repeat_id != 0) && to->retry_ms < own_ms)
-            own_ms = to->retry_ms;
-        next_ms = own_ms < next_ms ? own_ms : next_ms;
+        work_ms = clock_earlier(work_ms, receiver_next_ms(to));
+        save_ms = clock_earlier(save_ms, notify_save_ms(to));
     }
-    next_ms = n->alerts->n_unverified > 0 && next_ms < n->settle_ms ? n->settle_ms : next_ms;
-    return first_save_ms < next_ms ? first_save_ms : next_ms;
+    if (n->alerts->n_unverified > 0) /* Unverified alerts delay sending, but not saving. */
+        work_ms = MAX(work_ms, n->settle_ms);
+    return MIN(work_ms, save_ms);
 }
 
 /* ── leadership and configuration ── */
 
+/* Forgets what the notifiers in the mask `bits` have received and what is due for them. */
 static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_cluster_wide)
 {
-    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
-        if (!only_cluster_wide || p->is_cluster_wide) {
-            p->notified &= ~bits;
-            p->due &= ~bits;
+    for (struct alert *alert = alerts_next(n->alerts, NULL); alert != NULL; alert = alerts_next(n->alerts, alert)) {
+        if (!only_cluster_wide || alert->is_cluster_wide) {
+            alert->notified &= ~bits;
+            alert->due &= ~bits;
         }
     }
 }
@@ -341,12 +418,12 @@ void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time 
     }
 }
 
-static const struct config_notify *section_of(const char *name, const struct config_notify *to, size_t count)
+static const struct config_notify *section_of(const char *name, const struct config_notify *sections, size_t count)
 {
-    size_t i = 0;
-    while (i < count && strcmp(to[i].name, name) != 0)
-        i++;
-    return i < count ? &to[i] : NULL;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(sections[i].name, name) == 0)
+            return &sections[i];
+    return NULL;
 }
 
 static void add_receiver(struct notify *n, const struct config_notify *c, const struct loop_time *t)
@@ -362,47 +439,75 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
     arm_repeat(to, t);
 }
 
-void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t)
+static void remove_receiver(struct notify *n, struct notify_receiver *to)
+{
+    clear_delivery_state(n, to->bit, false);
+    notify_delete_state(n, to);
+    *to = (struct notify_receiver){.config = NULL};
+}
+
+static void reconfigure_receiver(struct notify_receiver *to, const struct config_notify *c, const struct loop_time *t)
+{
+    bool has_new_interval = c->repeat_ms != to->config->repeat_ms;
+    to->config = c;
+    if (has_new_interval)
+        arm_repeat(to, t);
+    /* Retry immediately and in full, because the reload may have fixed the failure. */
+    to->retry_ms = 0;
+    to->backoff_ms = 0;
+    to->is_minimal = false;
+}
+
+void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-        struct notify_receiver *old = &n->notifiers[i];
-        if (old->config == NULL)
+        struct notify_receiver *to = &n->notifiers[i];
+        if (to->config == NULL)
             continue;
-        const struct config_notify *next = section_of(old->name, to, count);
-        bool is_repeat_changed = next != NULL && next->repeat_ms != old->config->repeat_ms;
-        old->retry_ms = old->backoff_ms = 0; /* retry immediately, because the reload may have fixed the failure */
-        old->is_minimal = false;
-        old->config = next;
-        if (next == NULL) {
-            clear_delivery_state(n, old->bit, false);
-            notify_delete_state(n, old);
-            *old = (struct notify_receiver){.config = NULL};
-        } else if (is_repeat_changed) {
-            arm_repeat(old, t);
-        }
+        const struct config_notify *section = section_of(to->name, sections, count);
+        if (section != NULL)
+            reconfigure_receiver(to, section, t);
+        else
+            remove_receiver(n, to);
     }
     for (size_t i = 0; i < count; i++)
-        if (notify_find(n, to[i].name) == NULL)
-            add_receiver(n, &to[i], t);
+        if (notify_find(n, sections[i].name) == NULL)
+            add_receiver(n, &sections[i], t);
     n->evaluated = 0;
 }
 
 /* ── statistics ── */
 
+/* Returns the notifier at a zero-based index that skips unused slots, or NULL. */
+static const struct notify_receiver *receiver_at(const struct notify *n, size_t index)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        if (n->notifiers[i].config == NULL)
+            continue;
+        if (index == 0)
+            return &n->notifiers[i];
+        index--;
+    }
+    return NULL;
+}
+
+/* Returns the bitmask of the notifiers that have yet to receive the alert or its recovery. */
+static uint64_t waiting_receivers(const struct notify *n, const struct alert *alert)
+{
+    return alert->due | notify_unreported(n, alert);
+}
+
 bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts *out)
 {
-    size_t i = 0;
-    while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || index-- > 0))
-        i++;
-    if (i == CONFIG_NOTIFY_MAX)
+    const struct notify_receiver *to = receiver_at(n, index);
+    if (to == NULL)
         return false;
-    const struct notify_receiver *to = &n->notifiers[i];
-    *out = (struct notify_counts){.name = to->name,
-                                  .sent = to->sent,
-                                  .failed = to->failed,
-                                  .failing = to->failing[0] != '\0' ? to->failing : NULL};
-    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p))
-        out->waiting += ((p->due | notify_unreported(n, p)) & to->bit) != 0;
+    *out = (struct notify_counts){.name = to->name, .sent = to->sent, .failed = to->failed};
+    if (to->failing[0] != '\0')
+        out->failing = to->failing;
+    LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link)
+        if ((waiting_receivers(n, alert) & to->bit) != 0)
+            out->waiting++;
     return true;
 }
 
@@ -413,11 +518,13 @@ void notify_totals(const struct notify *n, struct notify_totals *out)
         const struct notify_receiver *to = &n->notifiers[i];
         out->sent += to->sent;
         out->failed += to->failed;
-        out->failing += to->failing[0] != '\0';
+        if (to->failing[0] != '\0')
+            out->failing++;
     }
-    for (const struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
-        out->waiting += (unsigned)__builtin_popcountll(p->due | notify_unreported(n, p));
-        out->active += alert_is_active(p);
+    LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link) {
+        out->waiting += (unsigned)__builtin_popcountll(waiting_receivers(n, alert));
+        if (alert_is_active(alert))
+            out->active++;
     }
     for (size_t k = 0; k < ALERT_KINDS; k++)
         out->dropped += n->alerts->dropped[k];

@@ -34,12 +34,12 @@ struct notify_callbacks {
 };
 
 /* Borrows the tracker and `sender`, the node or host name shown in messages. Returns 0 or ERR_NOMEM. */
-int notify_new(const struct notify_callbacks *h, struct alert_tracker *n, const char *sender,
+int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender,
                struct notify **out) MUST_CHECK;
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
  * any message in flight. A new notifier receives the currently active alerts. */
-void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t);
+void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t);
 /* Loads a saved value, ignoring unrelated keys. Call for all values just before this node becomes the leader, and for a
  * silence whenever it changes. */
 void notify_load(struct notify *n, const char *key, const void *value, size_t len);

@@ -12,8 +12,8 @@
 #define DAY_MIN   (24 * 60)
 
 const char *const config_event_words[] = {"critical",     "expired",    "flapping", "passing",  "removed",
-                                          "service_down", "service_up", "degraded", "restored", NULL},
-                  *const config_severity_words[] = {"info", "warning", "critical", NULL};
+                                          "service_down", "service_up", "degraded", "restored", NULL};
+const char *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
 /* ── keyword lists, stored as bitmasks; an empty list selects all ── */
 
@@ -31,49 +31,80 @@ static int words_set(const struct option *row, const char *value, void *base, st
 {
     size_t n;
     uint32_t *field = option_field(row, base);
-    *field = value[0] != '\0' ? 0 : UINT32_MAX;
+    *field = 0;
+    if (value[0] == '\0')
+        *field = UINT32_MAX;
     return option_list(row, value, base, word_each, &n, e);
 }
 
 /* ── time ranges ── */
 
+/* Parses HH:MM into minutes since midnight. */
 static bool minute_parse(const char *text, uint16_t *out)
 {
     if (strspn(text, "0123456789") != 2 || text[2] != ':' || strspn(text + 3, "0123456789") != 2)
         return false;
-    int hour = (text[0] - '0') * 10 + text[1] - '0', minute = (text[3] - '0') * 10 + text[4] - '0';
+    int hour = (text[0] - '0') * 10 + text[1] - '0';
+    int minute = (text[3] - '0') * 10 + text[4] - '0';
     *out = (uint16_t)(hour * 60 + minute);
     return minute < 60 && *out < DAY_MIN;
 }
 
+/* Parses HH:MM-HH:MM. The two times must differ. */
+static bool range_parse(const char *text, struct config_hours *out)
+{
+    const size_t time_len = strlen("HH:MM");
+    if (strlen(text) != strlen("HH:MM-HH:MM") || text[time_len] != '-')
+        return false;
+    if (!minute_parse(text, &out->from))
+        return false;
+    if (!minute_parse(text + time_len + 1, &out->to))
+        return false;
+    return out->from != out->to;
+}
+
 static int hours_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    struct config_hours *hours = option_field(row, base);
     if (value[0] == '\0')
         return 0;
-    if (strlen(value) != strlen("22:00-07:00") || value[5] != '-' || !minute_parse(value, &hours->from) ||
-        !minute_parse(value + 6, &hours->to) || hours->from == hours->to)
+    if (!range_parse(value, option_field(row, base)))
         return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected a time range, such as 22:00-07:00", value);
     return 0;
 }
 
 /* ── URLs, servers and mail addresses ── */
 
+/* Returns the text after `prefix`, or NULL if it does not start with it. */
+static const char *after_prefix(const char *text, const char *prefix)
+{
+    if (strncmp(text, prefix, strlen(prefix)) != 0)
+        return NULL;
+    return text + strlen(prefix);
+}
+
+static bool is_host_and_port(const char *text)
+{
+    size_t host_len;
+    uint16_t port;
+    return option_host(text, &host_len, &port) == 0;
+}
+
 /* Credentials in the URL are rejected, because messages show its host part. Use user and password_file. */
 static int url_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    char host[CONFIG_HOST_MAX + sizeof(":65535")];
-    const char *at = strstr(value, "://");
-    size_t len = at != NULL ? strcspn(at + 3, "/?#") : 0;
-    uint16_t port;
     if (value[0] == '\0')
         return option_text.set(row, value, base, e);
-    if (strncmp(value, "http://", 7) != 0 && strncmp(value, "https://", 8) != 0)
+    const char *rest = after_prefix(value, "http://");
+    if (rest == NULL)
+        rest = after_prefix(value, "https://");
+    if (rest == NULL)
         return err_set(e, ERR_BADARG, "invalid URL \"%.40s\": must begin with http:// or https://", value);
-    (void)snprintf(host, sizeof(host), "%.*s", (int)len, at + 3);
     if (value[strspn(value, URL_CHARS)] != '\0')
         return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
-    if (len >= sizeof(host) || option_host(host, &len, &port) != 0)
+    char authority[CONFIG_HOST_MAX + sizeof(":65535")];
+    size_t len = strcspn(rest, "/?#");
+    (void)snprintf(authority, sizeof(authority), "%.*s", (int)len, rest);
+    if (len >= sizeof(authority) || !is_host_and_port(authority))
         return err_set(e, ERR_BADARG,
                        "expected host or host:port after the scheme; put credentials in user and password_file");
     return option_text.set(row, value, base, e);
@@ -82,14 +113,13 @@ static int url_set(const struct option *row, const char *value, void *base, stru
 /* Accepts values such as "smtp.example.com:587", "smtps://smtp.example.com" and "/dev/log". */
 static int server_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    const char *at = value;
-    size_t len;
-    uint16_t port;
-    if (strncmp(at, "smtp://", 7) == 0)
-        at += 7;
-    else if (strncmp(at, "smtps://", 8) == 0)
-        at += 8;
-    if (at[0] != '\0' && value[0] != '/' && option_host(at, &len, &port) != 0)
+    const char *host = after_prefix(value, "smtp://");
+    if (host == NULL)
+        host = after_prefix(value, "smtps://");
+    if (host == NULL)
+        host = value;
+    bool is_socket_path = value[0] == '/';
+    if (host[0] != '\0' && !is_socket_path && !is_host_and_port(host))
         return err_set(
             e, ERR_BADARG,
             "invalid mail server \"%.60s\": expected host:port, such as smtp.example.com:587, or smtps://host", value);
@@ -102,25 +132,34 @@ static int address_check(const char *text, struct err *e)
 {
     bool is_valid = text[0] != '-';
     for (const char *c = text; *c != '\0'; c++)
-        is_valid = is_valid && *c > ' ' && *c <= '~' && strchr("<>()[]\\,;:\"", *c) == NULL;
-    return is_valid ? 0
-                    : err_set(e, ERR_BADARG,
-                              "invalid value \"%.60s\": expected a mail address, such as ops@example.com", text);
+        if (*c <= ' ' || *c > '~' || strchr("<>()[]\\,;:\"", *c) != NULL)
+            is_valid = false;
+    if (!is_valid)
+        return err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected a mail address, such as ops@example.com",
+                       text);
+    return 0;
 }
 
 static int mail_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     int rc = address_check(value, e);
-    return rc == 0 ? option_text.set(row, value, base, e) : rc;
+    if (rc != 0)
+        return rc;
+    return option_text.set(row, value, base, e);
 }
 
 static int mails_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     int rc = option_texts.set(row, value, base, e);
+    if (rc != 0)
+        return rc;
     char *const *texts = option_field(row, base);
-    for (size_t i = 0; rc == 0 && i < CONFIG_LIST_MAX && texts[i] != NULL; i++)
+    for (size_t i = 0; i < CONFIG_LIST_MAX && texts[i] != NULL; i++) {
         rc = address_check(texts[i], e);
-    return rc;
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 static const struct option_type option_words = {"words", words_set, NULL, NULL};
@@ -175,7 +214,9 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return ini_error(s, "url", e, "type = webhook requires a URL, such as https://hooks.example.com/rollcall");
     if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
         return ini_error(s, "command", e, "type = exec requires a program, such as /usr/local/bin/page-oncall");
-    if (n->server != NULL && (n->server[0] == '/') != (n->type == CONFIG_NOTIFY_SYSLOG))
+    bool needs_path = n->type == CONFIG_NOTIFY_SYSLOG;
+    bool has_path = n->server != NULL && n->server[0] == '/';
+    if (n->server != NULL && has_path != needs_path)
         return ini_error(
             s, "server", e,
             "expected a host for type = mail (smtp.example.com:587) or a socket for type = syslog (/dev/log)");

@@ -22,7 +22,8 @@ struct notifier_values {
     bool is_writing;             /* a save is in progress */
     uint64_t next_ms;            /* earliest monotonic time of the next save */
     uint64_t after;              /* during a save, the change number of the last alert processed */
-    uint32_t n, next;            /* number of stored values; index of the next one to write */
+    uint32_t n_stored;           /* number of values in the store */
+    uint32_t next;               /* during a save, the index of the next value to write */
     uint64_t hashes[VALUES_MAX]; /* hash of each stored value, to skip unchanged ones; 0 if unknown */
 };
 
@@ -67,21 +68,40 @@ struct notify {
 };
 
 /* The leader sends cluster-wide alerts, and every node sends its own local alerts. */
-static inline bool notify_is_responsible(const struct notify *n, const struct alert *p)
+static inline bool notify_is_responsible(const struct notify *n, const struct alert *alert)
 {
-    return n->is_leader || !p->is_cluster_wide;
+    return n->is_leader || !alert->is_cluster_wide;
+}
+
+/* Sets or clears a notifier's bit in one of the masks of struct alert. */
+static inline void notify_set_bit(uint64_t *mask, const struct notify_receiver *to, bool is_set)
+{
+    if (is_set)
+        *mask |= to->bit;
+    else
+        *mask &= ~to->bit;
+}
+
+/* Returns true if the notifier's `events` option includes this kind of event. */
+static inline bool notify_wants_kind(const struct notify_receiver *to, enum alert_kind kind)
+{
+    return (to->config->events & (UINT32_C(1) << kind)) != 0;
 }
 
 /* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due. */
-static inline uint64_t notify_unreported(const struct notify *n, const struct alert *p)
+static inline uint64_t notify_unreported(const struct notify *n, const struct alert *alert)
 {
-    return notify_is_responsible(n, p) ? (alert_is_active(p) ? p->matched & ~p->notified : p->notified) & ~p->due : 0;
+    if (!notify_is_responsible(n, alert))
+        return 0;
+    if (alert_is_active(alert))
+        return alert->matched & ~alert->notified & ~alert->due;
+    return alert->notified & ~alert->due; /* A recovery goes to the notifiers that received the alert. */
 }
 
 /* Returns true if a silence or quiet hours delay the alert. */
-static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *p)
+static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *alert)
 {
-    return p->is_silenced || (to->is_quiet && p->severity < SEVERITY_CRITICAL);
+    return alert->is_silenced || (to->is_quiet && alert->severity < SEVERITY_CRITICAL);
 }
 
 /* notify.c */
@@ -91,9 +111,9 @@ struct notify_receiver *notify_find(struct notify *n, const char *name); /* retu
 bool notify_evaluate(struct notify *n, const struct loop_time *t);
 
 /* Composes a message of the due alerts, or of the active alerts for a reminder. The message is valid until the next
- * call or notify_free. Returns false if there is nothing to send, or if memory runs out (*code is then ERR_NOMEM). */
-bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
-                    int *code);
+ * call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
+int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t,
+                   struct notify_message *m) MUST_CHECK;
 
 /* Saves the next piece of delivery state to the store. Returns false if no save is due. */
 bool notify_save(struct notify *n, const struct loop_time *t);
@@ -103,7 +123,7 @@ void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
 #define SILENCE_KEY "all/silence/"
-bool silence_covers(const struct notify *n, const struct alert *p);
+bool silence_covers(const struct notify *n, const struct alert *alert);
 /* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
 bool notify_matches(const char *pattern, const char *name);
 /* Removes expired silences. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "notify/private.h"
 
 #define SILENCES_MAX      1000
@@ -13,9 +14,10 @@
 
 bool notify_matches(const char *pattern, const char *name)
 {
-    char a[TAG_MAX + 1], b[TAG_MAX + 1];
-    return strlen(pattern) <= TAG_MAX && strlen(name) <= TAG_MAX &&
-           fnmatch(label_fold(pattern, a), label_fold(name, b), 0) == 0;
+    if (strlen(pattern) > TAG_MAX || strlen(name) > TAG_MAX)
+        return false;
+    char folded_pattern[TAG_MAX + 1], folded_name[TAG_MAX + 1];
+    return fnmatch(label_fold(pattern, folded_pattern), label_fold(name, folded_name), 0) == 0;
 }
 
 static struct silence *find(const struct notify *n, const char *folded)
@@ -39,11 +41,12 @@ void silences_free(struct notify *n)
         drop(n, CONTAINER_OF(n->silences.next, struct silence, link));
 }
 
-static int set(struct notify *n, const struct notify_silence *x, struct err *e)
+/* Adds, replaces or, if until_us is 0, removes a silence in memory. The service name must be valid and normalised. */
+static int apply(struct notify *n, const struct notify_silence *silence, struct err *e)
 {
-    struct silence *s = find(n, x->service);
+    struct silence *s = find(n, silence->service);
     n->evaluated = 0;
-    if (x->until_us == 0) {
+    if (silence->until_us == 0) {
         if (s != NULL)
             drop(n, s);
         return 0;
@@ -54,25 +57,27 @@ static int set(struct notify *n, const struct notify_silence *x, struct err *e)
         s = calloc(1, sizeof(*s));
         if (s == NULL)
             return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-        strcpy(s->service, x->service);
-        s->is_pattern = strchr(x->service, '*') != NULL;
+        strcpy(s->service, silence->service);
+        s->is_pattern = strchr(silence->service, '*') != NULL;
         list_push(&n->silences, &s->link);
         n->n_silences++;
     }
-    s->until_us = x->until_us;
-    strcpy(s->note, x->note);
+    s->until_us = silence->until_us;
+    strcpy(s->note, silence->note);
     return 0;
 }
 
-static void save(struct notify *n, const struct notify_silence *x)
+/* Writes a silence to the store, or deletes it there if until_us is 0. */
+static void save(struct notify *n, const struct notify_silence *silence)
 {
-    char key[sizeof(SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX];
-    snprintf(key, sizeof(key), SILENCE_KEY "%s", x->service);
-    int len = x->until_us != 0 ? snprintf(value, sizeof(value), "%" PRIu64 " %s", x->until_us, x->note) : 0;
-    n->callbacks.save(n->callbacks.arg, key, value, (size_t)len);
+    char key[sizeof(SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
+    snprintf(key, sizeof(key), SILENCE_KEY "%s", silence->service);
+    if (silence->until_us != 0)
+        snprintf(value, sizeof(value), "%" PRIu64 " %s", silence->until_us, silence->note);
+    n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
 }
 
-static int check(const char *service, struct err *e)
+static int check_pattern(const char *service, struct err *e)
 {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_*";
     if (strchr(service, '*') == NULL)
@@ -85,31 +90,38 @@ static int check(const char *service, struct err *e)
 
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
 {
-    char folded[SERVICE_NAME_MAX + 1];
-    int rc = check(s->service, e);
-    if (rc == 0 && strlen(s->note) > SILENCE_NOTE_MAX)
-        rc = err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
+    int rc = check_pattern(s->service, e);
     if (rc != 0)
         return rc;
-    const struct notify_silence x = {.service = label_fold(s->service, folded),
-                                     .until_us = s->until_us > t->wall_us ? s->until_us : 0,
-                                     .note = s->note};
-    rc = set(n, &x, e);
-    if (rc == 0)
-        save(n, &x);
-    return rc;
+    if (strlen(s->note) > SILENCE_NOTE_MAX)
+        return err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
+    char folded[SERVICE_NAME_MAX + 1];
+    struct notify_silence silence = {.service = label_fold(s->service, folded), .note = s->note};
+    if (s->until_us > t->wall_us) /* A time in the past ends the silence. */
+        silence.until_us = s->until_us;
+    rc = apply(n, &silence, e);
+    if (rc != 0)
+        return rc;
+    save(n, &silence);
+    return 0;
 }
 
 void silence_restore(struct notify *n, const char *service, const char *value, size_t len)
 {
-    char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1], *end;
-    if (check(service, NULL) != 0 || len >= sizeof(text))
+    char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
+    if (check_pattern(service, NULL) != 0 || len >= sizeof(text))
         return;
     memcpy(text, value, len);
-    struct notify_silence x = {.service = label_fold(service, folded), .until_us = strtoull(text, &end, 10)};
-    x.note = *end == ' ' ? end + 1 : end;
-    if (strchr("0123456789", text[0]) != NULL && strlen(x.note) <= SILENCE_NOTE_MAX)
-        (void)!set(n, &x, NULL); /* on failure, the service's alerts are merely not silenced */
+    if (text[0] != '\0' && !ascii_is_digit(text[0]))
+        return;
+    char *note;
+    uint64_t until_us = strtoull(text, &note, 10); /* An empty value yields 0, which removes the silence. */
+    if (*note == ' ')
+        note++;
+    if (strlen(note) > SILENCE_NOTE_MAX)
+        return;
+    const struct notify_silence silence = {.service = label_fold(service, folded), .until_us = until_us, .note = note};
+    (void)!apply(n, &silence, NULL); /* on failure, the service's alerts are merely not silenced */
 }
 
 void silences_tick(struct notify *n, const struct loop_time *t)
@@ -124,24 +136,32 @@ void silences_tick(struct notify *n, const struct loop_time *t)
     }
 }
 
-bool silence_covers(const struct notify *n, const struct alert *p)
+static bool matches_service(const struct silence *s, const char *folded_service)
+{
+    if (s->is_pattern)
+        return fnmatch(s->service, folded_service, 0) == 0;
+    return strcmp(s->service, folded_service) == 0;
+}
+
+/* An alert about the server has an empty service name, which the pattern "*" matches. */
+bool silence_covers(const struct notify *n, const struct alert *alert)
 {
     char service[SERVICE_NAME_MAX + 1];
-    snprintf(service, sizeof(service), "%.*s", (int)strcspn(p->key, "/"), p->key);
+    snprintf(service, sizeof(service), "%.*s", (int)strcspn(alert->key, "/"), alert->key);
     LIST_FOR_EACH (const struct silence, s, &n->silences, link)
-        if (s->is_pattern ? fnmatch(s->service, service, 0) == 0 : strcmp(s->service, service) == 0)
+        if (matches_service(s, service))
             return true;
     return false;
 }
 
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out)
 {
-    struct list *at = n->silences.next;
-    while (at != &n->silences && index-- > 0)
-        at = at->next;
-    if (at == &n->silences)
-        return false;
-    const struct silence *s = CONTAINER_OF(at, struct silence, link);
-    *out = (struct notify_silence){.service = s->service, .until_us = s->until_us, .note = s->note};
-    return true;
+    LIST_FOR_EACH (const struct silence, s, &n->silences, link) {
+        if (index == 0) {
+            *out = (struct notify_silence){.service = s->service, .until_us = s->until_us, .note = s->note};
+            return true;
+        }
+        index--;
+    }
+    return false;
 }

@@ -9,13 +9,14 @@
  * regardless of their number. Each event loop iteration writes one value. An alert that changes during a save moves to
  * the end of the list, so none is missed; if it appears twice, the later line wins.
  *
- * After loading, alert_tracker_verify checks which alerts are still active. Unparsable lines, such as those of another
- * version, are skipped, which may duplicate a notification. */
+ * After loading, alert_tracker_verify checks which alerts are still active. Unparsable lines are skipped, which may
+ * duplicate a notification. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "notify/alert_line.h"
 #include "notify/private.h"
 
@@ -30,14 +31,37 @@ static void save_value(struct notify *n, const struct notify_receiver *from, uin
     n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
-static void write_line(const struct alert *p, int flags, struct buf *out)
+/* Appends the alert's line, unless the notifier has nothing to do with the alert. */
+static void write_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
+                       struct buf *out)
 {
-    struct alert_event x = p->newest->event;
-    x.severity = p->severity;
-    x.since_us = p->began_us;
-    x.reason = flags != FLAG_NOTIFIED ? x.reason : "";
+    if (!notify_is_responsible(n, alert))
+        return;
+    int flags = 0;
+    if ((alert->notified & from->bit) != 0)
+        flags |= FLAG_NOTIFIED;
+    if ((alert->due & from->bit) != 0)
+        flags |= FLAG_DUE;
+    if (flags == 0 && (notify_unreported(n, alert) & from->bit) == 0)
+        return;
+    struct alert_event event = alert->newest->event;
+    event.severity = alert->severity;
+    event.since_us = alert->began_us;
+    if (flags == FLAG_NOTIFIED) /* The reason has been delivered, so save the space. */
+        event.reason = "";
     buf_printf(out, "%d ", flags);
-    alert_line_write(&x, out);
+    alert_line_write(&event, out);
+}
+
+/* Saves `value` as the next value of the notifier's state, unless the store already has it. */
+static void save_next_value(struct notify *n, struct notify_receiver *from, struct buf *value)
+{
+    struct notifier_values *v = &from->values;
+    uint64_t hash = hash_bytes(value->data, value->len, n->alerts->hash_key);
+    if (!value->failed && hash != v->hashes[v->next])
+        save_value(n, from, v->next, buf_cstr(value), value->len);
+    v->hashes[v->next] = hash;
+    v->next++;
 }
 
 /* Writes the next store value of the notifier's state. After the last one, deletes values that are no longer used. */
@@ -46,45 +70,54 @@ static void write_value(struct notify *n, struct notify_receiver *from)
     struct notifier_values *v = &from->values;
     struct buf value;
     buf_init(&value, 0);
-    struct alert *p = alerts_since(n->alerts, v->after);
-    for (; p != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX; p = alerts_next(n->alerts, p)) {
-        int flags = (p->notified & from->bit ? FLAG_NOTIFIED : 0) | (p->due & from->bit ? FLAG_DUE : 0);
-        v->after = p->change;
-        if (notify_is_responsible(n, p) && (flags != 0 || (notify_unreported(n, p) & from->bit) != 0))
-            write_line(p, flags, &value);
+    struct alert *alert = alerts_since(n->alerts, v->after);
+    while (alert != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX) {
+        write_line(n, from, alert, &value);
+        v->after = alert->change;
+        alert = alerts_next(n->alerts, alert);
     }
-    uint64_t hash = value.len > 0 ? hash_bytes(value.data, value.len, n->alerts->hash_key) : 0;
-    if (value.len > 0 && !value.failed && hash != v->hashes[v->next])
-        save_value(n, from, v->next, buf_cstr(&value), value.len);
-    v->hashes[v->next] = hash;
-    v->next += value.len > 0;
+    if (value.len > 0)
+        save_next_value(n, from, &value);
+    else
+        v->hashes[v->next] = 0;
     buf_fini(&value);
-    v->is_writing = p != NULL && v->next < VALUES_MAX;
-    for (uint32_t i = v->next; !v->is_writing && i < v->n; i++)
+
+    v->is_writing = alert != NULL && v->next < VALUES_MAX;
+    if (v->is_writing) {
+        v->n_stored = MAX(v->n_stored, v->next);
+        return;
+    }
+    for (uint32_t i = v->next; i < v->n_stored; i++)
         save_value(n, from, i, NULL, 0);
-    v->n = v->is_writing && v->n > v->next ? v->n : v->next;
+    v->n_stored = v->next;
 }
 
 uint64_t notify_save_ms(const struct notify_receiver *from)
 {
-    return from->values.is_writing ? 0 : from->values.is_dirty ? from->values.next_ms : NEVER_MS;
+    if (from->values.is_writing)
+        return 0;
+    if (from->values.is_dirty)
+        return from->values.next_ms;
+    return NEVER_MS;
 }
 
 bool notify_save(struct notify *n, const struct loop_time *t)
 {
-    size_t i = 0;
-    while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || notify_save_ms(&n->notifiers[i]) > t->mono_ms))
-        i++;
-    if (i == CONFIG_NOTIFY_MAX)
-        return false;
-    struct notifier_values *v = &n->notifiers[i].values;
-    if (!v->is_writing) {
-        v->is_dirty = false;
-        v->next_ms = t->mono_ms + WRITE_MS;
-        v->after = v->next = 0;
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        struct notify_receiver *from = &n->notifiers[i];
+        if (from->config == NULL || notify_save_ms(from) > t->mono_ms)
+            continue;
+        struct notifier_values *v = &from->values;
+        if (!v->is_writing) { /* Begin a new save. */
+            v->is_dirty = false;
+            v->next_ms = t->mono_ms + WRITE_MS;
+            v->after = 0;
+            v->next = 0;
+        }
+        write_value(n, from);
+        return true;
     }
-    write_value(n, &n->notifiers[i]);
-    return true;
+    return false;
 }
 
 void notify_flush(struct notify *n, const struct loop_time *t)
@@ -99,51 +132,66 @@ void notify_flush(struct notify *n, const struct loop_time *t)
 
 void notify_delete_state(struct notify *n, struct notify_receiver *from)
 {
-    for (uint32_t i = 0; i < from->values.n; i++)
+    for (uint32_t i = 0; i < from->values.n_stored; i++)
         save_value(n, from, i, NULL, 0);
-    from->values = (struct notifier_values){.n = 0};
+    from->values = (struct notifier_values){.n_stored = 0};
 }
 
 /* ── loading ── */
 
 static void restore_line(struct notify *n, struct notify_receiver *to, char *line)
 {
-    int flags, at = 0;
-    struct alert_event x;
-    if (sscanf(line, "%d %n", &flags, &at) != 1 || !alert_line_parse(line + at, &x))
+    int flags;
+    int flags_len = 0;
+    if (sscanf(line, "%d %n", &flags, &flags_len) != 1)
         return;
-    enum alert_severity severity = x.severity;
-    uint64_t began_us = x.since_us;
-    if (alert_kind_is_failure(x.kind))
-        x.since_us = 0;
+    struct alert_event event;
+    if (!alert_line_parse(line + flags_len, &event))
+        return;
+    /* write_line has put the severity and the start time of the alert into the event. */
+    enum alert_severity severity = event.severity;
+    uint64_t began_us = event.since_us;
+    if (alert_kind_is_failure(event.kind))
+        event.since_us = 0;
     else
-        x.severity = SEVERITY_INFO;
-    struct alert *p = alert_tracker_restore(n->tracker, &x, began_us, severity);
-    if (p == NULL)
+        event.severity = SEVERITY_INFO;
+    struct alert *alert = alert_tracker_restore(n->tracker, &event, began_us, severity);
+    if (alert == NULL)
         return;
-    p->notified = flags & FLAG_NOTIFIED ? p->notified | to->bit : p->notified & ~to->bit;
-    p->due = flags & FLAG_DUE ? p->due | to->bit : p->due & ~to->bit;
-    to->has_due = to->has_due || (flags & FLAG_DUE) != 0;
+    bool is_due = (flags & FLAG_DUE) != 0;
+    notify_set_bit(&alert->notified, to, (flags & FLAG_NOTIFIED) != 0);
+    notify_set_bit(&alert->due, to, is_due);
+    if (is_due)
+        to->has_due = true;
 }
 
 static void restore_value(struct notify *n, struct notify_receiver *to, unsigned index, const char *value, size_t len)
 {
+    const char *at = value;
     char line[ALERT_LINE_MAX];
-    to->values.n = index + 1 > to->values.n ? index + 1 : to->values.n;
-    for (const char *at = value, *end = value + len; (at = alert_line_next(at, end, line)) != NULL;)
+    to->values.n_stored = MAX(to->values.n_stored, index + 1);
+    while (alert_line_next(&at, value + len, line))
         restore_line(n, to, line);
+}
+
+/* Returns false if `key` is not that of a notifier's value. */
+static bool parse_key(const char *key, char name[CONFIG_NOTIFY_NAME_MAX + 1], unsigned *index)
+{
+    int end = 0;
+    if (sscanf(key, "notify/%63[^/]/%u%n", name, index, &end) != 2)
+        return false;
+    return key[end] == '\0' && *index < VALUES_MAX;
 }
 
 void notify_load(struct notify *n, const char *key, const void *value, size_t len)
 {
-    char name[CONFIG_NOTIFY_NAME_MAX + 1];
-    unsigned index;
-    int end = 0;
     if (strncmp(key, SILENCE_KEY, strlen(SILENCE_KEY)) == 0) {
         silence_restore(n, key + strlen(SILENCE_KEY), value, len);
         return;
     }
-    if (sscanf(key, "notify/%63[^/]/%u%n", name, &index, &end) != 2 || key[end] != '\0' || index >= VALUES_MAX)
+    char name[CONFIG_NOTIFY_NAME_MAX + 1];
+    unsigned index;
+    if (!parse_key(key, name, &index))
         return;
     struct notify_receiver *to = notify_find(n, name);
     if (to != NULL && !n->is_leader)

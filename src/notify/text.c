@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/text/utf8.h"
 
 #define LINE_MAX_BYTES 900 /* leaves room for the header within syslog's 1024 bytes (RFC 3164) */
@@ -49,7 +50,8 @@ static void add(struct line *l, const char *fmt, ...)
     va_start(args, fmt);
     int n = vsnprintf(l->text + l->len, sizeof(l->text) - l->len, fmt, args);
     va_end(args);
-    l->len += (size_t)n < sizeof(l->text) - l->len ? (size_t)n : sizeof(l->text) - l->len - 1;
+    size_t room = sizeof(l->text) - l->len - 1;
+    l->len += MIN((size_t)n, room);
 }
 
 static const struct alert_event *first_of(const struct notify_message *m, enum alert_kind kind)
@@ -60,13 +62,17 @@ static const struct alert_event *first_of(const struct notify_message *m, enum a
     return NULL;
 }
 
-/* Returns true if `n` is the message's latest event for its service, and so has the current instance counts. */
-static bool is_newest(const struct notify_message *m, const struct alert_event *n)
+/* Returns true if `event` is the message's latest event for its service, and so has the current instance counts. Among
+ * events with the same number, the last one in the message counts as the latest. */
+static bool is_newest(const struct notify_message *m, const struct alert_event *event)
 {
     for (size_t i = 0; i < m->n_events; i++) {
         const struct alert_event *other = &m->events[i];
-        if (other->service != NULL && strcmp(other->service, n->service) == 0 &&
-            (other->number > n->number || (other->number == n->number && other > n)))
+        if (other->service == NULL || strcmp(other->service, event->service) != 0)
+            continue;
+        if (other->number > event->number)
+            return false;
+        if (other->number == event->number && other > event)
             return false;
     }
     return true;
@@ -85,21 +91,30 @@ static uint32_t n_registered(const struct notify_message *m)
  * instances critical" would be misleading. */
 static bool is_redundant(const struct notify_message *m, enum alert_kind kind)
 {
-    return m->n_services == 1 && kind == ALERT_CRITICAL && m->n_by_kind[ALERT_SERVICE_DOWN] > 0 && n_registered(m) > 1;
+    bool is_only_service_down = m->n_services == 1 && m->n_by_kind[ALERT_SERVICE_DOWN] > 0;
+    return kind == ALERT_CRITICAL && is_only_service_down && n_registered(m) > 1;
 }
 
+/* Appends the summary of all events of one kind. */
 static void add_phrase(struct line *l, const struct notify_message *m, const struct phrase *p)
 {
     const struct alert_event *first = first_of(m, p->kind);
     uint32_t n = m->n_by_kind[p->kind];
-    if (n == 1 && first != NULL && first->subject != NULL)
+    if (n == 1 && first != NULL && first->subject != NULL) {
         add(l, "%s %s", first->subject, p->one);
-    else if (m->n_services == 1 && p->kind == ALERT_SERVICE_DOWN && n_registered(m) > 1)
-        add(l, "down, none of %" PRIu32 " instances left", n_registered(m));
-    else if (m->n_services == 1 && (p->kind == ALERT_SERVICE_DOWN || p->kind == ALERT_SERVICE_UP))
+        return;
+    }
+    if (m->n_services != 1) {
+        add(l, "%" PRIu32 " %s", n, p->many);
+        return;
+    }
+    uint32_t n_instances = n_registered(m);
+    if (p->kind == ALERT_SERVICE_DOWN && n_instances > 1)
+        add(l, "down, none of %" PRIu32 " instances left", n_instances);
+    else if (p->kind == ALERT_SERVICE_DOWN || p->kind == ALERT_SERVICE_UP)
         add(l, "%s", p->one);
-    else if (p->kind == ALERT_CRITICAL && m->n_services == 1 && n <= n_registered(m))
-        add(l, "%" PRIu32 " of %" PRIu32 " %s", n, n_registered(m), p->many);
+    else if (p->kind == ALERT_CRITICAL && n <= n_instances)
+        add(l, "%" PRIu32 " of %" PRIu32 " %s", n, n_instances, p->many);
     else
         add(l, "%" PRIu32 " %s", n, p->many);
 }
@@ -108,29 +123,47 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
 static bool is_first(const struct notify_message *m, size_t at)
 {
     const char *service = m->events[at].service;
-    for (size_t i = 0; service != NULL && i < at; i++)
+    if (service == NULL)
+        return false;
+    for (size_t i = 0; i < at; i++)
         if (m->events[i].service != NULL && strcmp(m->events[i].service, service) == 0)
             return false;
-    return service != NULL;
+    return true;
 }
 
 /* Appends the summary's prefix, such as "web: ", "db, mail +10: " or "registry: ". */
 static void add_services(struct line *l, const struct notify_message *m)
 {
-    uint32_t n = 0;
+    uint32_t n_named = 0;
     for (size_t i = 0; i < m->n_events; i++) {
-        const char *service = m->events[i].service;
-        if (!is_first(m, i) || (m->n_services > 1 && l->len + strlen(service) > NAMES_MAX))
+        if (!is_first(m, i))
             continue;
-        add(l, "%s%s", n > 0 ? ", " : "", service);
-        n++;
+        const char *service = m->events[i].service;
+        if (m->n_services > 1 && l->len + strlen(service) > NAMES_MAX)
+            continue;
+        add(l, "%s%s", n_named > 0 ? ", " : "", service);
+        n_named++;
     }
-    if (n == 0 && m->n_services > 0)
+    if (n_named == 0 && m->n_services == 0)
+        add(l, "registry: ");
+    else if (n_named == 0)
         add(l, "%" PRIu32 " services: ", m->n_services);
-    else if (n < m->n_services)
-        add(l, " +%" PRIu32 ": ", m->n_services - n);
+    else if (n_named < m->n_services)
+        add(l, " +%" PRIu32 ": ", m->n_services - n_named);
     else
-        add(l, "%s: ", n > 0 ? "" : "registry");
+        add(l, ": ");
+}
+
+static void add_phrases(struct line *l, const struct notify_message *m)
+{
+    const char *before = m->is_repeat ? "still " : "";
+    for (size_t i = 0; i < N_PHRASES; i++) {
+        if (m->n_by_kind[phrases[i].kind] == 0 || is_redundant(m, phrases[i].kind))
+            continue;
+        add(l, "%s", before);
+        add_phrase(l, m, &phrases[i]);
+        before = ", ";
+    }
 }
 
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX])
@@ -139,41 +172,51 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
     if (m->is_test) {
         add(&l, "test message for %s", m->notifier);
     } else {
-        const char *before = m->is_repeat ? "still " : "";
         add_services(&l, m);
-        for (size_t i = 0; i < N_PHRASES; i++) {
-            if (m->n_by_kind[phrases[i].kind] > 0 && !is_redundant(m, phrases[i].kind)) {
-                add(&l, "%s", before);
-                add_phrase(&l, m, &phrases[i]);
-                before = ", ";
-            }
-        }
+        add_phrases(&l, m);
     }
     for (char *c = l.text; *c != '\0'; c++)
         if (*c < ' ' || *c > '~')
             *c = '?';
-    bool is_truncated = l.len >= NOTIFY_SUMMARY_MAX;
-    (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s%s", is_truncated ? NOTIFY_SUMMARY_MAX - 4 : (int)l.len, l.text,
-                   is_truncated ? "..." : "");
+    if (l.len < NOTIFY_SUMMARY_MAX)
+        memcpy(out, l.text, l.len + 1);
+    else
+        (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s...", (int)(NOTIFY_SUMMARY_MAX - sizeof("...")), l.text);
     return out;
 }
 
 /* ── message body ── */
 
+/* Returns true if the valid UTF-8 character of `len` bytes could break a line or control a terminal. */
+static bool is_control(const uint8_t *c, size_t len)
+{
+    if (len == 1) /* C0 controls and DEL */
+        return c[0] < ' ' || c[0] == 0x7f;
+    if (len == 2) /* C1 controls, U+0080 to U+009F */
+        return c[0] == 0xc2 && c[1] < 0xa0;
+    if (len == 3 && c[0] == 0xe2 && c[1] == 0x80) /* line separators and bidirectional controls, U+2028 to U+202E */
+        return c[2] >= 0xa8 && c[2] <= 0xae;
+    return false;
+}
+
 /* Appends untrusted text as one line of valid UTF-8, replacing control characters. */
 static void put_sanitized(struct buf *out, const char *text)
 {
-    size_t len = strlen(text), n;
-    for (const uint8_t *at = (const uint8_t *)text; len > 0; at += n, len -= n) {
-        n = utf8_char_len(at, len);
-        bool is_control = n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
-                          /* line separators, bidi controls */
-                          (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae);
-        n = n == 0 ? 1 : n;
-        if (is_control)
-            buf_putc(out, *at == '\n' || *at == '\t' ? ' ' : '?');
-        else
-            buf_append(out, at, n);
+    const uint8_t *at = (const uint8_t *)text;
+    const uint8_t *end = at + strlen(text);
+    while (at < end) {
+        size_t len = utf8_char_len(at, (size_t)(end - at));
+        if (len == 0) { /* an invalid byte */
+            buf_putc(out, '?');
+            len = 1;
+        } else if (*at == '\n' || *at == '\t') {
+            buf_putc(out, ' ');
+        } else if (is_control(at, len)) {
+            buf_putc(out, '?');
+        } else {
+            buf_append(out, at, len);
+        }
+        at += len;
     }
 }
 
@@ -186,48 +229,62 @@ static const struct phrase *phrase_of(enum alert_kind kind)
 }
 
 /* Appends the event's subject, such as "web: web-1 at 10.0.0.5:8080". */
-static void put_subject(struct buf *out, const struct alert_event *n)
+static void put_subject(struct buf *out, const struct alert_event *event)
 {
-    put_sanitized(out, n->service != NULL ? n->service : "registry");
-    if (n->subject != NULL) {
+    put_sanitized(out, event->service != NULL ? event->service : "registry");
+    if (event->subject != NULL) {
         buf_puts(out, ": ");
-        put_sanitized(out, n->subject);
+        put_sanitized(out, event->subject);
     }
-    if (n->spec != NULL) {
-        char address[ADDRESS_TEXT_MAX];
-        bool is_v6 = !n->spec->has_v4 && n->spec->has_v6;
-        buf_printf(out, is_v6 ? " at [%s]:%u" : " at %s:%u", spec_address(n->spec, address), n->spec->port);
+    const struct instance_spec *spec = event->spec;
+    if (spec == NULL)
+        return;
+    char address[ADDRESS_TEXT_MAX];
+    spec_address(spec, address);
+    if (spec->has_v6 && !spec->has_v4)
+        buf_printf(out, " at [%s]:%u", address, spec->port);
+    else
+        buf_printf(out, " at %s:%u", address, spec->port);
+}
+
+static void put_reason(struct buf *out, const struct alert_event *event)
+{
+    if (event->reason[0] != '\0') {
+        buf_puts(out, ": ");
+        put_sanitized(out, event->reason);
     }
 }
 
-static void put_event(struct buf *out, const struct alert_event *n, uint64_t now_us)
+static void put_event(struct buf *out, const struct alert_event *event, uint64_t now_us)
 {
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
-    uint64_t age_ms = now_us > n->wall_us ? (now_us - n->wall_us) / US_PER_MS : 0, duration_ms;
-    buf_printf(out, "%s  ", clock_format(n->wall_us, CLOCK_SHORT, time));
-    put_subject(out, n);
-    buf_printf(out, " %s", phrase_of(n->kind)->sentence);
-    if (alert_event_duration(n, &duration_ms))
+    buf_printf(out, "%s  ", clock_format(event->wall_us, CLOCK_SHORT, time));
+    put_subject(out, event);
+    buf_printf(out, " %s", phrase_of(event->kind)->sentence);
+    uint64_t age_ms = 0;
+    if (now_us > event->wall_us)
+        age_ms = (now_us - event->wall_us) / US_PER_MS;
+    uint64_t duration_ms;
+    if (alert_event_duration(event, &duration_ms))
         buf_printf(out, ", after %s", duration_format_approx(duration_ms, text));
-    else if (alert_kind_is_failure(n->kind) && age_ms >= AGE_MS)
+    else if (alert_kind_is_failure(event->kind) && age_ms >= AGE_MS)
         buf_printf(out, ", %s ago", duration_format_approx(age_ms, text));
-    if (n->reason[0] != '\0') {
-        buf_puts(out, ": ");
-        put_sanitized(out, n->reason);
-    }
+    put_reason(out, event);
     buf_putc(out, '\n');
 }
 
+/* Appends how many instances are served, for at most `max` services that still have any. */
 static void put_services(struct buf *out, const struct notify_message *m, size_t max)
 {
     size_t n_lines = 0;
     for (size_t i = 0; i < m->n_events && n_lines < max; i++) {
-        const struct alert_event *n = &m->events[i];
-        if (n->service == NULL || n->n_registered == 0 || !is_newest(m, n))
+        const struct alert_event *event = &m->events[i];
+        if (event->service == NULL || event->n_registered == 0 || !is_newest(m, event))
             continue;
-        buf_printf(out, "%s%" PRIu32 " of %" PRIu32 " instances of ", n_lines == 0 ? "\n" : "", n->n_served,
-                   n->n_registered);
-        put_sanitized(out, n->service);
+        if (n_lines == 0)
+            buf_putc(out, '\n');
+        buf_printf(out, "%" PRIu32 " of %" PRIu32 " instances of ", event->n_served, event->n_registered);
+        put_sanitized(out, event->service);
         buf_puts(out, " are served.\n");
         n_lines++;
     }
@@ -236,9 +293,9 @@ static void put_services(struct buf *out, const struct notify_message *m, size_t
 /* Suggests commands with which the operator can investigate or silence the alert. */
 static void put_advice(struct buf *out, const struct notify_message *m)
 {
-    const char *service = m->n_events > 0 ? m->events[0].service : NULL; /* the first event is the most severe */
     if (m->severity == SEVERITY_INFO || m->n_events == 0)
         return;
+    const char *service = m->events[0].service; /* the first event is the most severe */
     buf_puts(out, "\nDetails: rollcall ");
     if (service == NULL) {
         buf_puts(out, "status\n");
@@ -254,7 +311,7 @@ static void put_advice(struct buf *out, const struct notify_message *m)
 void notify_text(const struct notify_message *m, size_t max, struct buf *out)
 {
     uint64_t n_all = 0;
-    size_t n_listed = m->n_events < max ? m->n_events : max;
+    size_t n_listed = MIN(m->n_events, max);
     char summary[NOTIFY_SUMMARY_MAX], time[CLOCK_TEXT_MAX];
     buf_printf(out, "%s\n\n", notify_summary(m, summary));
     if (m->is_test)
@@ -281,8 +338,7 @@ void notify_line(const struct notify_message *m, struct buf *out)
         buf_puts(out, "; ");
         put_subject(out, &m->events[i]);
         buf_printf(out, " %s", phrase_of(m->events[i].kind)->sentence);
-        buf_puts(out, m->events[i].reason[0] != '\0' ? ": " : "");
-        put_sanitized(out, m->events[i].reason);
+        put_reason(out, &m->events[i]);
         if (out->len > LINE_MAX_BYTES) {
             out->len = before;
             buf_puts(out, "; ...");
