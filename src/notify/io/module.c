@@ -20,7 +20,7 @@
 #define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
 #define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
 
-_Static_assert(NOTIFY_VALUE_MAX <= KV_VALUE_MAX, "a store takes what is to be kept");
+_Static_assert(NOTIFY_VALUE_MAX <= KV_VALUE_MAX, "every saved value must fit in the store");
 
 /* An upgrade replaces the store, so the pointer must not be kept. */
 static struct store *current_store(const struct alerting *n)
@@ -59,9 +59,10 @@ static void on_sent(void *arg, const struct notifier_result *r)
     const struct notify_outcome o = {.code = r->code, .reason = r->reason, .retry_after_s = r->retry_after_s};
     bool should_log = notify_sent(n->notify, r->notifier, r->message, &o, n->deps.time);
     if (r->code == 0) {
-        log_event(r->remedy[0] != '\0' ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier,
-                  "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->reason,
-                  "duration_ms", LOG_NUM(r->duration_ms), NULL);
+        bool is_partial = r->remedy[0] != '\0'; /* The mail server rejected some of the recipients. */
+        log_event(is_partial ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier, "message",
+                  notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->reason, "duration_ms",
+                  LOG_NUM(r->duration_ms), NULL);
     } else if (should_log) {
         log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->reason, "impact",
                   "delivery will be retried until it succeeds", NULL);
@@ -81,17 +82,21 @@ static int by_key(const void *a, const void *b)
     return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
 }
 
+/* Loads the values in the order of their keys, which the history needs. Only a leader loads the delivery state. */
 static void apply_state(struct alerting *n, const struct kv *all, bool is_leader)
 {
-    size_t count = 0;
     const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
-    for (struct list *at = all->values.next; sorted != NULL && at != &all->values; at = at->next)
-        sorted[count++] = CONTAINER_OF(at, struct kv_entry, link);
+    if (sorted == NULL)
+        return;
+    size_t count = 0;
+    LIST_FOR_EACH (const struct kv_entry, entry, &all->values, link)
+        sorted[count++] = entry;
     qsort(sorted, count, sizeof(*sorted), by_key);
     for (size_t i = 0; i < count; i++) {
-        history_load(&n->history, sorted[i]->key, sorted[i]->data, sorted[i]->len);
-        if (is_leader || kv_any_node_may_write(sorted[i]->key))
-            notify_load(n->notify, sorted[i]->key, sorted[i]->data, sorted[i]->len);
+        const struct kv_entry *entry = sorted[i];
+        history_load(&n->history, entry->key, entry->data, entry->len);
+        if (is_leader || kv_any_node_may_write(entry->key))
+            notify_load(n->notify, entry->key, entry->data, entry->len);
     }
     free(sorted);
 }
@@ -105,13 +110,17 @@ static void restore_state(struct alerting *n, bool is_leader)
     if (rc == 0)
         rc = store->vtable->kv_load(store, gather, &all, &e);
     if (rc != 0) {
-        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_string(rc), "impact",
+        const char *reason = e.text;
+        if (reason[0] == '\0')
+            reason = err_string(rc);
+        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", reason, "impact",
                   "notifications that were already delivered may be sent again", NULL);
     }
     apply_state(n, &all, is_leader);
     kv_fini(&all);
 }
 
+/* Loads the saved state at the first call, and again whenever this node becomes the leader. */
 static void set_leader(struct alerting *n, bool is_leader)
 {
     if (n->has_begun && is_leader == n->is_leader)
@@ -205,10 +214,15 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     const struct notify_callbacks callbacks = {.arg = n, .send = on_send, .save = on_save, .minute = on_minute};
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
-    if (notifiers_new(&notifiers, &n->notifiers) != 0 ||
-        alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry, &n->tracker) != 0 ||
-        notify_new(&callbacks, n->tracker, deps->node_name, &n->notify) != 0)
-        return ERR_NOMEM;
+    int rc = notifiers_new(&notifiers, &n->notifiers);
+    if (rc != 0)
+        return rc;
+    rc = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry, &n->tracker);
+    if (rc != 0)
+        return rc;
+    rc = notify_new(&callbacks, n->tracker, deps->node_name, &n->notify);
+    if (rc != 0)
+        return rc;
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
     return 0;
 }
@@ -233,9 +247,12 @@ static void process_alerts(struct alerting *n)
     set_leader(n, n->deps.role->is_leader);
     run_self_checks(n);
     notify_tick(n->notify, n->deps.time);
-    n->history_ms = n->is_leader ? history_tick(&n->history, n->deps.time) : UINT64_MAX;
-    if (alert_history_next(n->tracker, n->seen) != NULL) {
-        n->seen = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1))->number;
+    n->history_ms = UINT64_MAX;
+    if (n->is_leader)
+        n->history_ms = history_tick(&n->history, n->deps.time);
+    const struct alert_event *newest = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1));
+    if (newest != NULL && newest->number > n->seen) {
+        n->seen = newest->number;
         n->deps.daemon.emit(n->deps.daemon.arg, MODULE_HISTORY_CHANGED);
     }
 }

@@ -83,21 +83,25 @@ static bool is_rejected(const struct program_result *end)
     return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;
 }
 
-static void on_end(void *arg, uint64_t number, const struct program_result *end)
+static void on_program_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct delivery *d = arg;
-    char text[NOTIFIER_REASON_MAX];
-    bool is_mail = is_sendmail(d->owner->config);
     buf_puts(&d->transcript, end->output);
-    if (end->status == 0)
+    if (end->status == 0) {
         delivery_end(d, 0, "", "%s", d->owner->program.argv[0]);
-    else
-        delivery_end(d, is_mail && is_rejected(end) ? ERR_BADARG : ERR_IO,
-                     is_mail && strstr(end->output, "Permission denied") != NULL
-                         ? "setuid and setgid programs do not work in the sandbox; "
-                           "remove the command option to use the local mail server"
-                         : "",
-                     "%s", program_describe(end, text, sizeof(text)));
+        return;
+    }
+    int code = ERR_IO;
+    const char *remedy = "";
+    if (is_sendmail(d->owner->config)) {
+        if (is_rejected(end))
+            code = ERR_BADARG;
+        if (strstr(end->output, "Permission denied") != NULL)
+            remedy = "setuid and setgid programs do not work in the sandbox; "
+                     "remove the command option to use the local mail server";
+    }
+    char text[NOTIFIER_REASON_MAX];
+    delivery_end(d, code, remedy, "%s", program_describe(end, text, sizeof(text)));
 }
 
 char **notifier_env(const struct notify_message *m)
@@ -116,33 +120,35 @@ char **notifier_env(const struct notify_message *m)
     e.text.failed |= text.failed;
     buf_fini(&text);
     if (m->n_events > 0) {
-        const struct alert_event *n = &m->events[0];
+        const struct alert_event *event = &m->events[0];
         uint64_t duration_ms;
-        exec_env_put(&e, "ROLLCALL_EVENT", "", alert_kind_name(n->kind));
-        exec_env_put(&e, "ROLLCALL_SERVICE", "", n->service != NULL ? n->service : "");
-        exec_env_put(&e, "ROLLCALL_ID", "", n->subject != NULL ? n->subject : "");
-        exec_env_put(&e, "ROLLCALL_REASON", "", n->reason);
-        if (alert_event_duration(n, &duration_ms))
+        exec_env_put(&e, "ROLLCALL_EVENT", "", alert_kind_name(event->kind));
+        exec_env_put(&e, "ROLLCALL_SERVICE", "", event->service != NULL ? event->service : "");
+        exec_env_put(&e, "ROLLCALL_ID", "", event->subject != NULL ? event->subject : "");
+        exec_env_put(&e, "ROLLCALL_REASON", "", event->reason);
+        if (alert_event_duration(event, &duration_ms))
             exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", duration_ms);
     }
     return exec_env_finish(&e);
 }
 
-static void run_program(struct delivery *d, const struct notify_message *m)
+/* Starts the notifier's program. Returns ERR_NOMEM, or 0 if the delivery has started or has ended with an error. */
+static int run_program(struct delivery *d, const struct notify_message *m)
 {
-    struct err e;
     char **env = notifier_env(m);
+    if (env == NULL)
+        return ERR_NOMEM;
     const struct program_job job = {.arg = d,
                                     .program = &d->owner->program,
                                     .env = env,
                                     .input = d->body.data,
                                     .input_len = d->body.len,
                                     .timeout_ms = PROGRAM_TIMEOUT_MS};
-    int rc =
-        env != NULL ? program_start(d->owner->programs, &job, &e) : err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    if (rc != 0)
+    struct err e;
+    if (program_start(d->owner->programs, &job, &e) != 0)
         delivery_end(d, ERR_IO, "", "%s", e.text);
     free(env);
+    return 0;
 }
 
 /* Prepares the exec or sendmail command. sendmail's -i keeps a line with a single dot from ending the input. */
@@ -160,13 +166,17 @@ static int make_program(struct notifier *n, struct err *e)
     }
     buf_putc(&command, '\0');
     s.command = (char *)command.data;
-    int rc = command.failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
-    if (rc == 0)
+    int rc;
+    if (command.failed)
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    else
         rc = program_init(&n->program, &s, e);
     buf_fini(&command);
-    if (rc == 0 && program_runner_new(n->loop, on_end, &n->programs) != 0)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    return rc;
+    if (rc != 0)
+        return rc;
+    if (program_runner_new(n->loop, on_program_end, &n->programs) != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
 }
 
 /* ── syslog ── */
@@ -184,20 +194,33 @@ static void put_syslog_header(const struct notify_message *m, struct buf *out)
     buf_printf(out, "<%d>%srollcalld[%d]: ", LOG_DAEMON | priorities[m->severity], when, (int)getpid());
 }
 
-static void send_syslog(struct delivery *d)
+/* Sends one datagram to a Unix socket without blocking. Returns 0 or an errno value. */
+static int send_datagram(const char *path, const struct buf *data)
 {
-    const char *path = d->owner->config->server != NULL ? d->owner->config->server : SYSLOG_SOCKET;
     struct sockaddr_un to = {.sun_family = AF_UNIX};
     (void)snprintf(to.sun_path, sizeof(to.sun_path), "%s", path);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    ssize_t n = fd < 0 ? -1 : sendto(fd, d->body.data, d->body.len, MSG_NOSIGNAL, (struct sockaddr *)&to, sizeof(to));
-    if (n < 0)
-        delivery_end(d, ERR_IO, errno == ENOENT ? "check that a syslog daemon is running on this host" : "", "%s: %s",
-                     path, strerror(errno));
-    else
+    if (fd < 0)
+        return errno;
+    int error = 0;
+    if (sendto(fd, data->data, data->len, MSG_NOSIGNAL, (struct sockaddr *)&to, sizeof(to)) < 0)
+        error = errno;
+    close(fd);
+    return error;
+}
+
+static void send_syslog(struct delivery *d)
+{
+    const char *path = d->owner->config->server;
+    if (path == NULL)
+        path = SYSLOG_SOCKET;
+    int error = send_datagram(path, &d->body);
+    if (error == 0)
         delivery_end(d, 0, "", "%s", path);
-    if (fd >= 0)
-        close(fd);
+    else if (error == ENOENT)
+        delivery_end(d, ERR_IO, "check that a syslog daemon is running on this host", "%s: %s", path, strerror(error));
+    else
+        delivery_end(d, ERR_IO, "", "%s: %s", path, strerror(error));
 }
 
 /* ── sending ── */
@@ -235,30 +258,37 @@ static void write_body(struct delivery *d, const struct notify_message *m)
     }
 }
 
+/* Formats the message and hands it to the transport, which later calls delivery_end. Returns 0 or ERR_NOMEM. */
+static int start_delivery(struct delivery *d, const struct notify_message *m)
+{
+    write_body(d, m);
+    if (d->body.failed)
+        return ERR_NOMEM;
+    if (d->owner->programs != NULL)
+        return run_program(d, m);
+    if (d->owner->config->type != CONFIG_NOTIFY_SYSLOG)
+        return transfer_start(d);
+    send_syslog(d);
+    return 0;
+}
+
 void notifier_send(struct notifier *n, const struct notify_message *m, notifier_done_fn *done, void *arg)
 {
-    struct delivery *d = &n->deliveries[m->is_test];
+    struct delivery *d = m->is_test ? &n->test : &n->regular;
     must(d->done == NULL);
     *d = (struct delivery){.owner = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
     (void)notify_message_id(m, d->id);
     buf_init(&d->body, 0);
     buf_init(&d->transcript, 0);
     ev_timer_init(&d->done_timer, on_done_timer, 0., 0.);
-    write_body(d, m);
-    int rc = d->body.failed ? ERR_NOMEM : 0;
-    if (rc == 0 && n->programs != NULL)
-        run_program(d, m);
-    else if (rc == 0 && n->config->type == CONFIG_NOTIFY_SYSLOG)
-        send_syslog(d);
-    else if (rc == 0)
-        rc = transfer_start(d);
+    int rc = start_delivery(d, m);
     if (rc != 0)
         delivery_end(d, ERR_IO, "", "%s", err_string(rc));
 }
 
 bool notifier_is_testing(const struct notifier *n)
 {
-    return n->deliveries[true].done != NULL;
+    return n->test.done != NULL;
 }
 
 /* ── lifecycle ── */
@@ -268,29 +298,46 @@ bool notifier_is_testing(const struct notifier *n)
 static void choose_from(struct notifier *n)
 {
     const struct config_notify *c = n->config;
-    const char *domain = c->n_to > 0 ? strrchr(c->to[0], '@') : NULL;
-    (void)snprintf(n->from, sizeof(n->from), "%s%s", c->from != NULL ? c->from : "rollcall",
-                   c->from == NULL && domain != NULL ? domain : "");
+    if (c->from != NULL) {
+        (void)snprintf(n->from, sizeof(n->from), "%s", c->from);
+        return;
+    }
+    const char *at_domain = NULL;
+    if (c->n_to > 0)
+        at_domain = strrchr(c->to[0], '@');
+    (void)snprintf(n->from, sizeof(n->from), "rollcall%s", at_domain != NULL ? at_domain : "");
 }
 
 bool notifier_needs_system_ca(const struct config_notify *c)
 {
-    return c->ca_file == NULL &&
-           (c->type == CONFIG_NOTIFY_MAIL ? c->command == NULL && c->has_tls
-                                          : c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", 6) == 0);
+    if (c->ca_file != NULL)
+        return false;
+    if (c->type == CONFIG_NOTIFY_MAIL)
+        return c->command == NULL && c->has_tls;
+    return c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", strlen("https:")) == 0;
 }
 
+/* Compares two strings, each of which may be NULL. */
 static bool is_equal(const char *a, const char *b)
 {
-    return a == b || (a != NULL && b != NULL && strcmp(a, b) == 0);
+    if (a == NULL || b == NULL)
+        return a == b;
+    return strcmp(a, b) == 0;
+}
+
+static bool has_same_recipients(const struct config_notify *a, const struct config_notify *b)
+{
+    if (a->n_to != b->n_to)
+        return false;
+    for (size_t i = 0; i < a->n_to; i++)
+        if (strcmp(a->to[i], b->to[i]) != 0)
+            return false;
+    return true;
 }
 
 bool notifier_is_same(const struct config_notify *a, const struct config_notify *b)
 {
-    size_t i = 0;
-    while (i < a->n_to && i < b->n_to && strcmp(a->to[i], b->to[i]) == 0)
-        i++;
-    return i == a->n_to && i == b->n_to && a->type == b->type && a->format == b->format && a->has_tls == b->has_tls &&
+    return has_same_recipients(a, b) && a->type == b->type && a->format == b->format && a->has_tls == b->has_tls &&
            is_equal(a->url, b->url) && is_equal(a->server, b->server) && is_equal(a->command, b->command) &&
            is_equal(a->from, b->from) && is_equal(a->user, b->user) && is_equal(a->password, b->password) &&
            is_equal(a->secret, b->secret) && is_equal(a->ca_file, b->ca_file);
@@ -327,17 +374,22 @@ int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls
     return 0;
 }
 
+/* Reports the result of a delivery that is in progress: its real result if that is known, and otherwise a failure. */
+static void cancel_delivery(struct delivery *d)
+{
+    if (d->done == NULL)
+        return;
+    if (!ev_is_active(&d->done_timer))
+        delivery_end(d, ERR_IO, "", "delivery canceled by a shutdown or configuration reload");
+    report_result(d);
+}
+
 void notifier_free(struct notifier *n)
 {
     if (n == NULL)
         return;
-    for (struct delivery *d = n->deliveries; d < n->deliveries + 2; d++) {
-        if (d->done == NULL)
-            continue;
-        if (!ev_is_active(&d->done_timer))
-            delivery_end(d, ERR_IO, "", "delivery canceled by a shutdown or configuration reload");
-        report_result(d);
-    }
+    cancel_delivery(&n->regular);
+    cancel_delivery(&n->test);
     program_runner_free(n->programs);
     program_fini(&n->program);
     tls_free(n->trust);

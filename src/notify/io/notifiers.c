@@ -18,6 +18,7 @@ struct notifiers {
     size_t n;
 };
 
+/* Returns the element of n->all that holds the named notifier, or NULL. */
 static struct notifier **find(const struct notifiers *n, const char *name)
 {
     for (size_t i = 0; i < n->n; i++)
@@ -55,44 +56,52 @@ static void free_all(struct notifier **all, size_t n)
 
 static int create_notifier(struct notifiers *n, const struct config_notify *c, struct notifier **out, struct err *e)
 {
-    int rc =
-        n->system == NULL && notifier_needs_system_ca(c) ? tls_new(&(struct tls_files){.ca = NULL}, &n->system, e) : 0;
-    return rc == 0 ? notifier_new(n->deps.loop, c, n->system, out, e) : rc;
+    if (n->system == NULL && notifier_needs_system_ca(c)) {
+        int rc = tls_new(&(struct tls_files){.ca = NULL}, &n->system, e);
+        if (rc != 0)
+            return rc;
+    }
+    return notifier_new(n->deps.loop, c, n->system, out, e);
 }
 
+/* Creates the new and changed notifiers first, so that a failure leaves the old ones as they were. */
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e)
 {
-    struct notifier **next = calloc(notify_config_count(c) + 1, sizeof(struct notifier *)), **old;
-    int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
-        old = find(n, notify_config(c)[i].name);
-        if (old == NULL || !notifier_is_same(&notify_config(c)[i], notifier_config(*old)))
-            rc = create_notifier(n, &notify_config(c)[i], &next[i], e);
-    }
-    if (rc != 0) {
-        free_all(next, next != NULL ? notify_config_count(c) : 0);
-        return rc;
-    }
-    for (size_t i = 0; i < notify_config_count(c); i++) {
-        if (next[i] == NULL) {
-            old = find(n, notify_config(c)[i].name);
-            next[i] = *old;
-            *old = NULL;
-            notifier_reconfigure(next[i], &notify_config(c)[i]);
+    const struct config_notify *sections = notify_config(c);
+    size_t count = notify_config_count(c);
+    struct notifier **next = calloc(count + 1, sizeof(struct notifier *));
+    if (next == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    for (size_t i = 0; i < count; i++) {
+        struct notifier **old = find(n, sections[i].name);
+        if (old != NULL && notifier_is_same(&sections[i], notifier_config(*old)))
+            continue;
+        int rc = create_notifier(n, &sections[i], &next[i], e);
+        if (rc != 0) {
+            free_all(next, count);
+            return rc;
         }
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (next[i] != NULL)
+            continue;
+        struct notifier **unchanged = find(n, sections[i].name);
+        next[i] = *unchanged;
+        *unchanged = NULL;
+        notifier_reconfigure(next[i], &sections[i]);
     }
     free_all(n->all, n->n);
     n->all = next;
-    n->n = notify_config_count(c);
+    n->n = count;
     return 0;
 }
 
-int notifiers_new(const struct notifiers_deps *p, struct notifiers **out)
+int notifiers_new(const struct notifiers_deps *deps, struct notifiers **out)
 {
     struct notifiers *n = calloc(1, sizeof(*n));
     if (n == NULL)
         return ERR_NOMEM;
-    n->deps = *p;
+    n->deps = *deps;
     *out = n;
     return 0;
 }

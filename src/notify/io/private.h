@@ -35,7 +35,7 @@ struct notifier {
     struct tls *system;              /* the system trust store; borrowed */
     struct program_runner *programs; /* NULL unless the notifier runs an exec or sendmail program */
     struct program program;
-    struct delivery deliveries[2]; /* [0] for regular messages, [1] for test messages */
+    struct delivery regular, test; /* A test message does not wait for a regular one. */
 };
 
 /* Records the result of a delivery. The event loop later reports it and frees the delivery's resources. */

@@ -14,7 +14,11 @@
 #define MAIL_TIMEOUT_S 120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
 #define REPLIES_MAX    65536 /* limit on the total size of the server's replies, in bytes */
 
-static void end(struct transfer *t, CURLcode code);
+/* The first digit of a reply code (RFC 5321 section 4.2.1). */
+#define REPLY_COMPLETED    '2'
+#define REPLY_INTERMEDIATE '3'
+
+static void end_transaction(struct transfer *t, CURLcode code);
 
 /* ── sending commands ── */
 
@@ -26,19 +30,26 @@ static void watch(struct transfer *t, int events)
     ev_io_start(loop, &t->smtp.io);
 }
 
+/* Sends as much of the pending output as the socket takes, and waits for the reply or for room to send more. */
 static void send_rest(struct transfer *t)
 {
     struct smtp *s = &t->smtp;
-    CURLcode code = s->out.failed ? CURLE_OUT_OF_MEMORY : CURLE_OK;
+    if (s->out.failed) {
+        end_transaction(t, CURLE_OUT_OF_MEMORY);
+        return;
+    }
+    CURLcode code = CURLE_OK;
     while (code == CURLE_OK && s->sent < s->out.len) {
         size_t n = 0;
         code = curl_easy_send(t->easy, s->out.data + s->sent, s->out.len - s->sent, &n);
         s->sent += n;
     }
-    if (code == CURLE_OK || code == CURLE_AGAIN)
-        watch(t, code == CURLE_OK ? EV_READ : EV_READ | EV_WRITE);
+    if (code == CURLE_OK)
+        watch(t, EV_READ);
+    else if (code == CURLE_AGAIN)
+        watch(t, EV_READ | EV_WRITE);
     else
-        end(t, code);
+        end_transaction(t, code);
 }
 
 static void send_command(struct transfer *t, const char *command, const char *address)
@@ -46,7 +57,10 @@ static void send_command(struct transfer *t, const char *command, const char *ad
     struct smtp *s = &t->smtp;
     buf_reset(&s->out);
     s->sent = 0;
-    buf_printf(&s->out, address != NULL ? "%s:<%s>\r\n" : "%s\r\n", command, address);
+    if (address != NULL)
+        buf_printf(&s->out, "%s:<%s>\r\n", command, address);
+    else
+        buf_printf(&s->out, "%s\r\n", command);
     if (!s->out.failed)
         (void)transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
@@ -59,12 +73,11 @@ static void send_message(struct transfer *t)
     struct smtp *s = &t->smtp;
     buf_reset(&s->out);
     s->sent = 0;
-    for (size_t at = 0, len; at < body->len; at += len) {
-        const uint8_t *line = body->data + at, *end = memchr(line, '\n', body->len - at);
-        len = end != NULL ? (size_t)(end - line) + 1 : body->len - at;
-        if (line[0] == '.')
+    for (size_t i = 0; i < body->len; i++) {
+        bool starts_line = i == 0 || body->data[i - 1] == '\n';
+        if (starts_line && body->data[i] == '.')
             buf_putc(&s->out, '.');
-        buf_append(&s->out, line, len);
+        buf_putc(&s->out, (char)body->data[i]);
     }
     buf_puts(&s->out, ".\r\n");
     (void)transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
@@ -86,60 +99,82 @@ static void next_recipient(struct transfer *t)
         t->error_reply[0] = '\0'; /* do not report a recipient's rejection as the cause of a later failure */
         send_command(t, "DATA", NULL);
     } else {
-        end(t, CURLE_SEND_ERROR);
+        end_transaction(t, CURLE_SEND_ERROR);
     }
 }
 
-/* Advances the transaction after a reply. `kind` is the first digit of the reply code (RFC 5321 section 4.2.1). */
+/* Advances the transaction after a reply. `kind` is the first digit of the reply code. */
 static void handle_reply(struct transfer *t, char kind)
 {
     struct smtp *s = &t->smtp;
-    s->n_accepted += s->step == SMTP_TO && kind == '2';
-    if (s->step == SMTP_TO || (s->step == SMTP_FROM && kind == '2')) {
+    if (s->step == SMTP_FROM && kind == REPLY_COMPLETED) {
         next_recipient(t);
-    } else if (s->step == SMTP_DATA && kind == '3') {
+    } else if (s->step == SMTP_TO) { /* A rejected recipient does not end the transaction. */
+        if (kind == REPLY_COMPLETED)
+            s->n_accepted++;
+        next_recipient(t);
+    } else if (s->step == SMTP_DATA && kind == REPLY_INTERMEDIATE) {
         s->step = SMTP_MESSAGE;
         send_message(t);
+    } else if (s->step == SMTP_MESSAGE && kind == REPLY_COMPLETED) {
+        end_transaction(t, CURLE_OK);
     } else {
         (void)snprintf(t->error, sizeof(t->error), "unexpected SMTP reply");
-        end(t, s->step == SMTP_MESSAGE && kind == '2' ? CURLE_OK : CURLE_SEND_ERROR);
+        end_transaction(t, CURLE_SEND_ERROR);
     }
+}
+
+/* Returns false once the transaction has ended. */
+static bool is_running(struct transfer *t)
+{
+    return ev_is_active(&t->smtp.io);
 }
 
 /* Processes the complete lines received. The last line of a multiline reply has no hyphen after the code. */
 static void process_lines(struct transfer *t)
 {
     struct buf *in = &t->smtp.in;
-    const uint8_t *end;
-    while (ev_is_active(&t->smtp.io) && in->len > 0 && (end = memchr(in->data, '\n', in->len)) != NULL) {
-        size_t len = (size_t)(end - in->data) + 1;
+    while (is_running(t) && in->len > 0) {
+        const uint8_t *newline = memchr(in->data, '\n', in->len);
+        if (newline == NULL)
+            return;
+        size_t len = (size_t)(newline - in->data) + 1;
         char kind = (char)in->data[0];
-        bool is_last = len < 5 || in->data[3] != '-';
+        bool is_continued = len > strlen("250-") && in->data[strlen("250")] == '-';
         (void)transfer_on_debug(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
         buf_consume(in, len);
-        if (is_last)
+        if (!is_continued)
             handle_reply(t, kind);
     }
+}
+
+static void fail_receiving(struct transfer *t, const char *reason)
+{
+    (void)snprintf(t->error, sizeof(t->error), "%s", reason);
+    end_transaction(t, CURLE_RECV_ERROR);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct transfer *t = io->data;
-    char chunk[1024];
-    size_t n = 0;
-    CURLcode code;
     if ((events & EV_WRITE) != 0)
         send_rest(t);
-    while (ev_is_active(io) && (code = curl_easy_recv(t->easy, chunk, sizeof(chunk), &n)) != CURLE_AGAIN) {
+    while (is_running(t)) {
+        char chunk[1024];
+        size_t n = 0;
+        CURLcode code = curl_easy_recv(t->easy, chunk, sizeof(chunk), &n);
+        if (code == CURLE_AGAIN)
+            return;
+        if (code != CURLE_OK || n == 0) {
+            fail_receiving(t, "the mail server closed the connection");
+            return;
+        }
         t->received += n;
         buf_append(&t->smtp.in, chunk, n);
-        if (code != CURLE_OK || n == 0 || t->received > REPLIES_MAX || t->smtp.in.failed) {
-            (void)snprintf(t->error, sizeof(t->error), "%s",
-                           n == 0 ? "the mail server closed the connection" : "SMTP reply too long");
-            end(t, CURLE_RECV_ERROR);
-        } else {
+        if (t->received > REPLIES_MAX || t->smtp.in.failed)
+            fail_receiving(t, "SMTP reply too long");
+        else
             process_lines(t);
-        }
     }
 }
 
@@ -147,7 +182,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct transfer *t = timer->data;
     (void)snprintf(t->error, sizeof(t->error), "request timed out");
-    end(t, CURLE_OPERATION_TIMEDOUT);
+    end_transaction(t, CURLE_OPERATION_TIMEDOUT);
 }
 
 /* ── starting and stopping ── */
@@ -159,7 +194,7 @@ void smtp_stop(struct transfer *t)
     ev_timer_stop(loop, &t->smtp.timeout);
 }
 
-static void end(struct transfer *t, CURLcode code)
+static void end_transaction(struct transfer *t, CURLcode code)
 {
     static const char quit[] = "QUIT\r\n";
     size_t n;
@@ -181,7 +216,8 @@ void smtp_begin(struct transfer *t)
     }
     ev_io_init(&s->io, on_io, fd, EV_READ);
     ev_timer_init(&s->timeout, on_timeout, MAIL_TIMEOUT_S, 0.);
-    s->io.data = s->timeout.data = t;
+    s->io.data = t;
+    s->timeout.data = t;
     ev_timer_start(t->delivery->owner->loop, &s->timeout);
     send_command(t, "MAIL FROM", t->delivery->owner->from);
 }

@@ -11,12 +11,14 @@
 #include <strings.h>
 #include <sys/socket.h>
 
+#include "base/minmax.h"
 #include "notify/io/transfer.h"
 
 #define TRANSCRIPT_MAX 16384 /* maximum transcript size, in bytes */
 #define RESPONSE_MAX   4096  /* bytes of the body kept; exceeds any secret, as a partial one escapes redaction */
 #define SECRET_MIN     4     /* shorter secrets are not redacted, because they would match unrelated text */
 #define HIDDEN         "(hidden)"
+#define RCPT_PREFIX    "RCPT TO:<"
 
 void transfer_stop_reading(const struct transfer *t)
 {
@@ -49,8 +51,10 @@ static void append_line(struct transfer *t, char mark, const char *line, size_t 
         return;
     }
     buf_printf(out, "%c ", mark);
-    for (size_t i = 0; i < len; i++)
-        buf_putc(out, (unsigned char)line[i] < ' ' || line[i] == 0x7f ? ' ' : line[i]);
+    for (size_t i = 0; i < len; i++) {
+        bool is_control = (unsigned char)line[i] < ' ' || line[i] == 0x7f;
+        buf_putc(out, is_control ? ' ' : line[i]);
+    }
     buf_putc(out, '\n');
 }
 
@@ -59,49 +63,88 @@ static void copy_line(char to[REPLY_MAX], const char *line, size_t len)
     (void)snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
 }
 
+static bool line_starts_with(const char *line, size_t len, const char *prefix)
+{
+    return len >= strlen(prefix) && strncasecmp(line, prefix, strlen(prefix)) == 0;
+}
+
 /* Records a rejected RCPT, such as "550 5.1.1 no such user". Only the first line of a multiline reply is kept. */
 static void record_rejected_recipient(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    const char *address = t->last_command + strlen("RCPT TO:<");
+    const char *address = t->last_command + strlen(RCPT_PREFIX);
     size_t len = strcspn(address, ">");
     for (size_t i = 0; i < c->n_to; i++) {
-        if ((t->rejected & UINT32_C(1) << i) == 0 && strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0) {
-            t->rejected |= UINT32_C(1) << i;
-            buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "", c->to[i], t->error_reply);
-        }
+        bool is_this_recipient = strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0;
+        if (!is_this_recipient || transfer_is_rejected(t, i))
+            continue;
+        t->rejected |= UINT32_C(1) << i;
+        buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "", c->to[i], t->error_reply);
     }
 }
 
 /* Examines an SMTP reply to detect the end of authentication and to record errors. */
 static void inspect_reply(struct transfer *t, const char *line, size_t len)
 {
-    t->is_logging_in = t->is_logging_in && len >= 3 && memcmp(line, "334", 3) == 0;
-    if (len < 3 || (line[0] != '4' && line[0] != '5'))
+    if (!line_starts_with(line, len, "334")) /* Only a challenge continues the authentication (RFC 4954). */
+        t->is_logging_in = false;
+    bool is_error = len >= strlen("550") && (line[0] == '4' || line[0] == '5');
+    if (!is_error)
         return;
     copy_line(t->error_reply, line, len);
-    if (strncmp(t->last_command, "RCPT TO:<", 9) == 0)
+    if (strncmp(t->last_command, RCPT_PREFIX, strlen(RCPT_PREFIX)) == 0)
         record_rejected_recipient(t);
+}
+
+/* Records an SMTP command, or hides it if it is part of the authentication. */
+static void handle_command(struct transfer *t, const char *line, size_t len)
+{
+    if (t->is_logging_in || line_starts_with(line, len, "AUTH ")) {
+        t->is_logging_in = true;
+        append_line(t, '>', "AUTH " HIDDEN, strlen("AUTH " HIDDEN));
+        return;
+    }
+    append_line(t, '>', line, len);
+    if (line_starts_with(line, len, "QUIT"))
+        transfer_stop_reading(t);
+    else
+        copy_line(t->last_command, line, len);
 }
 
 static void handle_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
 {
     bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
-    if (type == CURLINFO_TEXT) {
+    switch (type) {
+    case CURLINFO_TEXT:
         append_line(t, '*', line, len);
-    } else if (type == CURLINFO_HEADER_OUT && is_mail && (t->is_logging_in || strncasecmp(line, "AUTH ", 5) == 0)) {
-        t->is_logging_in = true;
-        append_line(t, '>', "AUTH " HIDDEN, strlen("AUTH " HIDDEN));
-    } else if (type == CURLINFO_HEADER_OUT) {
-        append_line(t, '>', line, len);
-        if (is_mail && len >= 4 && memcmp(line, "QUIT", 4) == 0)
-            transfer_stop_reading(t);
+        break;
+    case CURLINFO_HEADER_OUT:
+        if (is_mail)
+            handle_command(t, line, len);
         else
-            copy_line(t->last_command, line, len);
-    } else {
+            append_line(t, '>', line, len);
+        break;
+    default:
         append_line(t, '<', line, len);
         if (is_mail)
             inspect_reply(t, line, len);
+        break;
+    }
+}
+
+/* Calls handle_line for each line that is not empty, without its line ending. */
+static void handle_lines(struct transfer *t, curl_infotype type, const char *data, size_t len)
+{
+    const char *end = data + len;
+    while (data < end) {
+        const char *newline = memchr(data, '\n', (size_t)(end - data));
+        const char *next = newline != NULL ? newline + 1 : end;
+        size_t line_len = (size_t)(next - data);
+        while (line_len > 0 && (data[line_len - 1] == '\n' || data[line_len - 1] == '\r'))
+            line_len--;
+        if (line_len > 0)
+            handle_line(t, type, data, line_len);
+        data = next;
     }
 }
 
@@ -109,20 +152,19 @@ int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, vo
 {
     struct transfer *t = arg;
     char text[48];
-    if (type == CURLINFO_DATA_OUT) {
-        append_line(t, '>', text, (size_t)snprintf(text, sizeof(text), "(%zu bytes of the message)", len));
-        return 0;
-    }
-    while (len > 0 && (type == CURLINFO_TEXT || type == CURLINFO_HEADER_IN || type == CURLINFO_HEADER_OUT ||
-                       type == CURLINFO_DATA_IN)) {
-        const char *end = memchr(data, '\n', len);
-        size_t whole = end != NULL ? (size_t)(end - data) + 1 : len, shown = whole;
-        while (shown > 0 && (data[shown - 1] == '\n' || data[shown - 1] == '\r'))
-            shown--;
-        if (shown > 0)
-            handle_line(t, type, data, shown);
-        data += whole;
-        len -= whole;
+    switch (type) {
+    case CURLINFO_DATA_OUT:
+        (void)snprintf(text, sizeof(text), "(%zu bytes of the message)", len);
+        append_line(t, '>', text, strlen(text));
+        break;
+    case CURLINFO_TEXT:
+    case CURLINFO_HEADER_IN:
+    case CURLINFO_HEADER_OUT:
+    case CURLINFO_DATA_IN:
+        handle_lines(t, type, data, len);
+        break;
+    default: /* TLS records */
+        break;
     }
     return 0;
 }
@@ -130,7 +172,7 @@ int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, vo
 void transfer_on_response(struct transfer *t, const char *data, size_t len)
 {
     size_t room = RESPONSE_MAX - t->response.len;
-    buf_append(&t->response, data, len < room ? len : room);
+    buf_append(&t->response, data, MIN(len, room));
 }
 
 /* Uses the first line of the HTTP response body as the error text, unless it is HTML or may contain credentials. */
@@ -145,10 +187,13 @@ static void extract_http_error(struct transfer *t)
 /* Overwrites each occurrence of the secret with asterisks, in place. */
 static void redact_in(char *text, size_t text_len, const char *secret, size_t len)
 {
-    char *at = text;
-    while (text_len > 0 && (at = memmem(at, text_len - (size_t)(at - text), secret, len)) != NULL) {
-        memset(at, '*', len);
-        at += len;
+    size_t offset = 0;
+    while (offset < text_len) {
+        char *found = memmem(text + offset, text_len - offset, secret, len);
+        if (found == NULL)
+            return;
+        memset(found, '*', len);
+        offset = (size_t)(found - text) + len;
     }
 }
 
@@ -175,7 +220,9 @@ static char *basic_credentials(const char *user, const char *password)
     struct buf plain;
     buf_init(&plain, 0);
     buf_printf(&plain, "%s:%s", user, password);
-    unsigned char *encoded = plain.failed ? NULL : malloc(plain.len / 3 * 4 + 5);
+    unsigned char *encoded = NULL;
+    if (!plain.failed)
+        encoded = malloc((plain.len / 3 + 1) * 4 + 1); /* Base64 with padding, and a NUL */
     if (encoded != NULL)
         (void)EVP_EncodeBlock(encoded, plain.data, (int)plain.len);
     buf_fini(&plain);
@@ -185,7 +232,7 @@ static char *basic_credentials(const char *user, const char *password)
 /* Redacts the URL's path and query as libcurl sends them (without the fragment), except for the first character. */
 static void redact_path(struct transfer *t, const char *url)
 {
-    const char *path = strpbrk(strstr(url, "://") + 3, "/?#");
+    const char *path = strpbrk(strstr(url, "://") + strlen("://"), "/?#");
     if (path != NULL)
         redact(t, path + 1, strcspn(path + 1, "#"));
 }
@@ -193,9 +240,11 @@ static void redact_path(struct transfer *t, const char *url)
 void transfer_redact(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    char *login = c->user != NULL && c->password != NULL ? basic_credentials(c->user, c->password) : NULL;
-    redact_string(t, login);
-    free(login);
+    if (c->user != NULL && c->password != NULL) {
+        char *login = basic_credentials(c->user, c->password);
+        redact_string(t, login);
+        free(login);
+    }
     redact_string(t, c->password);
     redact_string(t, c->secret);
     if (c->type == CONFIG_NOTIFY_WEBHOOK)

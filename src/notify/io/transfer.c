@@ -18,6 +18,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "net/curl_loop.h"
 #include "net/dial.h"
 #include "notify/io/transfer.h"
@@ -28,18 +29,32 @@
 #define RETRY_AFTER_MAX_S 600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
 #define BODY_MAX          65536  /* maximum bytes read of an HTTP response body */
 
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
 /* ── results ── */
 
 /* Extracts the host and optional port, such as "hooks.example.com", from the webhook URL or mail server option. */
 static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1])
 {
-    const char *at = c->type == CONFIG_NOTIFY_WEBHOOK ? c->url : c->server != NULL ? c->server : "localhost";
-    const char *scheme = strstr(at, "://");
-    at = scheme != NULL ? scheme + 3 : at;
-    size_t len = strcspn(at, "/?#");
-    (void)snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)len, at);
+    const char *at = c->type == CONFIG_NOTIFY_WEBHOOK ? c->url : c->server;
+    if (at == NULL)
+        at = "localhost";
+    const char *scheme_end = strstr(at, "://");
+    if (scheme_end != NULL)
+        at = scheme_end + strlen("://");
+    (void)snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)strcspn(at, "/?#"), at);
 }
 
+/* Returns true if the mail server has replied that it requires authentication (RFC 4954 section 6). */
+static bool needs_login(const struct transfer *t)
+{
+    return starts_with(t->error_reply, "530");
+}
+
+/* Returns a suggested fix for a failed transfer, or "". */
 static const char *remedy_of(const struct transfer *t, CURLcode code)
 {
     static const char firewall[] = "check that the server listens on this address and that no firewall blocks it";
@@ -62,74 +77,110 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         return "if the server does not use TLS on this port, use smtp:// or http://";
     case CURLE_OPERATION_TIMEDOUT:
         curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
-        return connected_s == 0.                       ? firewall
-               : is_mail && t->last_command[0] == '\0' ? "if the server uses implicit TLS, use smtps://"
-                                                       : "";
+        if (connected_s == 0.)
+            return firewall;
+        if (is_mail && t->last_command[0] == '\0') /* The server sent no greeting. */
+            return "if the server uses implicit TLS, use smtps://";
+        return "";
     default:
-        return strncmp(t->error_reply, "530", 3) == 0 ? "the server requires a login; set user and password_file" : "";
+        if (needs_login(t))
+            return "the server requires a login; set user and password_file";
+        return "";
     }
+}
+
+/* Returns the most specific description of a failure: the server's reply, the system's error, or that of libcurl. */
+static const char *reason_of(const struct transfer *t, CURLcode code)
+{
+    if (t->error_reply[0] != '\0')
+        return t->error_reply;
+    if (code == CURLE_COULDNT_CONNECT) {
+        long os_errno = 0;
+        (void)curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
+        if (os_errno != 0)
+            return dial_strerror((int)os_errno);
+    }
+    if (t->error[0] != '\0')
+        return t->error;
+    return curl_easy_strerror(code);
 }
 
 /* Reports a failure. Only an SMTP 5xx rejection of the recipients or the message counts as permanent. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
+    const struct config_notify *c = t->delivery->owner->config;
     char host[CONFIG_HOST_MAX + 1];
-    const char *reason = t->error[0] != '\0' ? t->error : curl_easy_strerror(code);
-    long os_errno = 0;
-    if (code == CURLE_COULDNT_CONNECT && curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno) == CURLE_OK &&
-        os_errno != 0)
-        reason = dial_strerror((int)os_errno);
-    bool is_about_mail = strncmp(t->last_command, "RCPT", 4) == 0 || strncmp(t->last_command, "DATA", 4) == 0;
-    bool is_permanent = t->error_reply[0] == '5' && is_about_mail && strncmp(t->error_reply, "530", 3) != 0;
-    host_of(t->delivery->owner->config, host);
-    if (t->rejected != 0 && (size_t)__builtin_popcount(t->rejected) == t->delivery->owner->config->n_to)
-        delivery_end(t->delivery, is_permanent ? ERR_BADARG : ERR_IO, remedy_of(t, code),
-                     "%s rejected all recipients: %s", host, buf_cstr(&t->rejections));
+    host_of(c, host);
+    bool is_about_mail = starts_with(t->last_command, "RCPT") || starts_with(t->last_command, "DATA");
+    bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
+    int result = is_permanent ? ERR_BADARG : ERR_IO;
+    size_t n_rejected = (size_t)__builtin_popcount(t->rejected);
+    if (n_rejected > 0 && n_rejected == c->n_to)
+        delivery_end(t->delivery, result, remedy_of(t, code), "%s rejected all recipients: %s", host,
+                     buf_cstr(&t->rejections));
     else
-        delivery_end(t->delivery, is_permanent ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s: %s", host,
-                     t->error_reply[0] != '\0' ? t->error_reply : reason);
+        delivery_end(t->delivery, result, remedy_of(t, code), "%s: %s", host, reason_of(t, code));
 }
 
+/* Reports a mail that the server has accepted for at least one recipient. */
 static void end_delivered(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    struct buf to;
-    buf_init(&to, 0);
+    struct buf accepted;
+    buf_init(&accepted, 0);
     for (size_t i = 0; i < c->n_to; i++)
-        if ((t->rejected & UINT32_C(1) << i) == 0)
-            buf_printf(&to, "%s%s", to.len > 0 ? ", " : "", c->to[i]);
-    delivery_end(t->delivery, 0, t->rejected != 0 ? "check the recipient address" : "", "%s%s%s", buf_cstr(&to),
-                 t->rejected != 0 ? "; rejected: " : "", buf_cstr(&t->rejections));
-    buf_fini(&to);
+        if (!transfer_is_rejected(t, i))
+            buf_printf(&accepted, "%s%s", accepted.len > 0 ? ", " : "", c->to[i]);
+    if (t->rejected == 0)
+        delivery_end(t->delivery, 0, "", "%s", buf_cstr(&accepted));
+    else
+        delivery_end(t->delivery, 0, "check the recipient address", "%s; rejected: %s", buf_cstr(&accepted),
+                     buf_cstr(&t->rejections));
+    buf_fini(&accepted);
 }
 
+/* Returns true if the HTTP status rejects the content of the message, so that sending it again cannot help. */
+static bool rejects_content(long status)
+{
+    return status == 400 || status == 413 || status == 415 || status == 422;
+}
+
+static const char *remedy_of_status(long status)
+{
+    if (rejects_content(status))
+        return "check that the format option matches what the webhook expects";
+    if (status == 401 || status == 403)
+        return "check the webhook's user, password_file or secret_file";
+    if (status == 404)
+        return "check the path in the url option";
+    if (status >= 300 && status < 400)
+        return "redirects are not followed; set url to the redirect target";
+    return "";
+}
+
+/* Reports the result of a webhook request that has received a response. */
 static void end_webhook(struct transfer *t)
 {
     struct delivery *d = t->delivery;
-    char host[CONFIG_HOST_MAX + 1];
-    long status = 0;
     curl_off_t wait_s = 0;
-    host_of(d->owner->config, host);
-    curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
     curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
-    wait_s = wait_s < RETRY_AFTER_MAX_S ? wait_s : RETRY_AFTER_MAX_S;
-    d->retry_after_s = wait_s > 0 ? (uint32_t)wait_s : 0; /* a Retry-After date in the past is negative */
-    const char *colon = t->error_reply[0] != '\0' ? ": " : "";
-    if (status >= 200 && status < 300)
+    if (wait_s > 0) /* a Retry-After date in the past is negative */
+        d->retry_after_s = (uint32_t)MIN(wait_s, RETRY_AFTER_MAX_S);
+
+    char host[CONFIG_HOST_MAX + 1];
+    host_of(d->owner->config, host);
+    long status = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    if (status >= 200 && status < 300) {
         delivery_end(d, 0, "", "%s", host);
-    else if (status == 400 || status == 413 || status == 415 || status == 422)
-        delivery_end(d, ERR_BADARG, "check that the format option matches what the webhook expects", "%s: HTTP %ld%s%s",
-                     host, status, colon, t->error_reply);
-    else
-        delivery_end(d, ERR_IO,
-                     status == 401 || status == 403  ? "check the webhook's user, password_file or secret_file"
-                     : status == 404                 ? "check the path in the url option"
-                     : status >= 300 && status < 400 ? "redirects are not followed; set url to the redirect target"
-                                                     : "",
-                     "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
+        return;
+    }
+    int result = rejects_content(status) ? ERR_BADARG : ERR_IO;
+    const char *colon = t->error_reply[0] != '\0' ? ": " : "";
+    delivery_end(d, result, remedy_of_status(status), "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
 }
 
-static void on_done(void *arg, CURL *easy, CURLcode code)
+static void on_webhook_done(void *arg, CURL *easy, CURLcode code)
 {
     struct transfer *t = arg;
     t->is_running = false;
@@ -204,7 +255,9 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
     struct transfer *t = arg;
     transfer_on_response(t, data, size * n);
     t->received += size * n;
-    return t->received > BODY_MAX ? 0 : size * n; /* returning 0 aborts the transfer */
+    if (t->received > BODY_MAX)
+        return 0; /* aborts the transfer */
+    return size * n;
 }
 
 static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
@@ -213,10 +266,13 @@ static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
     return CURLE_OK;
 }
 
+/* This function and the following ones that set options return false if memory runs out. */
 static bool set_common(struct transfer *t)
 {
     CURL *e = t->easy;
-    const struct notifier *n = t->delivery->owner;
+    struct tls *trust = t->delivery->owner->trust;
+    if (trust == NULL)
+        trust = t->delivery->owner->system;
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_debug) == CURLE_OK &&
@@ -233,7 +289,7 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, set_trust_store) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, n->trust != NULL ? n->trust : n->system) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, trust) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }
@@ -246,7 +302,18 @@ static bool is_loopback(const char *host)
     (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
     if (inet_pton(AF_INET, name, address) == 1)
         return address[0] == IN_LOOPBACKNET;
-    return strcmp(name, "localhost") == 0 || strncmp(host, "[::1]", 5) == 0;
+    return strcmp(name, "localhost") == 0 || starts_with(host, "[::1]");
+}
+
+/* The scheme of the `server` option decides whether the connection starts with TLS. Without one, the port decides. */
+static bool uses_implicit_tls(const char *server, const char *host)
+{
+    if (server == NULL || starts_with(server, "smtp://"))
+        return false;
+    if (starts_with(server, "smtps://"))
+        return true;
+    const char *port = strrchr(host, ':');
+    return port != NULL && strcmp(port, SECURE_PORT) == 0;
 }
 
 static bool set_mail(struct transfer *t)
@@ -254,20 +321,24 @@ static bool set_mail(struct transfer *t)
     const struct config_notify *c = t->delivery->owner->config;
     char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
     host_of(c, host);
-    const char *port = strrchr(host, ':');
-    bool is_secure = c->server != NULL &&
-                     (strncmp(c->server, "smtps://", 8) == 0 ||
-                      (port != NULL && strcmp(port, SECURE_PORT) == 0 && strncmp(c->server, "smtp://", 7) != 0));
-    (void)snprintf(url, sizeof(url), "%s://%s", is_secure ? "smtps" : "smtp", host);
-    bool is_local = is_loopback(host);
-    long tls = !c->has_tls ? CURLUSESSL_NONE : is_local ? CURLUSESSL_TRY : CURLUSESSL_ALL;
+    (void)snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
+    long starttls = CURLUSESSL_ALL;
+    long verify_peer = 1;
+    long verify_host = 2;
+    if (is_loopback(host)) {
+        starttls = CURLUSESSL_TRY;
+        verify_peer = 0;
+        verify_host = 0;
+    }
+    if (!c->has_tls)
+        starttls = CURLUSESSL_NONE;
     curl_loop_stay_connected(t->loop);
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "smtp,smtps") == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_USE_SSL, tls) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, is_local ? 0L : 1L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, is_local ? 0L : 2L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USE_SSL, starttls) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verify_peer) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verify_host) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
 }
@@ -275,9 +346,10 @@ static bool set_mail(struct transfer *t)
 static bool add_header(struct transfer *t, const char *text)
 {
     struct curl_slist *list = curl_slist_append(t->headers, text);
-    if (list != NULL)
-        t->headers = list;
-    return list != NULL;
+    if (list == NULL)
+        return false;
+    t->headers = list;
+    return true;
 }
 
 /* Adds an HMAC-SHA256 signature of the body, in the format of GitHub's webhooks. */
@@ -300,7 +372,9 @@ static bool add_token(struct transfer *t, const char *token)
     struct buf header;
     buf_init(&header, 0);
     buf_printf(&header, "Authorization: Bearer %s", token);
-    bool is_added = !header.failed && add_header(t, buf_cstr(&header));
+    bool is_added = false;
+    if (!header.failed)
+        is_added = add_header(t, buf_cstr(&header));
     buf_fini(&header);
     return is_added;
 }
@@ -312,34 +386,82 @@ static bool set_url(struct transfer *t)
     struct buf url;
     buf_init(&url, 0);
     buf_puts(&url, c->url);
-    if (c->format == CONFIG_FORMAT_MATRIX)
-        buf_printf(&url, "%s%s", c->url[strlen(c->url) - 1] == '/' ? "" : "/", t->delivery->id);
-    bool is_set = !url.failed && curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url)) == CURLE_OK;
+    if (c->format == CONFIG_FORMAT_MATRIX) {
+        if (c->url[strlen(c->url) - 1] != '/')
+            buf_putc(&url, '/');
+        buf_puts(&url, t->delivery->id);
+    }
+    CURLcode code = CURLE_OUT_OF_MEMORY;
+    if (!url.failed)
+        code = curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url));
     buf_fini(&url);
-    return is_set;
+    return code == CURLE_OK;
+}
+
+/* Adds the headers of a webhook request, except for the authorization. */
+static bool add_headers(struct transfer *t)
+{
+    char id[64];
+    (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
+    const char *const headers[] = {"Content-Type: application/json", "Expect:", id};
+    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++)
+        if (!add_header(t, headers[i]))
+            return false;
+    const char *secret = t->delivery->owner->config->secret;
+    if (secret == NULL)
+        return true;
+    return add_signature(t, secret);
+}
+
+static bool set_webhook_login(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    if (c->user != NULL)
+        return curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
+               curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
+    if (c->password != NULL)
+        return add_token(t, c->password);
+    return true;
 }
 
 static bool set_webhook(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    if (!set_url(t))
+        return false;
+    if (!add_headers(t))
+        return false;
+    if (!set_webhook_login(t))
+        return false;
     const struct buf *body = &t->delivery->body;
-    char id[64];
-    (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
-    return set_url(t) && add_header(t, "Content-Type: application/json") && add_header(t, "Expect:") &&
-           add_header(t, id) && (c->secret == NULL || add_signature(t, c->secret)) &&
-           (c->password == NULL || c->user != NULL || add_token(t, c->password)) &&
-           curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+    const char *method = NULL; /* POST */
+    if (t->delivery->owner->config->format == CONFIG_FORMAT_MATRIX)
+        method = "PUT";
+    return curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
            /* Redaction searches for the configured path, so libcurl must not normalise it. */
            curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
-           (c->user == NULL || (curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
-                                curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK)) &&
            curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)body->len) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_POSTFIELDS, body->data) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, c->format == CONFIG_FORMAT_MATRIX ? "PUT" : NULL) ==
-               CURLE_OK;
+           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, method) == CURLE_OK;
+}
+
+/* Creates the libcurl handles of a transfer, and sets their options. */
+static bool set_up(struct transfer *t)
+{
+    const struct notifier *n = t->delivery->owner;
+    bool is_mail = n->config->type == CONFIG_NOTIFY_MAIL;
+    t->easy = curl_easy_init();
+    if (t->easy == NULL)
+        return false;
+    if (curl_loop_new(n->loop, 1, is_mail ? on_connected : on_webhook_done, t, &t->loop) != 0)
+        return false;
+    if (!set_common(t))
+        return false;
+    if (is_mail)
+        return set_mail(t);
+    return set_webhook(t);
 }
 
 int transfer_start(struct delivery *d)
@@ -349,16 +471,15 @@ int transfer_start(struct delivery *d)
         return ERR_NOMEM;
     d->transfer = t; /* the delivery frees the transfer, even if this function fails */
     t->delivery = d;
-    bool is_mail = d->owner->config->type == CONFIG_NOTIFY_MAIL;
     buf_init(&t->smtp.out, 0);
     buf_init(&t->smtp.in, 0);
     buf_init(&t->rejections, 0);
     buf_init(&t->response, 0);
     for (int i = 0; i < SOCKETS_MAX; i++)
         t->sockets[i] = -1;
-    t->easy = curl_easy_init();
-    if (t->easy == NULL || curl_loop_new(d->owner->loop, 1, is_mail ? on_connected : on_done, t, &t->loop) != 0 ||
-        !set_common(t) || !(is_mail ? set_mail(t) : set_webhook(t)) || curl_loop_add(t->loop, t->easy) != 0)
+    if (!set_up(t))
+        return ERR_NOMEM;
+    if (curl_loop_add(t->loop, t->easy) != 0)
         return ERR_NOMEM;
     t->is_running = true;
     return 0;

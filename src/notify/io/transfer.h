@@ -36,6 +36,12 @@ struct transfer {
     struct buf rejections;        /* text listing each rejected recipient with the server's reply */
 };
 
+/* Returns true if the mail server has rejected the recipient with this index. */
+static inline bool transfer_is_rejected(const struct transfer *t, size_t recipient)
+{
+    return (t->rejected & (UINT32_C(1) << recipient)) != 0;
+}
+
 /* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript. */
 int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
 /* Saves the beginning of an HTTP response body for error messages. */
