@@ -8,7 +8,6 @@
 #include "notify/alert_line.h"
 
 #define WRITE_MS 1000
-#define PREFIX   "history/"
 
 void history_init(struct history *h, struct alert_tracker *tracker, const struct history_callbacks *callbacks)
 {
@@ -19,7 +18,7 @@ void history_init(struct history *h, struct alert_tracker *tracker, const struct
 static bool parse_key(const char *key, uint32_t *chunk)
 {
     int end = 0;
-    if (sscanf(key, PREFIX "%" SCNu32 "%n", chunk, &end) != 1)
+    if (sscanf(key, HISTORY_KEY "%" SCNu32 "%n", chunk, &end) != 1)
         return false;
     return key[end] == '\0';
 }
@@ -54,8 +53,8 @@ void history_load(struct history *h, const char *key, const void *value, size_t 
 /* A `len` of 0 deletes the chunk. */
 static void save_chunk(struct history *h, uint32_t chunk, const void *value, size_t len)
 {
-    char key[sizeof(PREFIX "4294967295")];
-    (void)snprintf(key, sizeof(key), PREFIX "%010" PRIu32, chunk);
+    char key[sizeof(HISTORY_KEY "4294967295")];
+    (void)snprintf(key, sizeof(key), HISTORY_KEY "%010" PRIu32, chunk);
     h->callbacks.save(h->callbacks.arg, key, value, len);
 }
 

@@ -11,6 +11,7 @@
 #include "core/core.h"
 #include "notify/alert_event.h"
 
+#define HISTORY_KEY    "history/" /* the prefix of the saved keys */
 #define HISTORY_CHUNK  16384
 #define HISTORY_CHUNKS 32
 

@@ -20,6 +20,9 @@
 #include "notify/options.h"
 
 #define NOTIFY_VALUE_MAX 30000
+/* The prefixes of the saved keys. */
+#define NOTIFY_STATE_KEY   "notify/"
+#define NOTIFY_SILENCE_KEY "all/silence/"
 
 struct notify;
 

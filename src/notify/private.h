@@ -122,7 +122,6 @@ uint64_t notify_save_ms(const struct notify_receiver *from); /* time of the next
 void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
-#define SILENCE_KEY "all/silence/"
 bool silence_covers(const struct notify *n, const struct alert *alert);
 /* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
 bool notify_matches(const char *pattern, const char *name);

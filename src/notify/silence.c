@@ -70,8 +70,8 @@ static int apply(struct notify *n, const struct notify_silence *silence, struct 
 /* Writes a silence to the store, or deletes it there if until_us is 0. */
 static void save(struct notify *n, const struct notify_silence *silence)
 {
-    char key[sizeof(SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
-    snprintf(key, sizeof(key), SILENCE_KEY "%s", silence->service);
+    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
+    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", silence->service);
     if (silence->until_us != 0)
         snprintf(value, sizeof(value), "%" PRIu64 " %s", silence->until_us, silence->note);
     n->callbacks.save(n->callbacks.arg, key, value, strlen(value));

@@ -26,8 +26,8 @@ enum { FLAG_NOTIFIED = 1, FLAG_DUE = 2 };
 static void save_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
                        size_t len)
 {
-    char key[sizeof("notify//") + CONFIG_NOTIFY_NAME_MAX + 10];
-    snprintf(key, sizeof(key), "notify/%s/%02" PRIu32, from->name, index);
+    char key[sizeof(NOTIFY_STATE_KEY "/4294967295") + CONFIG_NOTIFY_NAME_MAX];
+    snprintf(key, sizeof(key), NOTIFY_STATE_KEY "%s/%02" PRIu32, from->name, index);
     n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
@@ -178,15 +178,15 @@ static void restore_value(struct notify *n, struct notify_receiver *to, unsigned
 static bool parse_key(const char *key, char name[CONFIG_NOTIFY_NAME_MAX + 1], unsigned *index)
 {
     int end = 0;
-    if (sscanf(key, "notify/%63[^/]/%u%n", name, index, &end) != 2)
+    if (sscanf(key, NOTIFY_STATE_KEY "%63[^/]/%u%n", name, index, &end) != 2)
         return false;
     return key[end] == '\0' && *index < VALUES_MAX;
 }
 
 void notify_load(struct notify *n, const char *key, const void *value, size_t len)
 {
-    if (strncmp(key, SILENCE_KEY, strlen(SILENCE_KEY)) == 0) {
-        silence_restore(n, key + strlen(SILENCE_KEY), value, len);
+    if (strncmp(key, NOTIFY_SILENCE_KEY, strlen(NOTIFY_SILENCE_KEY)) == 0) {
+        silence_restore(n, key + strlen(NOTIFY_SILENCE_KEY), value, len);
         return;
     }
     char name[CONFIG_NOTIFY_NAME_MAX + 1];

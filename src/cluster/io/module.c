@@ -93,9 +93,9 @@ static void receive(void *arg, const struct proxy_request *q)
 /* Another node has saved a value in the store. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
-    const struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
-    if (alerting != NULL && kv_any_node_may_write(key))
-        notify_load(alerting->notify, key, value, len);
+    struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
+    if (alerting != NULL)
+        alerting_load_silence(alerting, key, value, len);
     return 0;
 }
 

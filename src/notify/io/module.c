@@ -1,7 +1,11 @@
 /* A standalone server sends its own notifications; in a cluster the leader sends them. If the store fails to save the
- * delivery state, a notification may be repeated after a restart. */
+ * delivery state, a notification may be repeated after a restart.
+ *
+ * Every saved value starts with VERSION_LINE, which this file adds and removes. A value with another first line is not
+ * loaded, and stays in the store as it is. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include "base/must.h"
 #include "notify/io/module.h"
 
 #include <stdio.h>
@@ -20,12 +24,22 @@
 #define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
 #define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
 
-_Static_assert(NOTIFY_VALUE_MAX <= KV_VALUE_MAX, "every saved value must fit in the store");
+#define STATE_VERSION    "1" /* covers the formats of history.h, state.c and silence.c */
+#define VERSION_LINE     "version " STATE_VERSION "\n"
+#define VERSION_LINE_LEN (sizeof(VERSION_LINE) - 1)
+#define SAVED_VALUE_MAX  (VERSION_LINE_LEN + NOTIFY_VALUE_MAX)
+
+_Static_assert(HISTORY_CHUNK <= NOTIFY_VALUE_MAX && SAVED_VALUE_MAX <= KV_VALUE_MAX, "a saved value must fit");
 
 /* An upgrade replaces the store, so the pointer must not be kept. */
 static struct store *current_store(const struct alerting *n)
 {
     return core_deps(n->deps.core)->store;
+}
+
+static bool has_prefix(const char *key, const char *prefix)
+{
+    return strncmp(key, prefix, strlen(prefix)) == 0;
 }
 
 /* ── callbacks ── */
@@ -35,12 +49,24 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
 }
 
+/* Stores a value after the version line, or deletes the key if `len` is 0. */
 static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
+    /* A silence of another version was not loaded, so only a client's request can replace it. */
+    if (n->has_unknown_state && !has_prefix(key, NOTIFY_SILENCE_KEY))
+        return;
+    char saved[SAVED_VALUE_MAX];
+    size_t saved_len = 0;
+    if (len > 0) {
+        must(len <= NOTIFY_VALUE_MAX);
+        memcpy(saved, VERSION_LINE, VERSION_LINE_LEN);
+        memcpy(saved + VERSION_LINE_LEN, value, len);
+        saved_len = VERSION_LINE_LEN + len;
+    }
     struct store *store = current_store(n);
     /* Errors are ignored: at worst, a notification is repeated after a restart. */
-    if (store->vtable->kv_put(store, key, value, len) == 0)
+    if (store->vtable->kv_put(store, key, saved, saved_len) == 0)
         main_loop_wake(n->deps.main_loop); /* the store writes queued values only when the event loop polls it */
 }
 
@@ -72,6 +98,56 @@ static void on_sent(void *arg, const struct notifier_result *r)
 
 /* ── saved state ── */
 
+static bool has_known_version(const void *value, size_t len)
+{
+    return len >= VERSION_LINE_LEN && memcmp(value, VERSION_LINE, VERSION_LINE_LEN) == 0;
+}
+
+static void log_unknown_version(const char *key, const char *impact)
+{
+    log_event(LOG_LEVEL_ERROR, "alert_state_unsupported", "key", key, "reason",
+              "the saved value does not have format version " STATE_VERSION
+              "; run the release of rollcalld that wrote it, or delete the key from the store",
+              "impact", impact, NULL);
+}
+
+void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len)
+{
+    if (!has_prefix(key, NOTIFY_SILENCE_KEY))
+        return;
+    if (has_known_version(value, len)) {
+        notify_load(n->notify, key, (const char *)value + VERSION_LINE_LEN, len - VERSION_LINE_LEN);
+        return;
+    }
+    if (len > 0)
+        log_unknown_version(key, "the silence is left unchanged, but does not apply");
+    notify_load(n->notify, key, "", 0); /* Forget the previous silence, whose expiry would delete the key. */
+}
+
+/* Loads a value of the history or, on the leader, of a notifier's delivery state. Ignores other keys. */
+static void load_alert_state(struct alerting *n, const struct kv_entry *entry, bool is_leader)
+{
+    bool is_history = has_prefix(entry->key, HISTORY_KEY);
+    bool is_delivery_state = has_prefix(entry->key, NOTIFY_STATE_KEY);
+    if (!is_history && !is_delivery_state)
+        return;
+    const char *body = "";
+    size_t len = 0;
+    if (has_known_version(entry->data, entry->len)) {
+        body = entry->data + VERSION_LINE_LEN;
+        len = entry->len - VERSION_LINE_LEN;
+    } else if (entry->len > 0) {
+        log_unknown_version(entry->key, "the saved alerts and events are left unchanged, and new ones are not saved; "
+                                        "notifications may be repeated");
+        n->has_unknown_state = true;
+        return;
+    }
+    if (is_history)
+        history_load(&n->history, entry->key, body, len);
+    else if (is_leader)
+        notify_load(n->notify, entry->key, body, len);
+}
+
 static int gather(void *arg, const char *key, const void *value, size_t len)
 {
     return kv_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
@@ -82,7 +158,7 @@ static int by_key(const void *a, const void *b)
     return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
 }
 
-/* Loads the values in the order of their keys, which the history needs. Only a leader loads the delivery state. */
+/* Loads the values in the order of their keys, which the history needs. */
 static void apply_state(struct alerting *n, const struct kv *all, bool is_leader)
 {
     const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
@@ -92,11 +168,13 @@ static void apply_state(struct alerting *n, const struct kv *all, bool is_leader
     LIST_FOR_EACH (const struct kv_entry, entry, &all->values, link)
         sorted[count++] = entry;
     qsort(sorted, count, sizeof(*sorted), by_key);
+    n->has_unknown_state = false;
     for (size_t i = 0; i < count; i++) {
         const struct kv_entry *entry = sorted[i];
-        history_load(&n->history, entry->key, entry->data, entry->len);
-        if (is_leader || kv_any_node_may_write(entry->key))
-            notify_load(n->notify, entry->key, entry->data, entry->len);
+        if (has_prefix(entry->key, NOTIFY_SILENCE_KEY))
+            alerting_load_silence(n, entry->key, entry->data, entry->len);
+        else
+            load_alert_state(n, entry, is_leader);
     }
     free(sorted);
 }

@@ -39,6 +39,7 @@ struct alerting {
     struct notify_module_deps deps;
     struct history history;
     bool has_begun, is_leader;
+    bool has_unknown_state;        /* the store has alerts or events of another format version, so none may be saved */
     bool is_check_pending;         /* a self-check was postponed until check_ms */
     uint64_t check_ms;             /* earliest time of the next self-check */
     uint64_t certificate_check_ms; /* time of the next certificate check */
@@ -46,6 +47,8 @@ struct alerting {
     uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
 };
 
+/* Applies a silence as it is in the store, where an empty value is a deletion. Ignores the keys of other values. */
+void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
 /* Raises an alert if `expiry_us` (wall clock) is less than 14 days away, and resolves it otherwise. Ignores 0. */

@@ -97,7 +97,7 @@ from = registry@example.org
 user = rollcall
 password_file = {folder}/open.txt
 ca_file = {folder}/cert.pem
-[notify stranger]
+[notify untrusted]
 type = mail
 server = mail.localhost:{safe}
 to = ops@example.com
@@ -230,7 +230,7 @@ def test_host_name_that_starts_with_127_requires_tls(site):
 def test_mail_with_a_certificate_and_a_login(site):
     assert_arrives(site.server, "safe", "ops@example.com")
     assert site.safe.mails.pop()[0] == "registry@example.org"
-    assert_fails(site.server, "stranger", "STARTTLS", "set ca_file to the CA that signed")
+    assert_fails(site.server, "untrusted", "STARTTLS", "set ca_file to the CA that signed")
     assert_fails(site.server, "intruder", "> AUTH (hidden)\n",
                  "the login was rejected; check user and password_file")
     assert_fails(site.server, "anonymous", "< 530 ", "the server requires a login")
@@ -331,9 +331,9 @@ def test_unknown_notifier_is_an_error(site):
 
 
 PROGRAMS = """
-[notify tell]
+[notify record]
 type = exec
-command = {folder}/tell one two
+command = {folder}/record one two
 [notify fail]
 type = exec
 command = /bin/false
@@ -346,16 +346,16 @@ command = {folder}/sendmail --account ops
 
 def test_programs(server):
     s = server(config=PROGRAMS, files={
-        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%.*}" > "${0%/*}/told"\n'
-                'cat >> "${0%/*}/told"\n',
+        "record": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%.*}" > "${0%/*}/received"\n'
+                  'cat >> "${0%/*}/received"\n',
         "sendmail": '#!/bin/sh\necho "$*" > "${0%/*}/letter"\ncat >> "${0%/*}/letter"\n'})
-    os.chmod(s.path("tell"), 0o755)
+    os.chmod(s.path("record"), 0o755)
     os.chmod(s.path("sendmail"), 0o755)
-    assert_arrives(s, "tell", s.path("tell"))
-    with open(s.path("told"), encoding="utf-8") as f:
+    assert_arrives(s, "record", s.path("record"))
+    with open(s.path("received"), encoding="utf-8") as f:
         head, _empty, text, body = f.read().split("\n")
-    assert (head, text) == ("one two tell test message for tell", "This is a test notification")
-    assert json.loads(body)["summary"] == "test message for tell"
+    assert (head, text) == ("one two record test message for record", "This is a test notification")
+    assert json.loads(body)["summary"] == "test message for record"
     assert_fails(s, "fail", "", "cannot deliver the test notification: exit 1")
     assert_arrives(s, "letter", s.path("sendmail"))
     with open(s.path("letter"), encoding="utf-8", newline="") as f:

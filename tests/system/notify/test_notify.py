@@ -1,8 +1,12 @@
 """Each alert is sent once, even across crashes, upgrades and leader changes."""
 
+import contextlib
 import json
 import os
 import socket
+import sqlite3
+
+import pytest
 
 from ports import free_port
 from waiting import wait_until
@@ -10,15 +14,16 @@ from waiting import wait_until
 CONFIG = """
 [notify ops]
 type = exec
-command = /usr/bin/tee -a {folder}/told
+command = /usr/bin/tee -a {folder}/received
 group_wait = 300ms
 """
+SQLITE = {"store.type": "sqlite", "store.path": "{folder}/registry.db"}
 
 
 def messages(s):
-    if not os.path.exists(s.path("told")):
+    if not os.path.exists(s.path("received")):
         return []
-    with open(s.path("told"), encoding="utf-8") as f:
+    with open(s.path("received"), encoding="utf-8") as f:
         return json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
 
 
@@ -46,7 +51,7 @@ FAILED, RESOLVED = ["service_down web", "critical web/a"], ["passing web/a", "se
 
 def test_crash_does_not_duplicate_alerts(server):
     """After the restart, the check reports the same failure again."""
-    s = server(config=CONFIG, options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
+    s = server(config=CONFIG, options=SQLITE)
     register(s)
     report(s, "CRITICAL")
     wait_until(lambda: notified(s) == [FAILED], what="the alert is sent")
@@ -123,3 +128,51 @@ def test_mass_failure_is_grouped(server):
         wait_until(lambda: s.ask("web1.service.local", "A") == [] and messages(s), what="the failure is reported")
         assert [m["counts"] for m in messages(s)] == [{"critical": 1000, "service_down": 100}]
         assert [(n[1], n[3], n[7]) for n in s.call("NOTIFY")] == [("ops", 1, 0), ("hang", 0, 1100)]
+
+
+def saved_state(s):
+    """Returns the key-value state in the database of a stopped server."""
+    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db:
+        return dict(db.execute("SELECT key, value FROM kv"))
+
+
+@pytest.mark.parametrize("first_line", [b"version 2\n", b"version 10\n", b""])
+def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, first_line):
+    s = server(config=CONFIG, options=SQLITE)
+    register(s)
+    s.call("SILENCE", "db", "1h")
+    report(s, "CRITICAL")
+    wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
+    s.stop()
+    saved = saved_state(s)
+    assert sorted(saved) == ["all/silence/db", "history/0000000000", "notify/ops/00"]
+    assert all(value.startswith(b"version 1\n") for value in saved.values())
+    unknown = {key: value.replace(b"version 1\n", first_line) for key, value in saved.items()}
+    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
+        db.executemany("UPDATE kv SET value = ? WHERE key = ?", [(value, key) for key, value in unknown.items()])
+
+    s.start()
+    for key in unknown:
+        s.wait_log(f"event=alert_state_unsupported key={key} ")
+    assert s.call("SILENCE") == [] and s.call("EVENTS") == []
+    s.call("REGISTER", "mail", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "mail", "a", "CRITICAL")
+    wait_until(lambda: "critical mail/a" in sum(notified(s), []), what="alerts are still sent")
+    s.call("SILENCE", "mail", "1h")
+    s.stop()
+    saved = saved_state(s)
+    assert saved.pop("all/silence/mail").startswith(b"version 1\n")
+    assert saved == unknown
+
+
+def test_silence_of_an_unknown_version_replaces_the_known_one(cluster):
+    """Otherwise the leader would delete the key when the silence that it knows expires."""
+    c = cluster(nodes=2)
+    key = "/rollcall/state/all/silence/web"
+    c[0].call("SILENCE", "web", "1h")
+    wait_until(lambda: all(node.call("SILENCE") for node in c), what="all nodes have the silence")
+    c.etcd.ctl("put", key, "version 2\nforever")
+    for node in c:
+        node.wait_log("event=alert_state_unsupported key=all/silence/web ")
+        assert node.call("SILENCE") == []
+    assert c.etcd.ctl("get", "--print-value-only", key) == "version 2\nforever\n"
