@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "spec/address.h"
 #include "spec/spec.h"
 
@@ -35,95 +36,129 @@ static void add_record(struct balance *b, enum shares_column column, const ldns_
     free(address);
 }
 
-/* Returns false if the records include no address of the SRV target. */
+/* Divides the weight of an SRV record among the addresses that `records` has for its target, and adds these as the
+ * configured shares. Returns false if the records include no address of the target. */
 static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_list *records)
 {
     const ldns_rr *found[HOST_ADDRESSES_MAX];
-    unsigned n = 0, weight = ldns_rdf2native_int16(ldns_rr_rdf(srv, 1));
+    unsigned n_found = 0;
     bool has_address = false;
-    for (size_t i = 0; i < ldns_rr_list_rr_count(records) && n < HOST_ADDRESSES_MAX; i++) {
+    for (size_t i = 0; i < ldns_rr_list_rr_count(records) && n_found < HOST_ADDRESSES_MAX; i++) {
         const ldns_rr *rr = ldns_rr_list_rr(records, i);
-        if (ldns_dname_compare(ldns_rr_owner(rr), ldns_rr_rdf(srv, 3)) != 0)
+        if (ldns_dname_compare(ldns_rr_owner(rr), ldns_rr_rdf(srv, SRV_TARGET)) != 0)
             continue;
         has_address = true;
         if (ldns_rr_get_type(rr) == b->type)
-            found[n++] = rr;
+            found[n_found++] = rr;
     }
-    for (unsigned i = 0; i < n; i++)
-        add_record(b, SHARES_CONFIGURED, found[i], weight * HOST_WEIGHT_UNIT / n);
-    b->n_other_family += has_address && n == 0;
+    unsigned weight = ldns_rdf2native_int16(ldns_rr_rdf(srv, SRV_WEIGHT));
+    for (unsigned i = 0; i < n_found; i++)
+        add_record(b, SHARES_CONFIGURED, found[i], weight * HOST_WEIGHT_UNIT / n_found);
+    if (has_address && n_found == 0)
+        b->n_other_family++;
     return has_address;
 }
 
-/* Caches drop the additional section, and a very large service overflows it. */
+/* Like add_instance, but queries the addresses of the target. Caches drop the additional section, and a very large
+ * service overflows it. */
 static int resolve_instance(struct balance *b, const ldns_rr *srv)
 {
+    char *target = ldns_rdf2str(ldns_rr_rdf(srv, SRV_TARGET));
+    if (target == NULL)
+        return ERR_NOMEM;
     struct dns_response r;
-    char *target = ldns_rdf2str(ldns_rr_rdf(srv, 3));
-    const struct dns_query q = {.name = target, .type = b->type};
-    int rc = target != NULL ? doctor_query(b->d, q, &r, NULL) : ERR_NOMEM;
-    if (rc == 0) {
-        if (!add_instance(b, srv, ldns_pkt_answer(r.packet)))
-            b->n_other_family += ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_NOERROR;
-        dns_response_fini(&r);
-    }
+    int rc = doctor_query(b->d, (struct dns_query){.name = target, .type = b->type}, &r, NULL);
     free(target);
-    return rc;
+    if (rc != 0)
+        return rc;
+    bool has_address = add_instance(b, srv, ldns_pkt_answer(r.packet));
+    if (!has_address && ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_NOERROR)
+        b->n_other_family++;
+    dns_response_fini(&r);
+    return 0;
 }
 
-/* Unlike LIST, SRV records reflect tags, health and regions. Only the lowest priority value counts.
- * Returns ERR_NOTFOUND if the name has no SRV records, and another error if a query fails. */
+/* Adds the instances with the lowest priority value in an SRV response. Returns ERR_NOTFOUND if there are none. */
+static int add_instances(struct balance *b, const ldns_pkt *response)
+{
+    ldns_rr_list *answer = ldns_pkt_answer(response);
+    ldns_rr_list_sort(answer); /* by RDATA, and therefore by priority */
+    const ldns_rdf *lowest = NULL;
+    for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
+        const ldns_rr *rr = ldns_rr_list_rr(answer, i);
+        if (!dns_record_is_srv(rr))
+            continue;
+        if (lowest == NULL)
+            lowest = ldns_rr_rdf(rr, SRV_PRIORITY);
+        if (ldns_rdf_compare(lowest, ldns_rr_rdf(rr, SRV_PRIORITY)) != 0)
+            continue;
+        bool has_address = add_instance(b, rr, ldns_pkt_additional(response));
+        if (has_address)
+            continue;
+        int rc = resolve_instance(b, rr);
+        if (rc != 0)
+            return rc;
+    }
+    if (lowest == NULL)
+        return ERR_NOTFOUND;
+    return 0;
+}
+
+/* Fills the configured shares from the SRV records which, unlike LIST, reflect tags, health and regions. Returns
+ * ERR_NOTFOUND if the name has no SRV records, and another error if a query fails. */
 static int read_weights(struct balance *b)
 {
     struct dns_response r;
     if (doctor_query(b->d, (struct dns_query){.name = b->d->service, .type = DNS_SRV, .is_tcp = true}, &r, NULL) != 0)
         return ERR_IO;
-    ldns_rr_list *answer = ldns_pkt_answer(r.packet);
-    ldns_rr_list_sort(answer);
-    const ldns_rdf *priority = NULL;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < ldns_rr_list_rr_count(answer); i++) {
-        const ldns_rr *rr = ldns_rr_list_rr(answer, i);
-        if (ldns_rr_get_type(rr) != LDNS_RR_TYPE_SRV || ldns_rr_rd_count(rr) != 4)
-            continue;
-        priority = priority != NULL ? priority : ldns_rr_rdf(rr, 0);
-        if (ldns_rdf_compare(priority, ldns_rr_rdf(rr, 0)) == 0 && !add_instance(b, rr, ldns_pkt_additional(r.packet)))
-            rc = resolve_instance(b, rr);
-    }
-    rc = priority != NULL ? rc : ERR_NOTFOUND;
+    int rc = add_instances(b, r.packet);
     dns_response_fini(&r);
     return rc;
+}
+
+/* Counts the first address of a response, and notes what the response reveals about caches and balancing. */
+static void count_response(struct balance *b, enum shares_column column, struct dns_response *r)
+{
+    ldns_rr_list *records = ldns_pkt_rr_list_by_type(r->packet, b->type, LDNS_SECTION_ANSWER);
+    const ldns_rr *first = ldns_rr_list_rr(records, 0);
+    if (first != NULL) {
+        add_record(b, column, first, 1);
+        uint32_t ttl_s = ldns_rr_ttl(first);
+        b->ttl_s = MAX(b->ttl_s, ttl_s);
+        if (!ldns_pkt_aa(r->packet))
+            b->is_cached = true;
+        if (strstr(buf_cstr(&r->reason), " all.") != NULL) /* The EDE of a balanced response points to all.NAME. */
+            b->is_narrowed = true;
+    }
+    ldns_rr_list_deep_free(records);
 }
 
 /* Counts the first address in the responses of a name server, or of rollcalld if `address` is NULL. */
 static void sample_responses(struct balance *b, enum shares_column column, const char *address)
 {
     const struct dns_query q = {.address = address, .name = b->d->service, .type = b->type};
-    struct dns_response r;
     uint64_t start_ms = clock_mono_ms();
     shares_clear(&b->shares, column);
-    for (unsigned n = 0; doctor_needs_sample(b->d, n, start_ms) && doctor_query(b->d, q, &r, NULL) == 0; n++) {
-        ldns_rr_list *records = ldns_pkt_rr_list_by_type(r.packet, b->type, LDNS_SECTION_ANSWER);
-        const ldns_rr *first = ldns_rr_list_rr(records, 0);
-        if (first != NULL) {
-            add_record(b, column, first, 1);
-            b->ttl_s = ldns_rr_ttl(first) > b->ttl_s ? ldns_rr_ttl(first) : b->ttl_s;
-            b->is_cached |= !ldns_pkt_aa(r.packet);
-            b->is_narrowed |= strstr(buf_cstr(&r.reason), " all.") != NULL;
-        }
-        ldns_rr_list_deep_free(records);
+    for (unsigned n = 0; doctor_needs_sample(b->d, n, start_ms); n++) {
+        struct dns_response r;
+        if (doctor_query(b->d, q, &r, NULL) != 0)
+            return;
+        count_response(b, column, &r);
         dns_response_fini(&r);
     }
 }
 
+/* Counts the first address of many getaddrinfo calls, up to the first error. The very first address sets b->type. */
 static void sample_lookups(struct balance *b)
 {
     struct buf lines;
-    char *rest = NULL;
     doctor_resolve(b->d, b->d->service, true, &lines);
-    (void)buf_cstr(&lines);
+    (void)buf_cstr(&lines); /* terminates the data */
     shares_clear(&b->shares, SHARES_LOOKUPS);
-    char *line = lines.len > 0 && !lines.failed ? strtok_r((char *)lines.data, "\n", &rest) : NULL;
+    char *line = NULL;
+    char *rest = NULL;
+    if (lines.len > 0 && !lines.failed)
+        line = strtok_r((char *)lines.data, "\n", &rest);
     for (; line != NULL && line[0] != '!'; line = strtok_r(NULL, "\n", &rest)) {
         shares_add(&b->shares, SHARES_LOOKUPS, line, 1);
         shares_add(&b->shares, SHARES_OBSERVED, line, 1);
@@ -153,24 +188,37 @@ static void advise_answer(struct doctor *d, const char *mode)
                d->service);
 }
 
+/* Returns what reorders the addresses according to the samples of the current round, or NULL if nothing does. */
+static const char *reordering_cause(const struct balance *b)
+{
+    const struct shares *s = &b->shares;
+    if (shares_differ(s, SHARES_BEFORE, SHARES_AFTER)) /* The name server's responses changed during the round. */
+        return NULL;
+    if (!shares_differ(s, SHARES_LOOKUPS, SHARES_SERVER)) /* The skew has ended. */
+        return NULL;
+    if (shares_differ(s, SHARES_LOOKUPS, SHARES_BEFORE) && shares_differ(s, SHARES_LOOKUPS, SHARES_AFTER))
+        return "the C library sorts the addresses (RFC 6724)";
+    /* Shuffling does no harm to balanced responses. Only rollcalld's own responses show whether they are balanced. */
+    bool is_known_unbalanced = !b->is_narrowed && !b->is_indirect;
+    if (b->is_cached && is_known_unbalanced && shares_mix_weights(s))
+        return "a cache shuffles addresses that have different weights";
+    return NULL;
+}
+
 /* Samples the name server around a round of lookups. Warns and returns true if addresses are reordered. */
 static bool check_reordering(struct balance *b)
 {
-    const char *server = b->d->uses_resolved ? RESOLVED_STUB : b->d->resolv.servers[0], *cause;
-    const struct shares *s = &b->shares;
+    const char *server = b->d->uses_resolved ? RESOLVED_STUB : b->d->resolv.servers[0];
     uint64_t expiry_ms = clock_mono_ms() + b->ttl_s * UINT64_C(1000);
     sample_responses(b, SHARES_BEFORE, server);
     sample_lookups(b);
     sample_responses(b, SHARES_AFTER, server);
-    if ((b->is_cached && clock_mono_ms() >= expiry_ms) || shares_differ(s, SHARES_BEFORE, SHARES_AFTER) ||
-        !shares_differ(s, SHARES_LOOKUPS, SHARES_SERVER))
-        return false; /* the cached response expired during the round, or the skew has ended */
-    if (shares_differ(s, SHARES_LOOKUPS, SHARES_BEFORE) && shares_differ(s, SHARES_LOOKUPS, SHARES_AFTER))
-        cause = "the C library sorts the addresses (RFC 6724)";
-    else if (b->is_cached && !b->is_narrowed && !b->is_indirect && shares_mix_weights(s))
-        cause = "a cache shuffles addresses that have different weights"; /* harmless for balanced responses */
-    else
+    if (b->is_cached && clock_mono_ms() >= expiry_ms) /* The cached response expired during the round. */
         return false;
+    const char *cause = reordering_cause(b);
+    if (cause == NULL)
+        return false;
+
     bool is_hidden = b->is_cached && (b->is_narrowed || !doctor_is_loopback(server));
     if (is_hidden || b->is_narrowed) {
         advise_answer(b->d, "one");
@@ -198,7 +246,8 @@ static void report_cache(struct balance *b)
 /* One cached response may be immune to reordering, so this examines as many as --timeout allows. */
 static void check_name_server(struct balance *b)
 {
-    uint64_t timeout_ms = b->d->cli->client.timeout_ms, end_ms = clock_mono_ms() + timeout_ms;
+    uint64_t timeout_ms = b->d->cli->client.timeout_ms;
+    uint64_t end_ms = clock_mono_ms() + timeout_ms;
     while (!check_reordering(b)) {
         if (!b->is_cached) {
             doctor_report(b->d, DOCTOR_OK, "the shares changed during the test; run it again");
@@ -212,6 +261,7 @@ static void check_name_server(struct balance *b)
     }
 }
 
+/* Reports why the lookups do not follow the weights: because of rollcalld, nscd, or the host's name server. */
 static void explain_skew(struct balance *b)
 {
     struct doctor *d = b->d;
@@ -253,7 +303,9 @@ void doctor_balance(struct doctor *d)
     }
     b->d = d;
     sample_lookups(b);
-    int rc = b->type != 0 ? read_weights(b) : 0;
+    int rc = 0;
+    if (b->type != 0) /* At least one lookup has succeeded. */
+        rc = read_weights(b);
     if (b->n_other_family > 0) {
         buf_puts(&d->advice, "Register all instances with the same address families.\n");
         doctor_report(d, DOCTOR_WARNING, "this host prefers IPv%d, so it skips instances without such an address: %zu",

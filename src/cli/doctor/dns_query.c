@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "cli/client.h"
 #include "dns/name.h"
 #include "dns/wire.h"
@@ -21,6 +22,7 @@
 #define OPTION_PADDING    12 /* RFC 7830 */
 #define FRAME_LEN         2  /* size of the length prefix of a TCP message */
 #define OPTION_HEADER_LEN 4U
+#define TYPE_CLASS_LEN    4U /* the rest of a question after its name */
 
 struct packet {
     uint8_t bytes[FRAME_LEN + DNS_UDP_MAX];
@@ -30,13 +32,28 @@ struct packet {
 /* Pads the query to `size` bytes, if that leaves room for the option. Returns false if memory runs out. */
 static bool pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
 {
-    size_t len = DNS_HEADER_LEN + name->len + 4U + DNS_OPT_LEN;
+    size_t len = DNS_HEADER_LEN + name->len + TYPE_CLASS_LEN + DNS_OPT_LEN;
     if (size <= len + OPTION_HEADER_LEN || size > DNS_UDP_MAX)
         return true;
     uint8_t option[DNS_UDP_MAX] = {0, OPTION_PADDING};
     wire_put16(option + 2, (uint16_t)(size - len - OPTION_HEADER_LEN));
     ldns_pkt_set_edns_data(query, ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option));
     return ldns_pkt_edns_data(query) != NULL;
+}
+
+/* Writes the query with the length prefix of TCP. Returns false if memory runs out. */
+static bool encode_query(const ldns_pkt *query, struct packet *out)
+{
+    uint8_t *wire = NULL;
+    size_t len = 0;
+    ldns_status status = ldns_pkt2wire(&wire, query, &len);
+    if (status == LDNS_STATUS_OK) {
+        wire_put16(out->bytes, (uint16_t)len);
+        memcpy(out->bytes + FRAME_LEN, wire, len);
+        out->len = FRAME_LEN + len;
+    }
+    free(wire);
+    return status == LDNS_STATUS_OK;
 }
 
 static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
@@ -46,26 +63,39 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     if (rc != 0)
         return rc;
     ldns_rdf *owner = ldns_dname_new_frm_data(name.len, name.wire);
-    ldns_pkt *query = owner != NULL ? ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD) : NULL;
+    if (owner == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    ldns_pkt *query = ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD);
     if (query == NULL) {
         ldns_rdf_deep_free(owner);
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
     ldns_pkt_set_random_id(query); /* Unbound derives the order of records from the ID */
     ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
-    uint8_t *wire = NULL;
-    size_t len = 0;
-    if (pad_query(query, &name, q->size) && ldns_pkt2wire(&wire, query, &len) == LDNS_STATUS_OK)
-        memcpy(out->bytes + FRAME_LEN, wire, len);
-    else
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    wire_put16(out->bytes, (uint16_t)len);
-    out->len = FRAME_LEN + len;
-    free(wire);
+    bool is_built = pad_query(query, &name, q->size);
+    if (is_built)
+        is_built = encode_query(query, out);
     ldns_pkt_free(query);
-    return rc;
+    if (!is_built)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
 }
 
+/* Returns a UDP socket that is connected to `to`, or ERR_IO. */
+static int connect_udp(const struct addrinfo *to, struct err *e)
+{
+    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return err_set(e, ERR_IO, "%s", strerror(errno));
+    if (connect(fd, to->ai_addr, to->ai_addrlen) != 0) {
+        int rc = err_set(e, ERR_IO, "%s", strerror(errno));
+        close(fd);
+        return rc;
+    }
+    return fd;
+}
+
+/* Returns a socket that is connected to the name server, or a negative error code. */
 static int open_udp(const struct dns_query *q, struct err *e)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV};
@@ -73,13 +103,7 @@ static int open_udp(const struct dns_query *q, struct err *e)
     int failure = getaddrinfo(q->address, q->port, &hints, &to);
     if (failure != 0)
         return err_set(e, ERR_BADARG, "%s", gai_strerror(failure));
-    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0 || connect(fd, to->ai_addr, to->ai_addrlen) != 0) {
-        (void)err_set(e, ERR_IO, "%s", strerror(errno));
-        if (fd >= 0)
-            close(fd);
-        fd = ERR_IO;
-    }
+    int fd = connect_udp(to, e);
     freeaddrinfo(to);
     return fd;
 }
@@ -89,8 +113,11 @@ static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
 {
     struct pollfd p = {.fd = fd, .events = POLLIN};
     for (;;) {
-        uint64_t now = clock_mono_ms();
-        int n = poll(&p, 1, now < until_ms ? (int)(until_ms - now) : 0);
+        uint64_t now_ms = clock_mono_ms();
+        int timeout_ms = 0;
+        if (now_ms < until_ms)
+            timeout_ms = (int)(until_ms - now_ms);
+        int n = poll(&p, 1, timeout_ms);
         if (n > 0)
             return 0;
         if (n == 0)
@@ -103,8 +130,10 @@ static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
 /* Receives up to `cap` bytes, or one datagram over UDP. Returns the length or a negative error code. */
 static int receive(int fd, uint8_t *to, size_t cap, uint64_t until_ms, struct err *e)
 {
-    int rc;
-    while ((rc = wait_until_readable(fd, until_ms, e)) == 0) {
+    for (;;) {
+        int rc = wait_until_readable(fd, until_ms, e);
+        if (rc != 0)
+            return rc;
         ssize_t n = recv(fd, to, cap, 0);
         if (n > 0)
             return (int)n;
@@ -113,7 +142,6 @@ static int receive(int fd, uint8_t *to, size_t cap, uint64_t until_ms, struct er
         if (errno != EAGAIN && errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
     }
-    return rc;
 }
 
 static bool is_response(const uint8_t *packet, int len, uint16_t id)
@@ -121,53 +149,77 @@ static bool is_response(const uint8_t *packet, int len, uint16_t id)
     return len >= DNS_HEADER_LEN && wire_get16(packet) == id && (wire_get16(packet + 2) & DNS_QR) != 0;
 }
 
-static int query_udp(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX],
-                     struct err *e)
+/* Sends the query every RETRANSMIT_MS until its response arrives, and ignores other datagrams. Returns the length of
+ * the response or a negative error code. */
+static int exchange_udp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
+                        struct err *e)
 {
-    uint64_t now = clock_mono_ms(), end = now + q->timeout_ms, resend_ms = now;
-    int fd = open_udp(q, e), rc = fd < 0 ? fd : 0;
-    while (rc == 0) {
-        now = clock_mono_ms();
-        if (now >= resend_ms) {
-            resend_ms = now + RETRANSMIT_MS;
-            if (send(fd, query->bytes + FRAME_LEN, query->len - FRAME_LEN, 0) < 0)
-                rc = err_set(e, ERR_IO, "%s", strerror(errno));
-            continue;
+    const uint8_t *message = query->bytes + FRAME_LEN;
+    uint64_t resend_ms = 0;
+    for (;;) {
+        uint64_t now_ms = clock_mono_ms();
+        if (now_ms >= resend_ms) {
+            resend_ms = now_ms + RETRANSMIT_MS;
+            if (send(fd, message, query->len - FRAME_LEN, 0) < 0)
+                return err_set(e, ERR_IO, "%s", strerror(errno));
         }
-        int n = receive(fd, response, DNS_TCP_MAX, resend_ms < end ? resend_ms : end, e);
-        if (is_response(response, n, wire_get16(query->bytes + FRAME_LEN)))
-            rc = n;
-        else if (n < 0 && (n != ERR_MORE || clock_mono_ms() >= end))
-            rc = n;
+        int n = receive(fd, response, DNS_TCP_MAX, MIN(resend_ms, end_ms), e);
+        bool should_resend = n == ERR_MORE && clock_mono_ms() < end_ms;
+        if (should_resend)
+            continue;
+        if (n < 0 || is_response(response, n, wire_get16(message)))
+            return n;
     }
-    if (fd >= 0)
-        close(fd);
-    return rc;
 }
 
-static int query_tcp(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX],
-                     struct err *e)
+/* Receives exactly `len` bytes of a stream. Returns 0 or a negative error code. */
+static int receive_all(int fd, uint8_t *to, size_t len, uint64_t end_ms, struct err *e)
 {
-    uint64_t end = clock_mono_ms() + q->timeout_ms;
-    int fd = client_connect(q->address, q->port, q->timeout_ms, e);
+    size_t received = 0;
+    while (received < len) {
+        int n = receive(fd, to + received, len - received, end_ms, e);
+        if (n < 0)
+            return n;
+        received += (size_t)n;
+    }
+    return 0;
+}
+
+/* Returns the length of the response or a negative error code. */
+static int exchange_tcp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
+                        struct err *e)
+{
+    if (send(fd, query->bytes, query->len, MSG_NOSIGNAL) != (ssize_t)query->len)
+        return err_set(e, ERR_IO, "%s", strerror(errno));
+    uint8_t prefix[FRAME_LEN];
+    int rc = receive_all(fd, prefix, sizeof(prefix), end_ms, e);
+    if (rc != 0)
+        return rc;
+    uint16_t len = wire_get16(prefix);
+    rc = receive_all(fd, response, len, end_ms, e);
+    if (rc != 0)
+        return rc;
+    return len;
+}
+
+/* Connects, sends the query and receives the response. Returns its length or a negative error code. */
+static int exchange(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX], struct err *e)
+{
+    uint64_t end_ms = clock_mono_ms() + q->timeout_ms;
+    int fd;
+    if (q->is_tcp)
+        fd = client_connect(q->address, q->port, q->timeout_ms, e);
+    else
+        fd = open_udp(q, e);
     if (fd < 0)
         return fd;
-    int rc = 0, n = 0;
-    size_t needed = FRAME_LEN, received = 0;
-    uint8_t head[FRAME_LEN];
-    if (send(fd, query->bytes, query->len, MSG_NOSIGNAL) != (ssize_t)query->len)
-        rc = err_set(e, ERR_IO, "%s", strerror(errno));
-    for (; rc == 0 && received < needed;
-         received += (size_t)n) { /* read the two-byte length prefix, then the message */
-        n = receive(fd, received < FRAME_LEN ? head + received : response + received - FRAME_LEN, needed - received,
-                    end, e);
-        if (n < 0)
-            rc = n;
-        else if (needed == FRAME_LEN && received + (size_t)n == FRAME_LEN)
-            needed += wire_get16(head);
-    }
+    int len;
+    if (q->is_tcp)
+        len = exchange_tcp(fd, query, end_ms, response, e);
+    else
+        len = exchange_udp(fd, query, end_ms, response, e);
     close(fd);
-    return rc < 0 ? rc : (int)(received - FRAME_LEN);
+    return len;
 }
 
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e)
@@ -178,7 +230,7 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     int rc = build_query(q, &query, e);
     if (rc != 0)
         return rc;
-    int n = (q->is_tcp ? query_tcp : query_udp)(q, &query, response, &cause);
+    int n = exchange(q, &query, response, &cause);
     if (n < 0)
         return err_set(e, n, "%s", cause.text);
     out->len = (size_t)n;
@@ -189,6 +241,11 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     buf_init(&out->reason, 0);
     message_status(out->packet, &out->reason, out->status);
     return 0;
+}
+
+bool dns_record_is_srv(const ldns_rr *rr)
+{
+    return ldns_rr_get_type(rr) == LDNS_RR_TYPE_SRV && ldns_rr_rd_count(rr) == SRV_FIELDS;
 }
 
 void dns_response_fini(struct dns_response *r)
@@ -214,7 +271,9 @@ void dns_response_addresses(const struct dns_response *r, struct buf *out)
     for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
         const ldns_rr *rr = ldns_rr_list_rr(records, i);
         const ldns_rdf *address = ldns_rr_a_address(rr); /* NULL unless the type is A or AAAA */
-        char *text = address != NULL && ldns_rr_get_class(rr) == LDNS_RR_CLASS_IN ? ldns_rdf2str(address) : NULL;
+        if (address == NULL || ldns_rr_get_class(rr) != LDNS_RR_CLASS_IN)
+            continue;
+        char *text = ldns_rdf2str(address);
         if (text != NULL)
             buf_printf(out, "%s\n", text);
         free(text);

@@ -36,4 +36,9 @@ char *dns_response_find(const struct dns_response *r, uint16_t type, uint16_t cl
 /* Appends the addresses of the A and AAAA records in all sections, one per line. */
 void dns_response_addresses(const struct dns_response *r, struct buf *out);
 
+/* The RDATA fields of an SRV record (RFC 2782), as indexes for ldns_rr_rdf. */
+enum srv_field { SRV_PRIORITY, SRV_WEIGHT, SRV_PORT, SRV_TARGET, SRV_FIELDS };
+struct ldns_struct_rr;
+bool dns_record_is_srv(const struct ldns_struct_rr *rr); /* Returns true for an SRV record with all its fields. */
+
 #endif

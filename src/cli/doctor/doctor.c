@@ -2,6 +2,7 @@
  * so that a slow check does not delay earlier results. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include "base/minmax.h"
 #include "cli/doctor/doctor.h"
 
 #include <errno.h>
@@ -21,6 +22,7 @@
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8
 #define CHECK_WIDTH 11
+#define FILE_INDENT 4 /* additional indentation of the lines to put into a file */
 
 static const char *const state_names[] = {"ok", "warning", "error"};
 
@@ -72,11 +74,15 @@ void doctor_advise_config(struct doctor *d, const char *action)
 void doctor_advise_listen(struct doctor *d, const char *address)
 {
     char list[DOCTOR_LISTEN_MAX];
-    bool is_v6 = strchr(address, ':') != NULL;
     server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
     doctor_advise_config(d, "restart");
-    buf_printf(&d->advice, "[dns]\nlisten = %s%s%s%s%s:53\n", list, list[0] != '\0' ? ", " : "", is_v6 ? "[" : "",
-               address, is_v6 ? "]" : "");
+    buf_puts(&d->advice, "[dns]\nlisten = ");
+    if (list[0] != '\0')
+        buf_printf(&d->advice, "%s, ", list);
+    if (strchr(address, ':') != NULL)
+        buf_printf(&d->advice, "[%s]:53\n", address);
+    else
+        buf_printf(&d->advice, "%s:53\n", address);
 }
 
 void doctor_advise_allow(struct doctor *d, const char *section, const char *others)
@@ -111,43 +117,72 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
     json_close(&j, '}');
 }
 
+/* Appends the lines with an indentation, which empty lines do not get. */
+static void write_indented(const char *lines, int indent, struct buf *out)
+{
+    while (*lines != '\0') {
+        int len = (int)strcspn(lines, "\n");
+        if (len > 0)
+            buf_printf(out, "%*s%.*s", indent, "", len, lines);
+        buf_putc(out, '\n');
+        lines += len;
+        if (*lines == '\n')
+            lines++;
+    }
+}
+
 static void write_text(const struct doctor *d, enum doctor_state state, const char *message, const struct snippet *fix,
                        struct buf *out)
 {
-    const char *color = screen_has_color() ? screen_color(state_names[state]) : "";
-    buf_printf(out, "%s%-*s%s %-*s ", color, STATE_WIDTH, state_names[state], color[0] != '\0' ? SCREEN_RESET : "",
-               CHECK_WIDTH, d->check);
+    const char *color = "";
+    if (screen_has_color())
+        color = screen_color(state_names[state]);
+    buf_printf(out, "%s%-*s", color, STATE_WIDTH, state_names[state]);
+    if (color[0] != '\0')
+        buf_puts(out, SCREEN_RESET);
+    buf_printf(out, " %-*s ", CHECK_WIDTH, d->check);
     screen_text(out, message);
     buf_putc(out, '\n');
     if (d->shares != NULL)
         shares_write_text(d->shares, STATE_WIDTH, out);
-    if (fix->file != NULL)
-        buf_printf(out, "%*s in %s:\n", STATE_WIDTH, "", fix->file);
-    for (const char *at = fix->lines; *at != '\0'; at += strcspn(at, "\n"), at += *at == '\n')
-        buf_printf(out, "%*s%.*s\n", *at == '\n' ? 0 : STATE_WIDTH + (fix->file != NULL ? 5 : 1), "",
-                   (int)strcspn(at, "\n"), at);
+
+    const int indent = STATE_WIDTH + 1;
+    if (fix->file != NULL) {
+        buf_printf(out, "%*sin %s:\n", indent, "", fix->file);
+        write_indented(fix->lines, indent + FILE_INDENT, out);
+    } else {
+        write_indented(fix->lines, indent, out);
+    }
     if (fix->command != NULL)
-        buf_printf(out, "%*s %s%s\n", STATE_WIDTH, "", fix->file != NULL ? "then: " : "run: ", fix->command);
+        buf_printf(out, "%*s%s: %s\n", indent, "", fix->file != NULL ? "then" : "run", fix->command);
 }
 
 void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, ...)
 {
     char message[TEXT_MAX];
-    struct snippet fix;
-    struct buf out;
     va_list args;
     va_start(args, fmt);
     vsnprintf(message, sizeof(message), fmt, args);
     va_end(args);
-    (void)buf_cstr(&d->advice);
-    snippet_split(d->advice.len > 0 ? (char *)d->advice.data : (char[]){""}, &fix);
+
+    struct snippet fix = {.lines = ""};
+    (void)buf_cstr(&d->advice); /* terminates the data */
+    if (d->advice.len > 0)
+        snippet_split((char *)d->advice.data, &fix);
+    struct buf out;
     buf_init(&out, 0);
-    (d->cli->is_json ? write_json : write_text)(d, state, message, &fix, &out);
-    d->has_output_failed |= d->advice.failed || !screen_print(&out);
+    if (d->cli->is_json)
+        write_json(d, state, message, &fix, &out);
+    else
+        write_text(d, state, message, &fix, &out);
+    if (d->advice.failed)
+        d->has_output_failed = true;
+    else if (!screen_print(&out))
+        d->has_output_failed = true;
     buf_fini(&out);
     buf_reset(&d->advice);
     d->n_findings++;
-    d->worst = state > d->worst ? state : d->worst;
+    d->worst = MAX(d->worst, state);
 }
 
 /* ── system files and sockets ── */
@@ -161,24 +196,28 @@ FILE *doctor_open(const struct doctor *d, const char *path)
 
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX])
 {
+    out[0] = '\0';
     FILE *f = doctor_open(d, path);
-    size_t n = f != NULL ? fread(out, 1, DOCTOR_FILE_MAX - 1, f) : 0;
-    out[n] = '\0';
-    if (f != NULL)
-        fclose(f);
-    return f != NULL;
+    if (f == NULL)
+        return false;
+    size_t len = fread(out, 1, DOCTOR_FILE_MAX - 1, f);
+    out[len] = '\0';
+    fclose(f);
+    return true;
 }
 
 bool doctor_is_listening(const struct doctor *d, const char *path)
 {
-    struct sockaddr_un a = {.sun_family = AF_UNIX};
-    int len = snprintf(a.sun_path, sizeof(a.sun_path), "%s%s", d->root, path);
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    int len = snprintf(address.sun_path, sizeof(address.sun_path), "%s%s", d->root, path);
+    if ((size_t)len >= sizeof(address.sun_path))
+        return false;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    bool is_listening =
-        fd >= 0 && (size_t)len < sizeof(a.sun_path) &&
-        (connect(fd, (const struct sockaddr *)&a, sizeof(a)) == 0 || errno == EAGAIN); /* EAGAIN: full backlog */
-    if (fd >= 0)
-        close(fd);
+    if (fd < 0)
+        return false;
+    int rc = connect(fd, (const struct sockaddr *)&address, sizeof(address));
+    bool is_listening = rc == 0 || errno == EAGAIN; /* EAGAIN: full backlog */
+    close(fd);
     return is_listening;
 }
 
@@ -186,20 +225,30 @@ bool doctor_is_listening(const struct doctor *d, const char *path)
 
 int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
 {
-    q.port = q.address == NULL ? d->port : q.port != NULL ? q.port : "53";
-    q.address = q.address == NULL ? d->address : q.address;
-    q.class = q.class == 0 ? DNS_IN : q.class;
+    if (q.address == NULL) {
+        q.address = d->address;
+        q.port = d->port;
+    } else if (q.port == NULL) {
+        q.port = "53";
+    }
+    if (q.class == 0)
+        q.class = DNS_IN;
     q.timeout_ms = d->cli->client.timeout_ms;
     return dns_query(&q, out, e);
 }
 
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
 {
+    static const char ede_other[] = "0 (";
     const char *reason = buf_cstr(&r->reason);
-    if (strncmp(reason, "0 (", 3) == 0) /* for EDE 0 (Other), only the text is informative */
-        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(reason + 3, ")"), reason + 3);
-    else
-        snprintf(out, DOCTOR_NAME_MAX, "%s%s%s", r->status, reason[0] != '\0' ? ", EDE " : "", reason);
+    if (strncmp(reason, ede_other, strlen(ede_other)) == 0) { /* For EDE 0 (Other), only the text is informative. */
+        const char *text = reason + strlen(ede_other);
+        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(text, ")"), text);
+    } else if (reason[0] != '\0') {
+        snprintf(out, DOCTOR_NAME_MAX, "%s, EDE %s", r->status, reason);
+    } else {
+        snprintf(out, DOCTOR_NAME_MAX, "%s", r->status);
+    }
 }
 
 /* Maps the EDE code at the start of `reason` to an error code. */
@@ -245,9 +294,26 @@ void doctor_query_version(const struct doctor *d, const char *address, char out[
     dns_response_fini(&r);
 }
 
+bool doctor_is_rollcalld(const struct doctor *d, const char *address)
+{
+    char program[DOCTOR_NAME_MAX];
+    doctor_query_version(d, address, program);
+    return strncmp(program, "rollcall", strlen("rollcall")) == 0;
+}
+
+bool doctor_has_upstream(struct doctor *d, const char *host, const char *port)
+{
+    char field[DOCTOR_NAME_MAX];
+    if (strchr(host, ':') != NULL)
+        snprintf(field, sizeof(field), "address=[%s]:%s,", host, port);
+    else
+        snprintf(field, sizeof(field), "address=%s:%s,", host, port);
+    return strstr(buf_cstr(&d->info), field) != NULL;
+}
+
 bool doctor_is_loopback(const char *address)
 {
-    return strncmp(address, "127.", 4) == 0 || strcmp(address, "::1") == 0;
+    return strncmp(address, "127.", strlen("127.")) == 0 || strcmp(address, "::1") == 0;
 }
 
 bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX])
@@ -257,8 +323,10 @@ bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS
         return false;
     snprintf(all, sizeof(all), "%.*s", (int)len, text);
     strcpy(port, "53");
-    bool is_bare_v6 = all[0] != '[' && strchr(all, ':') != strrchr(all, ':');
     if (all[0] == '[')
         return sscanf(all, "[%63[0-9a-fA-F:.%%a-z]]:%7[0-9]", host, port) >= 1;
-    return sscanf(all, is_bare_v6 ? "%63s" : "%63[0-9.]:%7[0-9]", host, port) >= 1;
+    bool is_bare_ipv6 = strchr(all, ':') != strrchr(all, ':');
+    if (is_bare_ipv6)
+        return sscanf(all, "%63s", host) == 1;
+    return sscanf(all, "%63[0-9.]:%7[0-9]", host, port) >= 1;
 }

@@ -99,6 +99,10 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
 void doctor_advise_search(struct doctor *d);
 /* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */
 void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
+/* Returns true if the name server on port 53 of `address` says that it is rollcalld. */
+bool doctor_is_rollcalld(const struct doctor *d, const char *address);
+/* Returns true if the server's INFO lists this upstream. */
+bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */

@@ -43,14 +43,16 @@ void doctor_nsswitch(struct doctor *d)
     };
     (void)doctor_read(d, "/etc/nsswitch.conf", text);
     nss_evaluate(text, &q, &path);
-    if (path.outcome == NSS_STOPPED || path.outcome == NSS_NO_DNS) {
+    if (path.outcome == NSS_NO_DNS) {
         doctor_advise(d, "nsswitch");
-        if (path.outcome == NSS_NO_DNS)
-            doctor_report(d, DOCTOR_ERROR,
-                          "the `hosts:` line does not include `dns`, so programs never query a name server");
-        else
-            doctor_report(d, DOCTOR_ERROR, "the `%s` module ends the lookup of %s before DNS is queried", path.module,
-                          q.name);
+        doctor_report(d, DOCTOR_ERROR,
+                      "the `hosts:` line does not include `dns`, so programs never query a name server");
+        return;
+    }
+    if (path.outcome == NSS_STOPPED) {
+        doctor_advise(d, "nsswitch");
+        doctor_report(d, DOCTOR_ERROR, "the `%s` module ends the lookup of %s before DNS is queried", path.module,
+                      q.name);
         return;
     }
     if (path.slow_module[0] != '\0') {
@@ -68,11 +70,15 @@ void doctor_nsswitch(struct doctor *d)
 
 /* ── hosts ── */
 
+/* Returns true if a line of /etc/hosts lists the name. Cuts the line after its first word, which is the address. */
 static bool has_name(char *line, const char *name)
 {
     char *rest = NULL;
     line[strcspn(line, "#\n")] = '\0';
-    for (char *word = strtok_r(line, " \t", &rest); (word = strtok_r(NULL, " \t", &rest)) != NULL;)
+    const char *address = strtok_r(line, " \t", &rest);
+    if (address == NULL)
+        return false;
+    for (char *word = strtok_r(NULL, " \t", &rest); word != NULL; word = strtok_r(NULL, " \t", &rest))
         if (strcasecmp(word, name) == 0)
             return true;
     return false;
@@ -80,17 +86,20 @@ static bool has_name(char *line, const char *name)
 
 void doctor_hosts(struct doctor *d)
 {
-    char line[4096];
+    if (d->service[0] == '\0')
+        return;
     FILE *f = doctor_open(d, "/etc/hosts");
-    while (f != NULL && d->service[0] != '\0' && fgets(line, sizeof(line), f) != NULL) {
+    if (f == NULL)
+        return;
+    char line[4096];
+    while (fgets(line, sizeof(line), f) != NULL) {
         if (!has_name(line, d->service))
             continue;
         buf_printf(&d->advice, "Delete %s from /etc/hosts.\n", d->service);
         doctor_report(d, DOCTOR_ERROR, "/etc/hosts maps %s to %s, which overrides DNS", d->service, line);
         break;
     }
-    if (f != NULL)
-        fclose(f);
+    fclose(f);
 }
 
 /* ── resolv.conf ── */
@@ -114,22 +123,30 @@ static void advise_local_resolver(struct doctor *d, const char *server)
                d->address, d->port, d->domain);
 }
 
+/* Returns true if rollcalld takes upstreams from this host's resolv.conf. */
+static bool server_reads_resolv_conf(struct doctor *d)
+{
+    if (!d->is_server_local)
+        return false;
+    char files[DOCTOR_LISTEN_MAX], path[PATH_MAX];
+    char *rest = NULL;
+    snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
+    server_info_field(buf_cstr(&d->info), "upstream_files", files, sizeof(files));
+    for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
+        if (strcmp(file, path) == 0)
+            return true;
+    return false;
+}
+
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
 {
-    const char *info = buf_cstr(&d->info);
-    char files[DOCTOR_LISTEN_MAX], path[PATH_MAX], upstream[CLIENT_ADDRESS_MAX + 16], *rest = NULL;
-    bool uses_resolv_conf = false;
-    size_t len = 0;
     out[0] = '\0';
-    snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
-    server_info_field(info, "upstream_files", files, sizeof(files));
-    for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
-        uses_resolv_conf |= strcmp(file, path) == 0;
-    for (size_t i = 0; d->is_server_local && uses_resolv_conf && i < d->resolv.n_servers; i++) {
+    if (!server_reads_resolv_conf(d))
+        return;
+    size_t len = 0;
+    for (size_t i = 0; i < d->resolv.n_servers; i++) {
         const char *server = d->resolv.servers[i];
-        snprintf(upstream, sizeof(upstream), strchr(server, ':') != NULL ? "address=[%s]:53," : "address=%s:53,",
-                 server);
-        if (strstr(info, upstream) != NULL) /* only active upstreams, which excludes rollcalld itself */
+        if (doctor_has_upstream(d, server, "53")) /* only active upstreams, which excludes rollcalld itself */
             len += (size_t)snprintf(out + len, DOCTOR_LISTEN_MAX - len, "%s%s", len > 0 ? ", " : "", server);
     }
 }
@@ -179,12 +196,15 @@ void doctor_advise_search(struct doctor *d)
         buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", search);
 }
 
+/* Warns if `ndots` is so high that full service names count as relative. */
 static void check_options(struct doctor *d)
 {
-    unsigned dots = 0;
+    unsigned service_name_dots = 1; /* the one between the service and the domain */
     for (const char *at = d->domain; *at != '\0'; at++)
-        dots += *at == '.';
-    if (d->resolv.ndots <= dots + 1 || strcmp(d->resolv.search, " ") == 0)
+        if (*at == '.')
+            service_name_dots++;
+    bool has_search_list = strcmp(d->resolv.search, " ") != 0;
+    if (!has_search_list || d->resolv.ndots <= service_name_dots)
         return;
     buf_printf(&d->advice, "# File: /etc/resolv.conf\noptions ndots:1\n");
     doctor_report(d, DOCTOR_WARNING,

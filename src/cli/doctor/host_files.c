@@ -16,12 +16,23 @@
 enum status { SUCCESS, NOTFOUND, UNAVAIL };
 static const char *const status_names[] = {"SUCCESS", "NOTFOUND", "UNAVAIL"};
 
+/* Returns true if an mDNS module handles the name. */
 static bool is_mdns_name(const char *name, bool is_minimal)
 {
-    size_t len = strlen(name), labels = 1;
-    for (const char *at = name; *at != '\0'; at++)
-        labels += *at == '.';
-    return len > 6 && strcasecmp(name + len - 6, ".local") == 0 && (!is_minimal || labels == 2);
+    static const char suffix[] = ".local";
+    size_t len = strlen(name);
+    if (len <= strlen(suffix))
+        return false;
+    const char *ending = name + len - strlen(suffix);
+    if (strcasecmp(ending, suffix) != 0)
+        return false;
+    bool has_two_labels = strchr(name, '.') == ending;
+    return !is_minimal || has_two_labels;
+}
+
+static bool is_mdns_module(const char *module)
+{
+    return strncmp(module, "mdns", strlen("mdns")) == 0;
 }
 
 /* Predicts the status that an NSS module returns for a name that exists only in DNS. */
@@ -31,33 +42,55 @@ static enum status module_status(const char *module, const struct nss_lookup *q)
         return SUCCESS;
     if (strcmp(module, "resolve") == 0)
         return q->is_resolved_active ? SUCCESS : UNAVAIL;
-    if (strcmp(module, "myhostname") == 0)
-        return strcasecmp(q->hostname, q->name) == 0 ? SUCCESS : NOTFOUND;
-    if (strncmp(module, "mdns", 4) == 0)
-        return is_mdns_name(q->name, strstr(module, "_minimal") != NULL) ? NOTFOUND : UNAVAIL;
+    if (strcmp(module, "myhostname") == 0 && strcasecmp(q->hostname, q->name) == 0)
+        return SUCCESS;
+    if (is_mdns_module(module)) {
+        bool is_minimal = strstr(module, "_minimal") != NULL;
+        if (!is_mdns_name(q->name, is_minimal))
+            return UNAVAIL;
+    }
     return NOTFOUND;
 }
 
-/* Returns true if a module's actions, such as "[NOTFOUND=return]", end the lookup for this status. */
+/* Returns true if the left side of an action, such as "NOTFOUND" or "!UNAVAIL", applies to the status. */
+static bool applies_to(const char *condition, enum status status)
+{
+    if (condition[0] == '!')
+        return strcasecmp(condition + 1, status_names[status]) != 0;
+    return strcasecmp(condition, status_names[status]) == 0;
+}
+
+/* Returns true if a module's actions, such as "[NOTFOUND=return]", end the lookup for this status. The last action that
+ * applies wins. Modifies `actions`. */
 static bool ends_lookup(char *actions, enum status status)
 {
     bool ends = status == SUCCESS;
     char *rest = NULL;
     for (char *word = strtok_r(actions, "[] \t\r", &rest); word != NULL; word = strtok_r(NULL, "[] \t\r", &rest)) {
-        bool is_negated = word[0] == '!';
-        size_t len = strcspn(word, "=");
-        const char *name = word + is_negated;
-        bool is_same = strlen(status_names[status]) == len - is_negated &&
-                       strncasecmp(name, status_names[status], len - is_negated) == 0;
-        if (word[len] == '=' && is_same != is_negated)
-            ends = strcasecmp(word + len + 1, "return") == 0;
+        char *equals = strchr(word, '=');
+        if (equals == NULL)
+            continue;
+        *equals = '\0';
+        if (applies_to(word, status))
+            ends = strcasecmp(equals + 1, "return") == 0;
     }
     return ends;
 }
 
-static void evaluate_modules(char *at, const struct nss_lookup *q, struct nss_result *out)
+/* Returns the outcome of a lookup that ends at this module. */
+static enum nss_outcome outcome_at(const char *module)
 {
-    while (*(at += strspn(at, SPACES)) != '\0') {
+    if (strcmp(module, "dns") == 0)
+        return NSS_DNS;
+    if (strcmp(module, "resolve") == 0)
+        return NSS_RESOLVE;
+    return NSS_STOPPED;
+}
+
+/* Follows a list of modules, each with optional actions in brackets, until one ends the lookup. */
+static void evaluate_modules(const char *at, const struct nss_lookup *q, struct nss_result *out)
+{
+    for (at += strspn(at, SPACES); *at != '\0'; at += strspn(at, SPACES)) {
         char module[sizeof(out->module)], actions[256] = "";
         size_t len = strcspn(at, SPACES "[");
         snprintf(module, sizeof(module), "%.*s", (int)len, at);
@@ -65,32 +98,33 @@ static void evaluate_modules(char *at, const struct nss_lookup *q, struct nss_re
         if (*at == '[') {
             len = strcspn(at, "]");
             snprintf(actions, sizeof(actions), "%.*s", (int)len, at);
-            at += len + (at[len] == ']');
+            at += len;
+            if (*at == ']')
+                at++;
         }
         enum status status = module_status(module, q);
-        if (status == NOTFOUND && strncmp(module, "mdns", 4) == 0)
+        if (status == NOTFOUND && is_mdns_module(module))
             snprintf(out->slow_module, sizeof(out->slow_module), "%s", module);
-        if (!ends_lookup(actions, status))
-            continue;
-        snprintf(out->module, sizeof(out->module), "%s", module);
-        out->outcome = strcmp(module, "dns") == 0       ? NSS_DNS
-                       : strcmp(module, "resolve") == 0 ? NSS_RESOLVE
-                                                        : NSS_STOPPED;
-        return;
+        if (ends_lookup(actions, status)) {
+            snprintf(out->module, sizeof(out->module), "%s", module);
+            out->outcome = outcome_at(module);
+            return;
+        }
     }
 }
 
 void nss_evaluate(char *text, const struct nss_lookup *q, struct nss_result *out)
 {
-    char *lines = NULL, fallback[] = "files dns"; /* used if the file has no `hosts:` line */
+    static const char database[] = "hosts:";
+    char *rest = NULL;
     *out = (struct nss_result){.outcome = NSS_NO_DNS};
-    for (char *line = strtok_r(text, "\n", &lines); line != NULL; line = strtok_r(NULL, "\n", &lines)) {
+    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
         line += strspn(line, SPACES);
         line[strcspn(line, "#")] = '\0';
-        if (strncmp(line, "hosts:", 6) == 0) {
-            evaluate_modules(line + 6, q, out);
+        if (strncmp(line, database, strlen(database)) == 0) {
+            evaluate_modules(line + strlen(database), q, out);
             return;
         }
     }
-    evaluate_modules(fallback, q, out);
+    evaluate_modules("files dns", q, out); /* the default without a `hosts:` line */
 }

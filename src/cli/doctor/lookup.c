@@ -25,7 +25,10 @@
 
 bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms)
 {
-    return n < SAMPLE_MAX && clock_mono_ms() - start_ms < (n < SAMPLE_MIN ? d->cli->client.timeout_ms : SAMPLE_MS);
+    uint64_t elapsed_ms = clock_mono_ms() - start_ms;
+    if (n < SAMPLE_MIN)
+        return elapsed_ms < d->cli->client.timeout_ms;
+    return n < SAMPLE_MAX && elapsed_ms < SAMPLE_MS;
 }
 
 /* Runs in the child. Writes one address per line to `fd`, or '!' followed by an error message. */
@@ -33,31 +36,44 @@ static void look_up(const char *name, bool is_first_only, int fd)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *found = NULL;
-    char text[NI_MAXHOST];
     int failure = getaddrinfo(name, NULL, &hints, &found);
-    if (failure != 0)
+    if (failure != 0) {
         dprintf(fd, "!%s\n", gai_strerror(failure));
-    for (const struct addrinfo *at = found; at != NULL; at = is_first_only ? NULL : at->ai_next)
+        return;
+    }
+    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next) {
+        char text[NI_MAXHOST];
         if (getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0)
             dprintf(fd, "%s\n", text);
-    if (failure == 0)
-        freeaddrinfo(found);
+        if (is_first_only)
+            break;
+    }
+    freeaddrinfo(found);
 }
 
+/* Appends the child's output until it ends. At `end_ms`, appends an error line instead of waiting for more. */
 static void read_lines(int fd, uint64_t end_ms, struct buf *out)
 {
     struct pollfd p = {.fd = fd, .events = POLLIN};
     for (;;) {
-        uint64_t now = clock_mono_ms();
-        char chunk[1024];
-        int n = poll(&p, 1, now < end_ms ? (int)(end_ms - now) : 0);
-        ssize_t len = n > 0 ? read(fd, chunk, sizeof(chunk)) : -1;
-        if (len > 0)
-            buf_append(out, chunk, (size_t)len);
-        else if (n == 0)
+        uint64_t now_ms = clock_mono_ms();
+        int timeout_ms = 0;
+        if (now_ms < end_ms)
+            timeout_ms = (int)(end_ms - now_ms);
+        int n_ready = poll(&p, 1, timeout_ms);
+        if (n_ready == 0) {
             buf_puts(out, "!timed out\n");
-        if (n == 0 || len == 0 || (len < 0 && errno != EINTR))
             return;
+        }
+        char chunk[1024];
+        ssize_t len = -1;
+        if (n_ready > 0)
+            len = read(fd, chunk, sizeof(chunk));
+        if (len < 0 && errno == EINTR)
+            continue;
+        if (len <= 0)
+            return;
+        buf_append(out, chunk, (size_t)len);
     }
 }
 
@@ -72,7 +88,8 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
     uint64_t start_ms = clock_mono_ms();
     pid_t pid = fork();
     if (pid == 0) {
-        for (unsigned n = 0; n == 0 || (is_sample && doctor_needs_sample(d, n, start_ms)); n++)
+        look_up(name, is_sample, pipe_fds[1]);
+        for (unsigned n = 1; is_sample && doctor_needs_sample(d, n, start_ms); n++)
             look_up(name, is_sample, pipe_fds[1]);
         _exit(0);
     }
@@ -88,19 +105,24 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
 
 /* ── lookup at the server ── */
 
-/* Appends the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which all.NAME
- * supplies, or SRV if the name is an alias. `reason` explains an empty result. */
+/* Appends a newline and the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which
+ * all.NAME supplies, or SRV if the name is an alias. `reason` explains an empty result. */
 static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
-    static const uint16_t types[] = {DNS_A, DNS_AAAA, DNS_SRV, DNS_A, DNS_AAAA};
-    char complete[DOCTOR_NAME_MAX + 4];
-    bool fits = snprintf(complete, sizeof(complete), "all.%s", d->service) < DNS_NAME_MAX - 1;
+    char all_name[DOCTOR_NAME_MAX + sizeof("all.")];
+    int len = snprintf(all_name, sizeof(all_name), "all.%s", d->service);
+    if (len >= DNS_NAME_MAX - 1) /* too long for a DNS name */
+        strcpy(all_name, d->service);
+    const struct dns_query queries[] = {
+        {.name = all_name, .type = DNS_A, .is_tcp = true},      {.name = all_name, .type = DNS_AAAA, .is_tcp = true},
+        {.name = d->service, .type = DNS_SRV, .is_tcp = true},  {.name = d->service, .type = DNS_A, .is_tcp = true},
+        {.name = d->service, .type = DNS_AAAA, .is_tcp = true},
+    };
     buf_putc(out, '\n');
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+    for (size_t i = 0; i < sizeof(queries) / sizeof(queries[0]); i++) {
         struct dns_response r;
         struct err e = {.code = 0};
-        const char *name = i < 2 && fits ? complete : d->service;
-        if (doctor_query(d, (struct dns_query){.name = name, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
+        if (doctor_query(d, queries[i], &r, &e) != 0) {
             snprintf(reason, DOCTOR_NAME_MAX, "%s", e.text);
             return;
         }
@@ -110,48 +132,72 @@ static void query_server(const struct doctor *d, struct buf *out, char reason[DO
     }
 }
 
-/* Appends one address per line, splitting pairs such as "10.0.0.1,2001:db8::1". */
+/* Appends the strings of a reply or of its nested lists, one address per line. Splits pairs such as
+ * "10.0.0.1,2001:db8::1". `r` may be NULL. */
 static void add_addresses(const struct reply *r, struct buf *out)
 {
-    for (const char *at = r != NULL && r->type == REPLY_TEXT ? r->text : NULL; at != NULL; at = strchr(at, ',')) {
-        at += *at == ',';
-        buf_printf(out, "%.*s\n", (int)strcspn(at, ","), at);
+    if (r == NULL)
+        return;
+    if (r->type == REPLY_TEXT) {
+        for (const char *c = r->text; *c != '\0'; c++)
+            buf_putc(out, *c == ',' ? '\n' : *c);
+        buf_putc(out, '\n');
+    } else if (r->type == REPLY_LIST) {
+        for (size_t i = 0; i < r->n; i++)
+            add_addresses(&r->items[i], out);
     }
-    for (size_t i = 0; r != NULL && r->type == REPLY_LIST && i < r->n; i++)
-        add_addresses(&r->items[i], out);
+}
+
+/* Returns the length of d->service without the domain and the dot before it. */
+static int relative_name_len(const struct doctor *d)
+{
+    return (int)(strlen(d->service) - strlen(d->domain) - 1);
 }
 
 const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME_MAX])
 {
-    snprintf(buffer, DOCTOR_NAME_MAX, "%.*s", (int)(strlen(d->service) - strlen(d->domain) - 1), d->service);
+    snprintf(buffer, DOCTOR_NAME_MAX, "%.*s", relative_name_len(d), d->service);
     const char *dot = strrchr(buffer, '.');
     return dot != NULL ? dot + 1 : buffer;
+}
+
+/* Fetches the reply to LIST for the service. */
+static int list_instances(const struct doctor *d, struct reply *out)
+{
+    char name[DOCTOR_NAME_MAX];
+    const char *argv[3];
+    size_t argc = client_list_request(doctor_service_label(d, name), argv);
+    struct client c;
+    client_init(&c, &d->cli->client);
+    int rc = client_open(&c, NULL);
+    if (rc == 0)
+        rc = client_call(&c, argv, argc, out, NULL);
+    client_close(&c);
+    return rc;
 }
 
 /* Accepts the address of every served instance. An intermediate resolver may be in another region and therefore receive
  * different instances than this host does. */
 static void add_served(const struct doctor *d, struct buf *expected)
 {
-    static const char *const fields[] = {"address", "resolved", "region_addresses"};
-    char name[DOCTOR_NAME_MAX];
-    struct client c;
-    struct reply list = {.type = REPLY_NULL};
     if (d->info.len == 0)
         return; /* only DNS is available, as with --dns */
-    const char *argv[3];
-    client_init(&c, &d->cli->client);
-    if (client_open(&c, NULL) == 0 &&
-        client_call(&c, argv, client_list_request(doctor_service_label(d, name), argv), &list, NULL) == 0) {
-        for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
-            for (size_t k = 0; reply_field_is_true(&list.items[i], "served") && k < sizeof(fields) / sizeof(fields[0]);
-                 k++)
-                add_addresses(reply_field(&list.items[i], fields[k]), expected);
-        reply_fini(&list);
+    struct reply list;
+    if (list_instances(d, &list) != 0)
+        return;
+    for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++) {
+        const struct reply *instance = &list.items[i];
+        if (!reply_field_is_true(instance, "served"))
+            continue;
+        add_addresses(reply_field(instance, "address"), expected);
+        add_addresses(reply_field(instance, "resolved"), expected);
+        add_addresses(reply_field(instance, "region_addresses"), expected);
     }
-    client_close(&c);
+    reply_fini(&list);
 }
 
-/* During spillover, each response covers one random region. Without LIST, only further queries reveal the others. */
+/* Returns true if the address is a line of `expected`. During spillover, each response covers one random region.
+ * Without LIST, only further queries reveal the others, so this may add to `expected`. */
 static bool is_served(const struct doctor *d, const char *address, struct buf *expected)
 {
     char line[NI_MAXHOST + 2], reason[DOCTOR_NAME_MAX];
@@ -169,9 +215,12 @@ static bool is_served(const struct doctor *d, const char *address, struct buf *e
 static const char *find_unexpected(const struct doctor *d, char *lines, struct buf *expected)
 {
     char *rest = NULL;
-    for (const char *address = strtok_r(lines, "\n", &rest); address != NULL; address = strtok_r(NULL, "\n", &rest))
-        if (address[0] == '!' || !is_served(d, address, expected))
-            return address;
+    for (const char *line = strtok_r(lines, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
+        if (line[0] == '!') /* an error message */
+            return line;
+        if (!is_served(d, line, expected))
+            return line;
+    }
     return NULL;
 }
 
@@ -186,7 +235,9 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
     (void)buf_cstr(&resolved);
-    const char *unexpected = resolved.failed ? "!out of memory" : find_unexpected(d, (char *)resolved.data, expected);
+    const char *unexpected = "!out of memory";
+    if (!resolved.failed)
+        unexpected = find_unexpected(d, (char *)resolved.data, expected);
     if (unexpected != NULL && is_short)
         doctor_advise_search(d);
     if (unexpected == NULL)
@@ -215,15 +266,19 @@ void doctor_lookup(struct doctor *d)
     }
     buf_init(&expected, 0);
     query_server(d, &expected, reason);
-    if (expected.len <= 1) {
-        int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
+    if (expected.len <= strlen("\n")) {
+        int len = relative_name_len(d);
         bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* not a tag or remote cluster name */
-        buf_printf(&d->advice, "# Then: rollcall ls%s%.*s\n", is_service ? " " : "", is_service ? len : 0, d->service);
+        if (is_service)
+            buf_printf(&d->advice, "# Then: rollcall ls %.*s\n", len, d->service);
+        else
+            buf_puts(&d->advice, "# Then: rollcall ls\n");
         doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
     } else {
         add_served(d, &expected);
         d->is_name_resolved = check_lookup(d, d->service, &expected, false);
-        if (d->is_name_resolved && d->requested_name != NULL && strchr(d->requested_name, '.') == NULL)
+        bool is_short_name = d->requested_name != NULL && strchr(d->requested_name, '.') == NULL;
+        if (d->is_name_resolved && is_short_name)
             (void)check_lookup(d, d->requested_name, &expected, true);
     }
     buf_fini(&expected);

@@ -11,14 +11,16 @@ void doctor_ports(struct doctor *d)
     const struct dns_query q = {.name = d->service, .type = DNS_SRV, .is_tcp = true};
     struct dns_response r;
     bool has_addresses = d->service[0] != '\0' && d->service[0] != '_';
-    if (!has_addresses || doctor_query(d, q, &r, NULL) != 0)
+    if (!has_addresses)
+        return;
+    if (doctor_query(d, q, &r, NULL) != 0)
         return; /* The other checks report why. */
     struct port_set ports = {.n = 0};
     const ldns_rr_list *answer = ldns_pkt_answer(r.packet);
     for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
         const ldns_rr *rr = ldns_rr_list_rr(answer, i);
-        if (ldns_rr_get_type(rr) == LDNS_RR_TYPE_SRV && ldns_rr_rd_count(rr) == 4)
-            port_set_add(&ports, ldns_rdf2native_int16(ldns_rr_rdf(rr, 2)));
+        if (dns_record_is_srv(rr))
+            port_set_add(&ports, ldns_rdf2native_int16(ldns_rr_rdf(rr, SRV_PORT)));
     }
     dns_response_fini(&r);
     char service[DOCTOR_NAME_MAX], warning[PORT_SET_TEXT_MAX];

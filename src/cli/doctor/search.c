@@ -9,17 +9,23 @@
 #include "cli/cluster_status.h"
 #include "cli/server_info.h"
 
-#define RESOLVECTL "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
+#define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
+#define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
 
 enum outcome { FAILED, NO_NAME, NO_DATA, HAS_SOA }; /* from worst to best */
 
 void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
 {
+    const char *list = d->resolv.search; /* Each domain has a space on both sides. */
     char word[DOCTOR_NAME_MAX + 2];
-    const char *list = d->resolv.search;
     snprintf(word, sizeof(word), " %s ", d->domain);
-    snprintf(out, DOCTOR_SEARCH_MAX, "%s%s", list + (list[0] == ' '), strstr(list, word) == NULL ? word + 1 : "");
-    out[strlen(out) - 1] = '\0';
+    bool has_domain = strstr(list, word) != NULL;
+    if (list[0] == ' ')
+        list++;
+    if (has_domain)
+        snprintf(out, DOCTOR_SEARCH_MAX, "%.*s", (int)strlen(list) - 1, list);
+    else
+        snprintf(out, DOCTOR_SEARCH_MAX, "%s%s", list, d->domain);
 }
 
 /* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. */
@@ -34,8 +40,10 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
         return FAILED;
     }
     char *soa = dns_response_find(&r, DNS_SOA, DNS_IN);
-    enum outcome outcome = strcmp(r.status, "NXDOMAIN") == 0 ? NO_NAME : FAILED;
-    if (strcmp(r.status, "NOERROR") == 0)
+    enum outcome outcome = FAILED;
+    if (strcmp(r.status, "NXDOMAIN") == 0)
+        outcome = NO_NAME;
+    else if (strcmp(r.status, "NOERROR") == 0)
         outcome = soa != NULL ? HAS_SOA : NO_DATA;
     doctor_reason(&r, reason);
     free(soa);
@@ -43,46 +51,68 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
     return outcome;
 }
 
-/* Finds a name server with a better outcome than rollcalld's: an upstream, or a server in resolv.conf that rollcalld
- * has yet to replace. */
-static bool find_better(struct doctor *d, const char *domain, enum outcome ours, char server[INFO_ITEM_TEXT_MAX])
+/* Finds an upstream of rollcalld that has a better outcome for the domain than `ours`. */
+static bool find_better_upstream(struct doctor *d, const char *domain, enum outcome ours,
+                                 char server[INFO_ITEM_TEXT_MAX])
 {
     char row[32], item[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], reason[DOCTOR_NAME_MAX];
     for (unsigned i = 0;; i++) {
         snprintf(row, sizeof(row), "upstream_%u", i);
         server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
-        if (!doctor_split_address(server, strlen(info_item_text(item, "address", server)), host, port))
-            break;
-        if ((d->is_server_local || !doctor_is_loopback(host)) && probe(d, host, port, domain, reason) > ours)
+        info_item_text(item, "address", server);
+        if (!doctor_split_address(server, strlen(server), host, port))
+            return false;
+        if (doctor_is_loopback(host) && !d->is_server_local) /* This host cannot reach it. */
+            continue;
+        if (probe(d, host, port, domain, reason) > ours)
             return true;
     }
+}
+
+/* Finds a name server with a better outcome than rollcalld's: an upstream, or a server in resolv.conf that rollcalld
+ * has yet to replace. */
+static bool find_better(struct doctor *d, const char *domain, enum outcome ours, char server[INFO_ITEM_TEXT_MAX])
+{
+    if (find_better_upstream(d, domain, ours, server))
+        return true;
     for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
         strcpy(server, d->resolv.servers[i]);
-        if (!doctor_is_loopback(server) && probe(d, server, NULL, domain, reason) > ours &&
-            !doctor_resolves_domain(d, server, NULL))
+        if (doctor_is_loopback(server))
+            continue;
+        char reason[DOCTOR_NAME_MAX];
+        if (probe(d, server, NULL, domain, reason) <= ours)
+            continue;
+        if (!doctor_resolves_domain(d, server,
+                                    NULL)) /* Otherwise it forwards to rollcalld, and is no upstream for it. */
             return true;
     }
     return false;
 }
 
+static void advise_forwarding(struct doctor *d, const char *domain, const char *server)
+{
+    doctor_advise_config(d, "reload");
+    buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
+}
+
 static void check_domain(struct doctor *d, const char *domain)
 {
-    char reason[DOCTOR_NAME_MAX], program[DOCTOR_NAME_MAX], server[INFO_ITEM_TEXT_MAX];
+    static const char prohibited[] = "REFUSED, EDE 18";
+    char reason[DOCTOR_NAME_MAX], server[INFO_ITEM_TEXT_MAX];
     enum outcome ours = probe(d, NULL, NULL, domain, reason);
-    bool has_better = ours != HAS_SOA && find_better(d, domain, ours, server);
+    bool has_better = false;
+    if (ours != HAS_SOA)
+        has_better = find_better(d, domain, ours, server);
     if (!has_better && ours != FAILED) {
         doctor_report(d, DOCTOR_OK, "rollcalld returns %s for the search domain %s", reason, domain);
         return;
     }
-    doctor_query_version(d, d->resolv.servers[0], program);
-    bool is_in_use = strncmp(program, "rollcall", 8) == 0;
+    bool is_in_use = doctor_is_rollcalld(d, d->resolv.servers[0]);
     if (has_better) {
-        if (strncmp(reason, "REFUSED, EDE 18", 15) == 0) {
+        if (strncmp(reason, prohibited, strlen(prohibited)) == 0)
             doctor_advise_allow(d, "forward", "local, ");
-        } else {
-            doctor_advise_config(d, "reload");
-            buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
-        }
+        else
+            advise_forwarding(d, domain, server);
         doctor_report(d, is_in_use ? DOCTOR_ERROR : DOCTOR_WARNING,
                       "%s resolves the search domain %s, but rollcalld does not: %s", server, domain,
                       ours == NO_DATA ? "no SOA record" : reason);
@@ -97,48 +127,84 @@ static bool is_external(const struct doctor *d, const char *domain)
     return strcasecmp(domain, d->domain) != 0 && strcmp(domain, ".") != 0;
 }
 
+/* Gets the first name server that systemd-resolved has for the numbered link. Returns false if there is none. */
+static bool read_link_server(unsigned link, char server[LINK_SERVER_MAX])
+{
+    char command[sizeof(RESOLVECTL "dns 4294967295")];
+    snprintf(command, sizeof(command), RESOLVECTL "dns %u", link);
+    FILE *f = popen(command, "re");
+    if (f == NULL)
+        return false;
+    bool has_server = fscanf(f, "Link %*u %*s %47[^#% \n]", server) == 1;
+    pclose(f);
+    return has_server;
+}
+
+/* Returns true if rollcalld should send the domain to this name server, but does not. */
+static bool is_bypassed(struct doctor *d, const char *host, const char *port, const char *domain)
+{
+    if (!doctor_has_upstream(d, host,
+                             port)) /* A server that resolves the service domain is no upstream for rollcalld. */
+        return !doctor_resolves_domain(d, host, NULL);
+    char reason[DOCTOR_NAME_MAX];
+    enum outcome theirs = probe(d, host, port, domain, reason);
+    enum outcome ours = probe(d, NULL, NULL, domain, reason);
+    return theirs > ours;
+}
+
 /* Warns if rollcalld bypasses the name server that systemd-resolved uses for the domain on the numbered link. The
  * responses alone would not show this, because a VPN's domain often has a public version too. */
 static void check_link_domain(struct doctor *d, unsigned link, const char *domain)
 {
-    char text[DOCTOR_LISTEN_MAX], server[48], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
-    snprintf(text, sizeof(text), RESOLVECTL "dns %u", link);
-    FILE *f = popen(text, "re");
-    if (f == NULL)
+    char server[LINK_SERVER_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
+    if (!read_link_server(link, server))
         return;
-    bool has_server = fscanf(f, "Link %*u %*s %47[^#% \n]", server) == 1;
-    pclose(f);
-    if (!has_server || !doctor_split_address(server, strlen(server), host, port))
+    if (!doctor_split_address(server, strlen(server), host, port))
         return;
-    snprintf(text, sizeof(text), strchr(host, ':') != NULL ? "address=[%s]:%s," : "address=%s:%s,", host, port);
-    bool is_upstream = strstr(buf_cstr(&d->info), text) != NULL;
-    if (is_upstream ? probe(d, host, port, domain, text) <= probe(d, NULL, NULL, domain, text)
-                    : doctor_resolves_domain(d, host, NULL))
+    if (!is_bypassed(d, host, port, domain))
         return;
-    doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
+    advise_forwarding(d, domain, server);
     doctor_report(d, DOCTOR_WARNING, "systemd-resolved sends the domain %s to %s, but rollcalld does not", domain,
                   server);
 }
 
-/* Reads lines such as "Link 3 (tun0): corp.example ~lab.example", which may be wrapped. Does nothing if the host routes
- * the service domain through systemd-resolved, because the per-link domains then still apply. */
+/* Returns true if lookups of the service domain pass through systemd-resolved, whose per-link domains then apply. */
+static bool is_routed_by_resolved(const struct doctor *d)
+{
+    if (d->uses_resolved)
+        return true;
+    if (strcmp(d->resolv.servers[0], RESOLVED_STUB) != 0)
+        return false;
+    return doctor_resolves_domain(d, RESOLVED_STUB, NULL);
+}
+
+/* Checks the per-link domains of systemd-resolved, if using rollcalld would bypass them. Reads lines such as
+ * "Link 3 (tun0): corp.example ~lab.example", which may be wrapped. */
 static void check_links(struct doctor *d)
 {
-    char word[DOCTOR_NAME_MAX];
-    unsigned link = 0;
-    if (d->root[0] != '\0' || access("/run/systemd/resolve", F_OK) != 0 || d->uses_resolved ||
-        (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0 && doctor_resolves_domain(d, RESOLVED_STUB, NULL)))
+    bool has_resolved = d->root[0] == '\0' && access("/run/systemd/resolve", F_OK) == 0;
+    if (!has_resolved)
+        return;
+    if (is_routed_by_resolved(d))
         return;
     FILE *f = popen(RESOLVECTL "domain", "re");
-    while (f != NULL && fscanf(f, "%255s", word) == 1) {
-        const char *domain = word + (word[0] == '~');
-        bool is_heading = strcmp(word, "Link") == 0 && fscanf(f, "%u %*s", &link) == 1;
-        if (!is_heading && link != 0 && is_external(d, domain))
+    if (f == NULL)
+        return;
+    char word[DOCTOR_NAME_MAX];
+    unsigned link = 0;
+    while (fscanf(f, "%255s", word) == 1) {
+        if (strcmp(word, "Link") == 0) {
+            bool is_heading = fscanf(f, "%u %*s", &link) == 1;
+            if (is_heading)
+                continue;
+        }
+        const char *domain = word;
+        if (domain[0] == '~') /* a domain for routing only */
+            domain++;
+        if (link != 0 && is_external(d, domain))
             check_link_domain(d, link, domain);
     }
-    if (f != NULL)
-        pclose(f);
+    pclose(f);
 }
 
 void doctor_search(struct doctor *d)

@@ -6,28 +6,40 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "cli/cluster_status.h"
 #include "cli/server_info.h"
 
 /* ── server discovery through INFO ── */
 
+/* Returns true if `name` is a subdomain of `domain`. */
 static bool is_under(const char *name, const char *domain)
 {
-    size_t len = strlen(name), end = strlen(domain);
-    return len > end && strcasecmp(name + len - end, domain) == 0 && name[len - end - 1] == '.';
+    if (strlen(name) <= strlen(domain))
+        return false;
+    const char *suffix = name + strlen(name) - strlen(domain);
+    return suffix[-1] == '.' && strcasecmp(suffix, domain) == 0;
+}
+
+/* Returns true if the user means this domain: it is `preferred` or, if that is "", it contains the requested name. */
+static bool is_wanted_domain(const struct doctor *d, const char *domain, const char *preferred)
+{
+    if (preferred[0] != '\0')
+        return strcasecmp(domain, preferred) == 0;
+    return d->requested_name != NULL && is_under(d->requested_name, domain);
 }
 
 /* Selects one of the server's domains: `preferred`, else the one containing the requested name, else the first. */
 static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
-    char row[32], domain[DOCTOR_NAME_MAX] = "";
-    for (unsigned i = 0;; i++) {
+    server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);
+    for (unsigned i = 1;; i++) {
+        char row[32], domain[DOCTOR_NAME_MAX];
         snprintf(row, sizeof(row), "domain_%u", i);
         server_info_field(buf_cstr(&d->info), row, domain, sizeof(domain));
-        if (i > 0 && domain[0] == '\0')
+        if (domain[0] == '\0')
             return;
-        if (i == 0 || strcasecmp(domain, preferred) == 0 ||
-            (preferred[0] == '\0' && d->requested_name != NULL && is_under(d->requested_name, domain)))
+        if (is_wanted_domain(d, domain, preferred))
             strcpy(out, domain);
     }
 }
@@ -50,14 +62,16 @@ static void choose_address(struct doctor *d, const struct client *c)
     /* Loopback addresses may differ, for example 127.0.0.1 and 127.0.1.1. */
     d->is_server_local = strcmp(d->server, local) == 0 || doctor_is_loopback(d->server);
     server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
-    for (const char *at = list; *at != '\0'; at += strcspn(at, ","), at += *at == ',') {
-        if (!doctor_split_address(at, strcspn(at, ","), host, port))
+    char *rest = NULL;
+    for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
+        if (!doctor_split_address(item, strlen(item), host, port))
             continue;
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
         if (doctor_is_loopback(host) && !d->is_server_local)
             continue;
-        if (d->address[0] == '\0' || (strcmp(port, "53") == 0 && strcmp(d->port, "53") != 0)) {
+        bool has_better_port = strcmp(port, "53") == 0 && strcmp(d->port, "53") != 0;
+        if (d->address[0] == '\0' || has_better_port) {
             strcpy(d->address, host);
             strcpy(d->port, port);
         }
@@ -67,7 +81,11 @@ static void choose_address(struct doctor *d, const struct client *c)
 /* Sets d->service to `name`, appending the service domain if it is missing. */
 static void set_service(struct doctor *d, const char *name)
 {
-    int len = snprintf(d->service, sizeof(d->service), is_under(name, d->domain) ? "%s" : "%s.%s", name, d->domain);
+    int len;
+    if (is_under(name, d->domain))
+        len = snprintf(d->service, sizeof(d->service), "%s", name);
+    else
+        len = snprintf(d->service, sizeof(d->service), "%s.%s", name, d->domain);
     if ((size_t)len >= sizeof(d->service))
         d->service[0] = '\0'; /* too long for a DNS name */
 }
@@ -89,18 +107,22 @@ static void choose_service(struct doctor *d, struct client *c)
     reply_fini(&list);
 }
 
+/* Connects, and appends the reply to INFO. */
 static int fetch_info(struct client *c, struct buf *out, struct err *e)
 {
-    struct reply r;
     int rc = client_open(c, e);
-    if (rc == 0)
-        rc = client_call(c, (const char *const[]){"INFO"}, 1, &r, e);
+    if (rc != 0)
+        return rc;
+    struct reply r;
+    rc = client_call(c, (const char *const[]){"INFO"}, 1, &r, e);
     if (rc != 0)
         return rc;
     if (r.type == REPLY_TEXT)
         buf_puts(out, r.text);
+    else if (r.type == REPLY_ERROR)
+        rc = err_set(e, ERR_UNAVAILABLE, "%s", r.text);
     else
-        rc = err_set(e, ERR_UNAVAILABLE, "%s", r.type == REPLY_ERROR ? r.text : "the server is not rollcalld");
+        rc = err_set(e, ERR_UNAVAILABLE, "the server is not rollcalld");
     reply_fini(&r);
     return rc;
 }
@@ -109,14 +131,18 @@ int doctor_find_server(struct doctor *d, struct err *e)
 {
     struct client c;
     client_init(&c, &d->cli->client);
-    bool has_address = d->address[0] != '\0'; /* set by --dns */
-    int rc = has_address ? 0 : fetch_info(&c, &d->info, e);
+    int rc = 0;
+    bool is_connected = false;
+    if (d->address[0] == '\0') { /* not set by --dns */
+        rc = fetch_info(&c, &d->info, e);
+        is_connected = rc == 0;
+    }
     choose_domain(d);
-    if (rc == 0 && !has_address)
+    if (is_connected)
         choose_address(d, &c);
     if (d->requested_name != NULL)
         set_service(d, d->requested_name);
-    else if (rc == 0 && !has_address)
+    else if (is_connected)
         choose_service(d, &c);
     client_close(&c);
     return rc;
@@ -133,8 +159,10 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
     options.server = info_item_text(item, "address", address);
     client_init(&c, &options);
     buf_init(&node.info, 0);
-    if (info_item_number(item, "live") && fetch_info(&c, &node.info, &e) == 0)
-        choose_address(&node, &c);
+    if (info_item_number(item, "live")) {
+        if (fetch_info(&c, &node.info, &e) == 0)
+            choose_address(&node, &c);
+    }
     client_close(&c);
     buf_fini(&node.info);
     strcpy(out->address, node.address);
@@ -155,41 +183,47 @@ size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODE
         server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
         if (item[0] == '\0')
             break;
-        if (!info_item_number(item, "self") && find_node(d, item, &out[n]))
+        if (info_item_number(item, "self"))
+            continue;
+        if (find_node(d, item, &out[n]))
             n++;
     }
     return n;
 }
 
-static bool is_rollcalld(const struct doctor *d, const char *address)
+/* Makes port 53 of `address` the listener under test, if rollcalld responds there. With `accepts_cache`, any name
+ * server that resolves the service domain is sufficient. */
+static bool try_name_server(struct doctor *d, const char *address, bool accepts_cache)
 {
-    char program[DOCTOR_NAME_MAX];
-    doctor_query_version(d, address, program);
-    return strncmp(program, "rollcall", 8) == 0;
-}
-
-/* Searches the host's name servers for rollcalld, in case -s is incorrect or this host is only a DNS client.
- * With `accepts_cache`, any name server that resolves the service domain is sufficient. */
-static bool find_by_dns(struct doctor *d, bool accepts_cache)
-{
-    size_t n = d->resolv.n_servers < RESOLV_SERVERS_USED ? d->resolv.n_servers : RESOLV_SERVERS_USED;
-    for (size_t i = 0; i <= n; i++) {
-        const char *address = i < n ? d->resolv.servers[i] : "127.0.0.1";
-        if (accepts_cache ? !doctor_resolves_domain(d, address, NULL) : !is_rollcalld(d, address))
-            continue;
+    bool is_usable;
+    if (accepts_cache)
+        is_usable = doctor_resolves_domain(d, address, NULL);
+    else
+        is_usable = doctor_is_rollcalld(d, address);
+    if (is_usable) {
         strcpy(d->address, address);
         strcpy(d->port, "53");
-        return true;
     }
-    return false;
+    return is_usable;
+}
+
+/* Tries the host's name servers and then 127.0.0.1, in case -s is incorrect or this host is only a DNS client. */
+static bool find_by_dns(struct doctor *d, bool accepts_cache)
+{
+    for (size_t i = 0; i < MIN(d->resolv.n_servers, RESOLV_SERVERS_USED); i++)
+        if (try_name_server(d, d->resolv.servers[i], accepts_cache))
+            return true;
+    return try_name_server(d, "127.0.0.1", accepts_cache);
 }
 
 /* Warns if another resolver occupies 127.0.0.1:53, which prevents rollcalld from starting with its defaults. */
 static void check_port(struct doctor *d)
 {
     struct dns_response r;
-    if (strncmp(d->cli->client.server, "127.", 4) != 0 ||
-        doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
+    bool is_server_expected_here = strncmp(d->cli->client.server, "127.", strlen("127.")) == 0;
+    if (!is_server_expected_here)
+        return;
+    if (doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
         return;
     dns_response_fini(&r);
     doctor_advise_config(d, "restart");
@@ -198,6 +232,7 @@ static void check_port(struct doctor *d)
                   "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
 }
 
+/* Reports that INFO could not be fetched, and looks for a name server with which the other checks can continue. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
     if (e->code != ERR_IO) {
@@ -269,10 +304,11 @@ static void report_dns_failure(struct doctor *d, const struct err *cause)
 /* Sends a query padded to `size`, for SRV if possible to get a large response. Returns true if a response arrives. */
 static bool probe_transport(const struct doctor *d, bool is_tcp, uint16_t size, size_t *len, struct err *cause)
 {
-    const struct dns_query q = {.name = d->service[0] != '\0' ? d->service : d->domain,
-                                .type = d->service[0] != '\0' ? DNS_SRV : DNS_SOA,
-                                .is_tcp = is_tcp,
-                                .size = size};
+    struct dns_query q = {.name = d->domain, .type = DNS_SOA, .is_tcp = is_tcp, .size = size};
+    if (d->service[0] != '\0') {
+        q.name = d->service;
+        q.type = DNS_SRV;
+    }
     struct dns_response r;
     if (doctor_query(d, q, &r, cause) != 0)
         return false;
@@ -342,7 +378,7 @@ void doctor_forwarding(struct doctor *d)
     struct dns_response r;
     struct err e = {.code = 0};
     for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++)
-        if (!is_rollcalld(d, d->resolv.servers[i]))
+        if (!doctor_is_rollcalld(d, d->resolv.servers[i]))
             return; /* another name server handles out-of-zone names */
     if (doctor_query(d, q, &r, &e) != 0) {
         report_root_failure(d, e.text);
@@ -383,7 +419,7 @@ static void check_etcd_sync(struct doctor *d)
 
 void doctor_etcd(struct doctor *d)
 {
-    struct cluster_summary f;
+    struct cluster_summary summary;
     char fresh[8], failing[256];
     size_t before = d->n_findings;
     const char *cluster = strstr(buf_cstr(&d->info), "# Cluster");
@@ -398,13 +434,13 @@ void doctor_etcd(struct doctor *d)
                       "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
                       failing);
     }
-    cluster_summary_init(&f);
+    cluster_summary_init(&summary);
     char *text = strdup(cluster);
     if (text != NULL)
-        cluster_summary_parse(&f, text);
+        cluster_summary_parse(&summary, text);
     free(text);
-    cluster_summary_warn(&f, warn, d);
-    cluster_summary_fini(&f);
+    cluster_summary_warn(&summary, warn, d);
+    cluster_summary_fini(&summary);
     if (d->n_findings == before)
         doctor_report(d, DOCTOR_OK, "etcd is reachable");
 }

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 #define TEXT_ROWS_MAX 20
 /* The limit of the chi-squared statistic. Sampling error contributes about 1 per row. */
 #define CHI_SQUARED_BASE    20.0
@@ -31,21 +33,31 @@ void shares_clear(struct shares *s, enum shares_column column)
 
 static double fraction(const struct shares *s, size_t row, enum shares_column column)
 {
-    return s->totals[column] > 0 ? (double)s->rows[row].counts[column] / (double)s->totals[column] : 0;
+    if (s->totals[column] == 0)
+        return 0;
+    return (double)s->rows[row].counts[column] / (double)s->totals[column];
 }
 
+/* A two-sample chi-squared test, with both columns scaled to the size of the smaller sample. The configured weights are
+ * exact, so their total does not count as a size. */
 bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference)
 {
-    unsigned size = (unsigned)s->totals[sample];
-    double excess = -CHI_SQUARED_BASE;
-    if (s->totals[reference] == 0 || (reference != SHARES_CONFIGURED && s->totals[reference] < size))
-        size = (unsigned)s->totals[reference];
+    if (s->totals[reference] == 0)
+        return false;
+    uint64_t size = s->totals[sample];
+    if (reference != SHARES_CONFIGURED)
+        size = MIN(size, s->totals[reference]);
+    double chi_squared = 0;
+    double limit = CHI_SQUARED_BASE;
     for (size_t i = 0; i < s->n; i++) {
-        double a = size * fraction(s, i, sample), b = size * fraction(s, i, reference);
-        if (a + b > 0)
-            excess += (a - b) * (a - b) / (a + b) - CHI_SQUARED_PER_ROW;
+        double a = (double)size * fraction(s, i, sample);
+        double b = (double)size * fraction(s, i, reference);
+        if (a + b > 0) {
+            chi_squared += (a - b) * (a - b) / (a + b);
+            limit += CHI_SQUARED_PER_ROW;
+        }
     }
-    return excess > 0;
+    return chi_squared > limit;
 }
 
 bool shares_is_constant(const struct shares *s, enum shares_column column)

@@ -33,46 +33,65 @@ void snippet_names(struct buf *out)
         buf_printf(out, "%s%.*s", f == snippet_files ? "" : ", ", (int)strcspn(f->name, "."), f->name);
 }
 
-/* Appends the server's address, and its port if `at` starts with one (":53", "@53", "#53" or " port 53"). Returns the
- * rest of the input. */
-static const char *fill_address(const char *at, const struct snippet_server *v, struct buf *out)
-{
-    static const char *const before_port[] = {":", "@", "#", " port "};
-    for (size_t i = 0; i < sizeof(before_port) / sizeof(before_port[0]); i++) {
-        size_t len = strlen(before_port[i]), digits = 0;
-        if (strncmp(at, before_port[i], len) == 0)
-            digits = strspn(at + len, "0123456789");
-        if (digits == 0)
-            continue;
-        bool has_brackets = i == 0 && strchr(v->address, ':') != NULL;
-        buf_printf(out, has_brackets ? "[%s]%s%s" : "%s%s%s", v->address, before_port[i], v->port);
-        return at + len + digits;
-    }
-    buf_puts(out, v->address);
-    return at;
-}
-
 static bool starts_with(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* Appends all servers for the placeholder at `at`, and returns the rest of the input. `line` is the offset of the
- * current line in `out`. A setting that does not take a list is repeated. */
-static const char *fill_servers(const char *at, size_t line, const struct snippet_values *v, struct buf *out)
+/* Appends the server's address, and its port if `at` starts with one (":53", "@53", "#53" or " port 53"). Returns the
+ * rest of the input. */
+static const char *fill_address(const char *at, const struct snippet_server *server, struct buf *out)
 {
-    static const struct {
-        const char *setting, *separator;
-    } lists[] = {{"forwarders {", "; "}, {"forward .", " "}, {"servers=", ","}};
-    char repeated[SETTING_MAX];
-    snprintf(repeated, sizeof(repeated), "\n%s", out->failed ? "" : buf_cstr(out) + line);
-    const char *setting = repeated + strspn(repeated, "\n "), *separator = repeated;
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
-        if (starts_with(setting, lists[i].setting))
-            separator = lists[i].separator;
+    static const char *const separators[] = {":", "@", "#", " port "};
+    for (size_t i = 0; i < sizeof(separators) / sizeof(separators[0]); i++) {
+        const char *separator = separators[i];
+        if (!starts_with(at, separator))
+            continue;
+        const char *port = at + strlen(separator);
+        size_t port_len = strspn(port, "0123456789");
+        if (port_len == 0)
+            continue;
+        if (separator[0] == ':' && strchr(server->address, ':') != NULL)
+            buf_printf(out, "[%s]:%s", server->address, server->port);
+        else
+            buf_printf(out, "%s%s%s", server->address, separator, server->port);
+        return port + port_len;
+    }
+    buf_puts(out, server->address);
+    return at;
+}
+
+/* Returns the text between two servers in a setting that takes a list, or NULL for any other setting. */
+static const char *list_separator(const char *setting)
+{
+    if (starts_with(setting, "forwarders {"))
+        return "; ";
+    if (starts_with(setting, "forward ."))
+        return " ";
+    if (starts_with(setting, "servers="))
+        return ",";
+    return NULL;
+}
+
+/* Appends all servers for the placeholder that ends at `at`, and returns the rest of the input. `line_start` is the
+ * offset of the current line in `out`. A setting that does not take a list is repeated. A comment gets one server. */
+static const char *fill_servers(const char *at, size_t line_start, const struct snippet_values *v, struct buf *out)
+{
+    char new_line[SETTING_MAX] = "\n"; /* a newline and the current line up to the address */
+    if (!out->failed)
+        snprintf(new_line, sizeof(new_line), "\n%s", buf_cstr(out) + line_start);
+    const char *setting = new_line + strspn(new_line, "\n ");
     const char *rest = fill_address(at, &v->servers[0], out);
-    for (size_t i = 1; i < v->n_servers && *setting != '#' && *setting != '/'; i++) {
-        if (rest == at && strcmp(v->servers[i].port, "53") != 0)
+    bool is_comment = setting[0] == '#' || setting[0] == '/';
+    if (is_comment)
+        return rest;
+
+    const char *separator = list_separator(setting);
+    if (separator == NULL)
+        separator = new_line;
+    bool has_port = rest != at;
+    for (size_t i = 1; i < v->n_servers; i++) {
+        if (!has_port && strcmp(v->servers[i].port, "53") != 0)
             continue;
         buf_puts(out, separator);
         fill_address(at, &v->servers[i], out);
@@ -80,24 +99,37 @@ static const char *fill_servers(const char *at, size_t line, const struct snippe
     return rest;
 }
 
+/* Appends the service domain or, in a line that sets the search list, the whole list. */
+static void fill_domain(const char *line, const struct snippet_values *v, struct buf *out)
+{
+    if (starts_with(line, "searches=")) /* NetworkManager separates the domains with commas. */
+        for (const char *c = v->search; *c != '\0'; c++)
+            buf_putc(out, *c == ' ' ? ',' : *c);
+    else if (starts_with(line, "search"))
+        buf_puts(out, v->search);
+    else
+        buf_puts(out, v->domain);
+}
+
 void snippet_fill(const char *text, const struct snippet_values *v, struct buf *out)
 {
-    size_t line = out->len;
-    for (const char *setting = text; *text != '\0';) {
+    const char *line = text;      /* the current line in the input */
+    size_t line_start = out->len; /* its offset in the output */
+    while (*text != '\0') {
         if (starts_with(text, DOMAIN)) {
-            for (const char *c = starts_with(setting, "search") ? v->search : v->domain; *c != '\0'; c++)
-                buf_putc(out, *c == ' ' && starts_with(setting, "searches=") ? ',' : *c);
+            fill_domain(line, v, out);
             text += strlen(DOMAIN);
         } else if (starts_with(text, CONFIG)) {
             buf_puts(out, v->config);
             text += strlen(CONFIG);
         } else if (starts_with(text, ADDRESS)) {
-            text = fill_servers(text + strlen(ADDRESS), line, v, out);
+            text = fill_servers(text + strlen(ADDRESS), line_start, v, out);
         } else {
-            buf_putc(out, *text);
-            if (*text++ == '\n') {
-                setting = text;
-                line = out->len;
+            char c = *text++;
+            buf_putc(out, c);
+            if (c == '\n') {
+                line = text;
+                line_start = out->len;
             }
         }
     }
@@ -106,8 +138,10 @@ void snippet_fill(const char *text, const struct snippet_values *v, struct buf *
 /* If the first line is a comment starting with `prefix`, consumes it and returns its value. Otherwise returns NULL. */
 static const char *consume_header(char **text, const char *prefix)
 {
-    char *at = *text + strspn(*text, "#/ "), *end = strchr(at, '\n');
-    if (at == *text || end == NULL || strncmp(at, prefix, strlen(prefix)) != 0)
+    char *at = *text + strspn(*text, "#/ ");
+    char *end = strchr(at, '\n');
+    bool is_comment = at != *text;
+    if (!is_comment || end == NULL || !starts_with(at, prefix))
         return NULL;
     *end = '\0';
     *text = end + 1;
