@@ -1,26 +1,38 @@
 /* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it. */
 #include "explain/explain.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/text/nearest.h"
 #include "registry/port_set.h"
 
-#define ROWS_MAX       1000  /* registered instances listed, and likewise expired ones */
-#define CANDIDATES_MAX 10000 /* names compared with a mistyped one */
+#define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
+#define CANDIDATES_MAX 10000             /* names compared with a mistyped one */
+#define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
 
 struct explanation {
     const struct explain_request *rq;
     struct writer *w;
     struct publish_lookup match;
-    const struct service *service;             /* also set if only the tag or instance ID is unknown */
-    unsigned n, n_served, n_expired, priority; /* `priority` is the lowest value among the served instances. */
-    bool serves_all;                           /* The name returns its instances whatever their state. */
-    char text[DNS_NAME_TEXT_MAX];
+    const struct service *service;              /* also set if only the tag or instance ID is unknown */
+    unsigned n_registered, n_served, n_expired; /* instances of the name */
+    unsigned lowest_priority;                   /* the lowest value among the served instances */
+    bool serves_all;                            /* The name returns its instances whatever their state. */
 };
 
-#define SENTENCE(x, ...) (snprintf((x)->text, sizeof((x)->text), __VA_ARGS__), writer_text((x)->w, NULL, (x)->text))
+/* One element of the member "instances". */
+struct explain_row {
+    const char *id, *state;
+    const char *reason; /* may be "" */
+    bool is_served;
+    uint64_t since_us;
+    bool is_exact; /* false if the state may have begun before since_us */
+};
+
+/* ── instances ── */
 
 /* Returns whether an adaptive check is failing, and only the lack of other instances delays its effect. */
 static bool is_kept_despite_failures(const struct instance *i)
@@ -35,102 +47,219 @@ static bool is_kept_despite_failures(const struct instance *i)
     return false;
 }
 
-static const char *reason_of(struct explanation *x, const struct instance *i, const struct alert_event *alert)
+/* Says why a drained instance is drained, if that is because of its host. Otherwise returns "". */
+static const char *drain_reason_of(const struct instance *i, char buffer[TEXT_MAX])
 {
-    const char *drain = instance_drain_reason(i);
-    if (i->state == STATE_HELD || i->state == STATE_LOST)
-        return i->state == STATE_HELD ? "its health changes too often" : "its lease was not renewed";
-    snprintf(x->text, sizeof(x->text), "its host is drained; %s", drain != NULL && *drain ? drain : "no reason given");
+    const char *reason = instance_drain_reason(i);
+    if (reason == NULL)
+        return "";
+    if (reason[0] == '\0')
+        reason = "no reason given";
+    snprintf(buffer, TEXT_MAX, "its host is drained; %s", reason);
+    return buffer;
+}
+
+/* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
+ * `buffer`. */
+static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
+                             char buffer[TEXT_MAX])
+{
+    if (i->state == STATE_HELD)
+        return "its health changes too often";
+    if (i->state == STATE_LOST)
+        return "its lease was not renewed";
     if (i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE)
-        return drain != NULL ? x->text : "";
-    if (i->is_unresolved || i->state == STATE_STARTING)
-        return i->is_unresolved ? "its host name has no address" : "its checks have not passed yet";
-    if (instance_is_healthy(i) && instance_priority(i) > x->priority && !x->match.is_peers)
+        return drain_reason_of(i, buffer);
+    if (i->is_unresolved)
+        return "its host name has no address";
+    if (i->state == STATE_STARTING)
+        return "its checks have not passed yet";
+    bool is_standby = instance_is_healthy(i) && instance_priority(i) > x->lowest_priority;
+    if (is_standby && !x->match.is_peers)
         return "standby, because another instance has a lower priority value";
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
-    if (instance_is_overdue(i))
-        return checks_reason(i->checks, x->text);
-    return instance_n_checks(i) == 0 && alert != NULL ? alert->reason : checks_reason(i->checks, x->text);
+    /* If another node runs the checks, only the alert has their output. */
+    bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
+    if (!has_results && alert != NULL)
+        return alert->reason;
+    return checks_reason(i->checks, buffer);
 }
 
-/* `is_exact` is false if the state may have begun before `since_us`. */
-static void write_row(struct explanation *x, const char *id, const char *state, bool is_served, uint64_t since_us,
-                      bool is_exact, const char *reason)
+/* Writes a row, with a text such as "web-1 is excluded, critical for at least 5m: connection refused". */
+static void write_row(struct explanation *x, const struct explain_row *row)
 {
+    uint64_t age_ms = 0;
+    if (x->rq->time->wall_us > row->since_us)
+        age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
     char age[DURATION_TEXT_MAX], text[INSTANCE_ID_MAX + 2 * CHECKS_REASON_MAX];
-    duration_format_approx(x->rq->time->wall_us > since_us ? (x->rq->time->wall_us - since_us) / 1000 : 0, age);
-    snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", id, is_served ? "served" : "excluded", state,
-             is_exact ? "" : "at least ", age, reason[0] != '\0' ? ": " : "", reason);
+    const char *verdict = row->is_served ? "served" : "excluded";
+    const char *at_least = row->is_exact ? "" : "at least ";
+    const char *colon = row->reason[0] != '\0' ? ": " : "";
+    snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", row->id, verdict, row->state, at_least,
+             duration_format_approx(age_ms, age), colon, row->reason);
     writer_open_map(x->w, NULL);
-    writer_text(x->w, "id", id);
-    writer_text(x->w, "state", state);
-    writer_bool(x->w, "served", is_served);
-    writer_number(x->w, "since_us", since_us);
+    writer_text(x->w, "id", row->id);
+    writer_text(x->w, "state", row->state);
+    writer_bool(x->w, "served", row->is_served);
+    writer_number(x->w, "since_us", row->since_us);
     writer_text(x->w, "text", text);
     writer_close_map(x->w);
 }
 
-static void write_instance(struct explanation *x, const struct instance *i)
+/* Returns true if responses for the name include the instance. */
+static bool is_in_responses(const struct explanation *x, const struct instance *i)
 {
-    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
-    const struct change *c = changelog_after(x->rq->changelog, i->revision - 1);
-    uint64_t since_us = c != NULL ? c->wall_us : x->rq->time->wall_us - (x->rq->time->now_ms - i->registered_ms) * 1000;
-    bool has_alert = alert != NULL && alert_kind_is_failure(alert->kind) && i->state != STATE_STARTING;
-    bool is_exact = c != NULL && c->spec == i->spec && c->old_state != i->state;
-    bool is_served = !x->match.is_static && (x->serves_all ? !i->is_unresolved : instance_is_served(i));
-    write_row(x, i->spec->id, instance_state_name(i->state), is_served, has_alert ? alert->wall_us : since_us, is_exact,
-              reason_of(x, i, alert));
+    if (x->match.is_static)
+        return false;
+    if (x->serves_all)
+        return !i->is_unresolved;
+    return instance_is_served(i);
 }
 
-static void write_instances(struct explanation *x)
+/* The state dates from the instance's active alert, else from its latest change, else from its registration. If the
+ * change log no longer has that change, its oldest entry stands in for it. */
+static void write_instance(struct explanation *x, const struct instance *i)
 {
-    const struct instance *i;
-    const struct alert_event *gone;
-    unsigned n_by_health[2] = {0}, n_rows = 0;
-    for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL; x->n++) {
-        x->n_served += instance_is_served(i);
-        n_by_health[instance_is_healthy(i)]++;
-        if (instance_is_served(i) && instance_priority(i) < x->priority)
-            x->priority = instance_priority(i);
+    const struct loop_time *time = x->rq->time;
+    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
+    const struct change *change = changelog_after(x->rq->changelog, i->revision - 1);
+    char reason[TEXT_MAX];
+    struct explain_row row = {
+        .id = i->spec->id,
+        .state = instance_state_name(i->state),
+        .reason = reason_of(x, i, alert, reason),
+        .is_served = is_in_responses(x, i),
+        .is_exact = change != NULL && change->spec == i->spec && change->old_state != i->state,
+    };
+    bool has_active_alert = alert != NULL && alert_kind_is_failure(alert->kind);
+    if (has_active_alert && i->state != STATE_STARTING)
+        row.since_us = alert->wall_us;
+    else if (change != NULL)
+        row.since_us = change->wall_us;
+    else
+        row.since_us = time->wall_us - (time->now_ms - i->registered_ms) * 1000;
+    write_row(x, &row);
+}
+
+/* Counts the registered instances of the name, and determines how they are served. Returns the healthy count. */
+static unsigned count_instances(struct explanation *x)
+{
+    unsigned n_healthy = 0;
+    struct publish_lookup at = x->match;
+    for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at)) {
+        x->n_registered++;
+        if (instance_is_healthy(i))
+            n_healthy++;
+        if (!instance_is_served(i))
+            continue;
+        x->n_served++;
+        if (instance_priority(i) < x->lowest_priority)
+            x->lowest_priority = instance_priority(i);
     }
-    bool is_fallback = x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL;
+    bool has_none_to_serve = x->n_registered > 0 && x->n_served == 0;
+    bool is_fallback = has_none_to_serve && x->service->policy.on_empty == ON_EMPTY_ALL;
     x->serves_all = x->match.is_id || x->match.is_peers || is_fallback;
-    writer_open_array(x->w, "instances");
-    for (int is_healthy = 0; is_healthy < 2; is_healthy++) {
-        unsigned end = n_rows + n_by_health[is_healthy] < ROWS_MAX ? n_rows + n_by_health[is_healthy] : ROWS_MAX;
-        for (struct publish_lookup at = x->match; n_rows < end && (i = publish_lookup_next(&at)) != NULL;) {
-            if (instance_is_healthy(i) == is_healthy) {
-                write_instance(x, i);
-                n_rows++;
-            }
+    return n_healthy;
+}
+
+/* Writes the first `count` healthy or unhealthy instances of the name. */
+static void write_by_health(struct explanation *x, bool is_healthy, unsigned count)
+{
+    struct publish_lookup at = x->match;
+    while (count > 0) {
+        const struct instance *i = publish_lookup_next(&at);
+        if (i == NULL)
+            return;
+        if (instance_is_healthy(i) == is_healthy) {
+            write_instance(x, i);
+            count--;
         }
     }
-    for (struct alert *at = NULL; (gone = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at));)
-        if (x->match.owner[0] != '\0' && x->n_expired++ < ROWS_MAX)
-            write_row(x, gone->subject, alert_kind_name(gone->kind), false, gone->wall_us, true,
-                      gone->kind == ALERT_EXPIRED ? "its lease was not renewed"
-                      : gone->reason[0] != '\0'   ? gone->reason
-                                                  : "its checks failed for too long");
+}
+
+static const char *vanishing_reason(const struct alert_event *event)
+{
+    if (event->kind == ALERT_EXPIRED)
+        return "its lease was not renewed";
+    if (event->reason[0] != '\0')
+        return event->reason;
+    return "its checks failed for too long";
+}
+
+/* Counts the service's instances that left the registry without deregistering, and writes the first ROWS_MAX. */
+static void write_vanished(struct explanation *x)
+{
+    if (x->match.owner[0] == '\0')
+        return;
+    struct alert *at = NULL;
+    for (;;) {
+        const struct alert_event *event = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at);
+        if (event == NULL)
+            return;
+        x->n_expired++;
+        if (x->n_expired > ROWS_MAX)
+            continue;
+        const struct explain_row row = {.id = event->subject,
+                                        .state = alert_kind_name(event->kind),
+                                        .reason = vanishing_reason(event),
+                                        .since_us = event->wall_us,
+                                        .is_exact = true};
+        write_row(x, &row);
+    }
+}
+
+/* Writes the member "instances", and sets the counts in `x`. Unhealthy instances come first, so that the limit does not
+ * hide them. */
+static void write_instances(struct explanation *x)
+{
+    unsigned n_healthy = count_instances(x);
+    unsigned n_unhealthy_rows = MIN(x->n_registered - n_healthy, ROWS_MAX);
+    unsigned n_healthy_rows = MIN(n_healthy, ROWS_MAX - n_unhealthy_rows);
+    writer_open_array(x->w, "instances");
+    write_by_health(x, false, n_unhealthy_rows);
+    write_by_health(x, true, n_healthy_rows);
+    write_vanished(x);
     writer_close_array(x->w);
 }
 
+/* ── sentences ── */
+
+static void add_sentence(struct explanation *x, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static void add_sentence(struct explanation *x, const char *fmt, ...)
+{
+    char text[TEXT_MAX];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof(text), fmt, args);
+    va_end(args);
+    writer_text(x->w, NULL, text);
+}
+
+/* Suggests a similar name among the services that the client may read, including those whose instances all expired. */
 static void suggest(struct explanation *x)
 {
-    const struct alert_event *down;
+    const struct explain_request *rq = x->rq;
     struct nearest near;
-    size_t n = 0;
     nearest_init(&near, x->match.owner);
-    for (const struct service *s = NULL; n < CANDIDATES_MAX && (s = registry_each(x->rq->registry, s)) != NULL;) {
-        if (access_allows(x->rq->client, RIGHT_READ, s->name)) {
-            nearest_offer(&near, s->name);
-            n++;
-        }
+    size_t n_candidates = 0;
+    for (const struct service *s = registry_each(rq->registry, NULL); s != NULL; s = registry_each(rq->registry, s)) {
+        if (!access_allows(rq->client, RIGHT_READ, s->name))
+            continue;
+        nearest_offer(&near, s->name);
+        n_candidates++;
+        if (n_candidates == CANDIDATES_MAX)
+            break;
     }
-    for (struct alert *at = NULL; (down = alert_next_vanished(x->rq->alerts, x->rq->client, NULL, &at)) != NULL;)
+    struct alert *at = NULL;
+    for (;;) {
+        const struct alert_event *down = alert_next_vanished(rq->alerts, rq->client, NULL, &at);
+        if (down == NULL)
+            break;
         nearest_offer(&near, down->service);
+    }
     if (nearest_best(&near) != NULL)
-        SENTENCE(x, "Did you mean %s?", nearest_best(&near));
+        add_sentence(x, "Did you mean %s?", nearest_best(&near));
 }
 
 static bool has_tag_check(const struct service *s)
@@ -147,71 +276,150 @@ static bool has_tag_check(const struct service *s)
 static void describe_unknown_label(struct explanation *x)
 {
     const char *name = x->service->name;
-    SENTENCE(x, "The service %s has no instance with this tag, ID or port name.", name);
+    add_sentence(x, "The service %s has no instance with this tag, ID or port name.", name);
     if (has_tag_check(x->service))
-        SENTENCE(x, "A check with tag= gives its tag only while it passes; `rollcall ls %s` shows the results.", name);
+        add_sentence(x, "A check with tag= gives its tag only while it passes; `rollcall ls %s` shows the results.",
+                     name);
 }
 
-static void describe(struct explanation *x)
+/* Returns true if the name has a service, but static data or a dot in the service's name keeps it out of DNS. */
+static bool is_unpublished(const struct explanation *x)
 {
-    const struct service *s = x->service;
-    const char *name = s != NULL ? s->name : x->match.owner, *label = x->match.label;
+    if (x->service == NULL)
+        return false;
+    return x->service->is_hidden || (x->match.is_static && x->n_registered > 0);
+}
+
+static bool has_only_expired_instances(const struct explanation *x)
+{
+    return x->n_expired > 0 && (x->service == NULL || x->service->n_registered == 0);
+}
+
+/* Adds a sentence that says what the name refers to. `name` is that of the service, which may not exist. */
+static void describe_match(struct explanation *x, const char *name)
+{
+    const char *label = x->match.label;
+    const char *plural = x->n_registered == 1 ? "" : "s";
+    const char *with = label[0] != '\0' ? " with " : "";
     if (!x->match.is_local)
-        SENTENCE(x, "The name is outside this server's domains.");
-    else if (s != NULL && (s->is_hidden || (x->match.is_static && x->n > 0)))
-        SENTENCE(x, "This name of the service %s is not published, because %s.", name,
-                 strchr(name, '.') != NULL ? "the service's name contains a dot" : "the zone file shadows it");
+        add_sentence(x, "The name is outside this server's domains.");
+    else if (is_unpublished(x) && strchr(name, '.') != NULL)
+        add_sentence(x, "This name of the service %s is not published, because the service's name contains a dot.",
+                     name);
+    else if (is_unpublished(x))
+        add_sentence(x, "This name of the service %s is not published, because the zone file shadows it.", name);
     else if (x->match.is_static)
-        SENTENCE(x, "The name is defined by static zone data.");
-    else if (x->n_expired > 0 && (s == NULL || s->n_registered == 0))
-        SENTENCE(x, "The service %s is down: no instance is registered, and %u expired.", name, x->n_expired);
+        add_sentence(x, "The name is defined by static zone data.");
+    else if (has_only_expired_instances(x))
+        add_sentence(x, "The service %s is down: no instance is registered, and %u expired.", name, x->n_expired);
     else if (x->match.is_id)
-        SENTENCE(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label, name);
+        add_sentence(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label,
+                     name);
     else if (x->match.is_peers)
-        SENTENCE(x, "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
-                 x->n, x->n == 1 ? "" : "s", name, label[0] != '\0' ? " with " : "", label);
+        add_sentence(x,
+                     "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
+                     x->n_registered, plural, name, with, label);
     else if (x->serves_all)
-        SENTENCE(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
+        add_sentence(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
     else if (x->match.service != NULL)
-        SENTENCE(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n, x->n == 1 ? "" : "s", name,
-                 label[0] != '\0' ? " with " : "", label, x->n_served);
-    else if (s != NULL)
+        add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n_registered, plural, name,
+                     with, label, x->n_served);
+    else if (x->service != NULL)
         describe_unknown_label(x);
+    else if (x->match.may_be_covered)
+        add_sentence(
+            x,
+            "No registered instance or static record has this name, but a wildcard, delegation or DNAME may cover it.");
     else
-        SENTENCE(x, "No registered instance or static record has this name%s.",
-                 x->match.may_be_covered ? ", but a wildcard, delegation or DNAME may cover it" : "");
+        add_sentence(x, "No registered instance or static record has this name.");
+}
+
+/* Describes any name except the reverse name of a registered address. */
+static void describe_name(struct explanation *x)
+{
+    if (x->service == NULL) {
+        describe_match(x, x->match.owner);
+        bool may_be_mistyped = x->match.owner[0] != '\0' && !x->match.is_static && x->n_expired == 0;
+        if (may_be_mistyped)
+            suggest(x);
+        return;
+    }
+    describe_match(x, x->service->name);
     bool depends_on_health = !x->match.is_id && !x->match.is_peers;
-    if (s != NULL && s->is_protected && depends_on_health)
-        SENTENCE(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
-    if (s == NULL && name[0] != '\0' && !x->match.is_static && x->n_expired == 0)
-        suggest(x);
+    if (x->service->is_protected && depends_on_health)
+        add_sentence(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
 }
 
 static void describe_balancing(struct explanation *x, const char *name)
 {
     enum answer_mode mode = service_answer_mode(x->service);
     if (mode == ANSWER_AUTO)
-        SENTENCE(x, "The weights are unequal, so A and AAAA responses omit addresses to keep the shares.");
+        add_sentence(x, "The weights are unequal, so A and AAAA responses omit addresses to keep the shares.");
     else
-        SENTENCE(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
-                 answer_mode_names[mode]);
-    SENTENCE(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
+        add_sentence(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
+                     answer_mode_names[mode]);
+    add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
 }
 
-/* Appends the first domain to a single label, an SRV alias, or a name that ends with a known service. */
+/* Writes the member "explanation". Needs the counts from write_instances. */
+static void write_sentences(struct explanation *x, const char *full_name, const char *const notes[2])
+{
+    writer_open_array(x->w, "explanation");
+    for (size_t k = 0; k < x->match.n_at_address; k++) {
+        const struct instance *i = x->match.at_address[k];
+        add_sentence(x, "The instance %s of %s is registered at this address.", i->spec->id, i->service->name);
+    }
+    if (x->match.n_at_address == 0)
+        describe_name(x);
+    if (x->match.is_balanced)
+        describe_balancing(x, full_name);
+    if (x->n_registered > ROWS_MAX || x->n_expired > ROWS_MAX)
+        add_sentence(x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
+    for (size_t k = 0; k < 2; k++)
+        if (notes[k] != NULL)
+            writer_text(x->w, NULL, notes[k]);
+    writer_close_array(x->w);
+}
+
+/* ── the whole explanation ── */
+
+/* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
+ * or ends with a service that is registered or has an alert. */
+static bool is_relative(const struct explain_request *rq, const char *text)
+{
+    const char *dot = strrchr(text, '.');
+    if (dot == NULL || registry_service(rq->registry, text) != NULL)
+        return true;
+    const char *last_label = dot + 1;
+    if (last_label[0] == '_' || registry_service(rq->registry, last_label) != NULL)
+        return true;
+    return service_name_check(last_label, NULL) == 0 && alert_latest(rq->alerts, last_label, NULL) != NULL;
+}
+
+/* Sets x->match for `name`, the parsed form of `text`. Appends the first domain to a relative name. */
 static int look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
-    const struct dns_name *apex = publish_domain_at(x->rq->publisher, 0);
-    const char *dot = strrchr(text, '.');
     int rc = publish_lookup(x->rq->publisher, name, &x->match);
-    bool is_relative = dot == NULL || dot[1] == '_' || x->service != NULL ||
-                       registry_service(x->rq->registry, dot + 1) != NULL ||
-                       (service_name_check(dot + 1, NULL) == 0 && alert_latest(x->rq->alerts, dot + 1, NULL) != NULL);
-    if (x->match.is_local || !is_relative || apex == NULL || name->len + apex->len > DNS_NAME_MAX)
+    if (x->match.is_local || !is_relative(x->rq, text))
         return rc;
-    memcpy(name->wire + name->len - 1, apex->wire, apex->len);
+    const struct dns_name *apex = publish_domain_at(x->rq->publisher, 0);
+    if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
+        return rc;
+    memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
     name->len += apex->len - 1;
     return publish_lookup(x->rq->publisher, name, &x->match);
+}
+
+/* Returns the service that the name matches, else the one called `text`, else the one whose tag or instance ID is
+ * unknown, or NULL. */
+static const struct service *find_service(const struct explanation *x, const char *text)
+{
+    if (x->match.service != NULL)
+        return x->match.service;
+    const struct service *named = registry_service(x->rq->registry, text);
+    if (named != NULL)
+        return named;
+    return registry_service(x->rq->registry, x->match.owner);
 }
 
 /* Warns about different ports, unless the name has no address records of instances. */
@@ -221,11 +429,12 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
     writer_open_array(x->w, "warnings");
     if (x->match.service != NULL && !x->match.is_static && !is_srv_only) {
         struct port_set ports = {.n = 0};
-        const struct instance *i;
-        for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL;)
+        struct publish_lookup at = x->match;
+        for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at))
             port_set_add(&ports, i->spec->port);
-        if (port_set_warning(&ports, x->match.service->name, x->text))
-            writer_text(x->w, NULL, x->text);
+        char warning[PORT_SET_TEXT_MAX];
+        if (port_set_warning(&ports, x->match.service->name, warning))
+            writer_text(x->w, NULL, warning);
     }
     writer_close_array(x->w);
 }
@@ -233,42 +442,35 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
 int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e)
 {
-    struct explanation x = {.rq = rq, .w = w, .priority = UINT16_MAX, .service = registry_service(rq->registry, text)};
     struct dns_name name;
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_BADARG;
     dns_name_fold_exact(&name);
-    w->out->failed |= look_up(&x, text, &name) != 0;
-    if (x.match.service != NULL || x.service == NULL)
-        x.service = x.match.service != NULL ? x.match.service : registry_service(rq->registry, x.match.owner);
+    struct explanation x = {.rq = rq, .w = w, .lowest_priority = UINT16_MAX};
+    if (look_up(&x, text, &name) != 0)
+        w->out->failed = true;
+    x.service = find_service(&x, text);
     if (!explain_may_read(rq->client, x.service, &x.match))
         return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"", access_name(rq->client), text);
+
     char full_name[DNS_NAME_TEXT_MAX];
     writer_text(w, "name", dns_name_text(name.wire, full_name));
     writer_bool(w, "balanced", x.match.is_balanced);
     write_instances(&x);
-    writer_open_array(w, "explanation");
-    for (const struct instance **i = x.match.at_address; i < x.match.at_address + x.match.n_at_address; i++)
-        SENTENCE(&x, "The instance %s of %s is registered at this address.", (*i)->spec->id, (*i)->service->name);
-    if (x.match.n_at_address == 0)
-        describe(&x);
-    if (x.match.is_balanced)
-        describe_balancing(&x, full_name);
-    if (x.n > ROWS_MAX || x.n_expired > ROWS_MAX)
-        SENTENCE(&x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
-    for (size_t i = 0; i < 2; i++)
-        if (notes[i] != NULL)
-            writer_text(w, NULL, notes[i]);
-    writer_close_array(w);
+    write_sentences(&x, full_name, notes);
     write_warnings(&x, &name);
     writer_close_map(w);
-    return w->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
+    if (w->out->failed)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
 }
 
 bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match)
 {
-    bool is_allowed = s == NULL || access_allows(c, RIGHT_READ, s->name);
+    if (s != NULL && !access_allows(c, RIGHT_READ, s->name))
+        return false;
     for (size_t i = 0; i < match->n_at_address; i++)
-        is_allowed = is_allowed && access_allows(c, RIGHT_READ, match->at_address[i]->service->name);
-    return is_allowed;
+        if (!access_allows(c, RIGHT_READ, match->at_address[i]->service->name))
+            return false;
+    return true;
 }

@@ -14,23 +14,23 @@ char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN +
     return out;
 }
 
-static void write_spec(struct json *j, const struct instance_spec *d)
+static void write_spec(struct json *j, const struct instance_spec *spec)
 {
     char address[ADDRESS_TEXT_MAX];
     struct writer w = writer_json(j);
-    json_text(j, "address", spec_address(d, address));
-    json_uint(j, "port", d->port);
-    attribute_write(&w, d, ATTRIBUTE_TAG);
-    attribute_write(&w, d, ATTRIBUTE_META);
+    json_text(j, "address", spec_address(spec, address));
+    json_uint(j, "port", spec->port);
+    attribute_write(&w, spec, ATTRIBUTE_TAG);
+    attribute_write(&w, spec, ATTRIBUTE_META);
 }
 
-static void write_event(struct json *j, const struct alert_event *n)
+static void write_event(struct json *j, const struct alert_event *event)
 {
     struct writer w = writer_json(j);
     json_open(j, NULL, '{');
-    alert_event_write(&w, n);
-    if (n->spec != NULL)
-        write_spec(j, n->spec);
+    alert_event_write(&w, event);
+    if (event->spec != NULL)
+        write_spec(j, event->spec);
     json_close(j, '}');
 }
 
