@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/minmax.h"
 
 #define BATCH_SIZE      64   /* pipelined LIST requests; few enough to fit into any socket buffer */
 #define ITEMS_MAX       1024 /* items per list attribute; a REGISTER cannot have more arguments */
@@ -65,12 +66,16 @@ static void collect_checks(struct catalog_scratch *p, const struct reply *list)
     }
 }
 
+/* A list holds the values of an attribute, or keys and values in turn if the attribute is a map. */
 static void collect_items(struct catalog_scratch *p, enum attribute_id id, const struct reply *list)
 {
     const struct attribute_lists lists = {p->tags, p->checks, p->meta, p->ports, p->region_addresses};
-    size_t step = attribute_table[id].type == ATTR_MAP ? 2 : 1;
-    for (size_t i = 0; i + step <= list->n && i / step < ITEMS_MAX; i += step)
-        attribute_add(&p->in, &lists, id, text_of(&list->items[i]), text_of(&list->items[i + step - 1]));
+    size_t width = attribute_table[id].type == ATTR_MAP ? 2 : 1;
+    size_t n_items = MIN(list->n / width, ITEMS_MAX);
+    for (size_t i = 0; i < n_items; i++) {
+        const struct reply *item = &list->items[i * width];
+        attribute_add(&p->in, &lists, id, text_of(&item[0]), text_of(&item[width - 1]));
+    }
 }
 
 static enum reply_type reply_type_of(const struct attribute *a)
@@ -116,34 +121,46 @@ static void collect_check_tags(struct catalog_scratch *p, const struct reply *li
     }
 }
 
-static const char *first_with(const struct reply *list, bool has_colon)
+/* Returns the first IPv6 or IPv4 address of a list, or "". */
+static const char *first_address(const struct reply *list, bool wants_ipv6)
 {
-    for (size_t i = 0; list->type == REPLY_LIST && i < list->n; i++)
-        if ((strchr(text_of(&list->items[i]), ':') != NULL) == has_colon)
-            return text_of(&list->items[i]);
+    if (list->type != REPLY_LIST)
+        return "";
+    for (size_t i = 0; i < list->n; i++) {
+        const char *address = text_of(&list->items[i]);
+        bool is_ipv6 = strchr(address, ':') != NULL;
+        if (is_ipv6 == wants_ipv6)
+            return address;
+    }
     return "";
 }
 
 /* Formats the first IPv4 and the first IPv6 address of a resolved host name as "v4,v6". */
 static const char *resolved_address(const struct reply *list, char out[ADDRESS_TEXT_MAX])
 {
-    const char *v4 = first_with(list, false), *v6 = first_with(list, true);
-    snprintf(out, ADDRESS_TEXT_MAX, "%s%s%s", v4, v4[0] != '\0' && v6[0] != '\0' ? "," : "", v6);
+    const char *v4 = first_address(list, false);
+    const char *v6 = first_address(list, true);
+    bool has_both = v4[0] != '\0' && v6[0] != '\0';
+    snprintf(out, ADDRESS_TEXT_MAX, "%s%s%s", v4, has_both ? "," : "", v6);
     return out;
 }
 
+/* Fills p->in from one instance of a LIST reply. */
 static void collect(struct catalog_scratch *p, const struct reply *map, bool resolves_hosts)
 {
-    const struct reply *resolved = resolves_hosts ? reply_field(map, "resolved") : NULL;
     p->in = (struct spec_input){
         .id = reply_field_text(map, "id", ""),
-        .address = resolved != NULL ? resolved_address(resolved, p->address) : reply_field_text(map, "address", ""),
+        .address = reply_field_text(map, "address", ""),
         .port = number_text(reply_field_number(map, "port", 0), p->port),
         .ports = p->ports,
         .checks = p->checks,
     };
+    const struct reply *resolved = reply_field(map, "resolved");
+    if (resolves_hosts && resolved != NULL)
+        p->in.address = resolved_address(resolved, p->address);
     int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
-    p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
+    if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
+        p->in.lease_ms = (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
     collect_check_tags(p, reply_field(map, "check_tags"));
@@ -155,10 +172,10 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
 
 static enum instance_state state_of(const char *name)
 {
-    enum instance_state s = STATE_STARTING;
-    while (s <= STATE_LOST && strcmp(instance_state_name(s), name) != 0)
-        s++;
-    return s <= STATE_LOST ? s : STATE_NONE;
+    for (enum instance_state s = STATE_STARTING; s <= STATE_LOST; s++)
+        if (strcmp(instance_state_name(s), name) == 0)
+            return s;
+    return STATE_NONE;
 }
 
 int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e)
@@ -216,17 +233,29 @@ static int compare_ids(const void *a, const void *b)
     return strcmp(label_fold(x->spec->id, one), label_fold(y->spec->id, other));
 }
 
-/* Frees the header of a LIST reply. Returns an error unless it was a list. */
-static int check_list(struct reply *r, struct err *e)
+int catalog_reply_error(const struct reply *r, struct err *e)
 {
-    int rc = r->type == REPLY_LIST ? 0
-             : r->type == REPLY_ERROR
-                 ? err_set(e, strncmp(r->text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r->text)
-                 : err_set(e, ERR_FORMAT, "invalid reply to LIST: expected a list");
-    reply_fini(r);
+    if (strncmp(r->text, "NOAUTH", strlen("NOAUTH")) == 0)
+        return err_set(e, ERR_NOAUTH, "%s", r->text);
+    return err_set(e, ERR_UNAVAILABLE, "%s", r->text);
+}
+
+/* Receives the header of a LIST reply, and sets *n to the number of items that follow. */
+static int receive_list_head(struct client *c, size_t *n, struct err *e)
+{
+    struct reply r;
+    int rc = client_receive_head(c, &r, n, e);
+    if (rc != 0)
+        return rc;
+    if (r.type == REPLY_ERROR)
+        rc = catalog_reply_error(&r, e);
+    else if (r.type != REPLY_LIST)
+        rc = err_set(e, ERR_FORMAT, "invalid reply to LIST: expected a list");
+    reply_fini(&r);
     return rc;
 }
 
+/* Adds an item of a LIST reply to the collection, unless the reader omits that instance. */
 static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
                         struct collection *into, struct err *e)
 {
@@ -251,24 +280,25 @@ static int add_instance(const struct reply *item, const char *service, const str
     return err_set(e, rc, "out of memory");
 }
 
+/* Receives the reply to a LIST request that has been sent, and passes the service to the reader. */
 static int read_service(struct client *c, const char *name, const struct catalog_reader *reader,
                         struct collection *scratch, struct err *e)
 {
-    struct reply r;
     size_t n;
-    int rc = client_receive_head(c, &r, &n, e);
-    if (rc == 0)
-        rc = check_list(&r, e);
-    collection_reset(scratch);
-    for (; rc == 0 && n > 0; n--) {
-        rc = client_receive(c, &r, e);
-        if (rc != 0)
-            break;
-        rc = add_instance(&r, name, reader, scratch, e);
-        reply_fini(&r);
-    }
+    int rc = receive_list_head(c, &n, e);
     if (rc != 0)
         return rc;
+    collection_reset(scratch);
+    for (size_t i = 0; i < n; i++) {
+        struct reply item;
+        rc = client_receive(c, &item, e);
+        if (rc != 0)
+            return rc;
+        rc = add_instance(&item, name, reader, scratch, e);
+        reply_fini(&item);
+        if (rc != 0)
+            return rc;
+    }
     if (scratch->n > 0)
         qsort(scratch->items, scratch->n, sizeof(*scratch->items), compare_ids);
     char folded[SERVICE_NAME_MAX + 1];
@@ -312,27 +342,32 @@ static int compare_names(const void *a, const void *b)
     return strcmp(label_fold(*(char *const *)a, one), label_fold(*(char *const *)b, other));
 }
 
+/* Adds the names of all services that the server lists. */
 static int read_names(struct client *c, struct name_list *names, struct err *e)
 {
     struct buf request;
-    struct reply r;
-    size_t n;
     buf_init(&request, 0);
     client_encode(&request, (const char *const[]){"LIST"}, 1);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
-    if (rc == 0)
-        rc = client_receive_head(c, &r, &n, e);
-    if (rc == 0)
-        rc = check_list(&r, e);
-    for (; rc == 0 && n > 0; n--) {
-        rc = client_receive(c, &r, e);
+    if (rc != 0)
+        return rc;
+    size_t n;
+    rc = receive_list_head(c, &n, e);
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < n; i++) {
+        struct reply item;
+        rc = client_receive(c, &item, e);
         if (rc != 0)
-            break;
-        rc = r.type == REPLY_NULL ? 0 : names_put(names, reply_field_text(&r, "name", ""), e);
-        reply_fini(&r);
+            return rc;
+        if (item.type != REPLY_NULL) /* A service may be removed while the server streams the list. */
+            rc = names_put(names, reply_field_text(&item, "name", ""), e);
+        reply_fini(&item);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 /* Sorts by normalized name and removes duplicates. */
@@ -351,27 +386,33 @@ static void names_sort(struct name_list *names)
 
 /* ── reading all services ── */
 
+/* Sends a LIST request for each of the services, and then reads the replies. */
+static int read_batch(struct client *c, char *const *names, size_t n, const struct catalog_reader *reader,
+                      struct collection *scratch, struct err *e)
+{
+    struct buf requests;
+    buf_init(&requests, 0);
+    for (size_t i = 0; i < n; i++) {
+        const char *argv[3] = {"LIST", names[i], "SECRETS"};
+        size_t argc = 3;
+        if (!reader->needs_secrets)
+            argc = client_list_request(names[i], argv);
+        client_encode(&requests, argv, argc);
+    }
+    int rc = client_send(c, &requests, e);
+    buf_fini(&requests);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = read_service(c, names[i], reader, scratch, e);
+    return rc;
+}
+
 static int read_services(struct client *c, const struct name_list *names, const struct catalog_reader *reader,
                          struct err *e)
 {
     struct collection scratch = {NULL, 0, 0};
-    struct buf requests;
     int rc = 0;
-    buf_init(&requests, 0);
-    for (size_t at = 0; at < names->n && rc == 0;) {
-        size_t end = names->n - at > BATCH_SIZE ? at + BATCH_SIZE : names->n;
-        buf_reset(&requests);
-        const char *argv[3];
-        for (size_t i = at; i < end; i++)
-            if (reader->needs_secrets)
-                client_encode(&requests, (const char *const[]){"LIST", names->items[i], "SECRETS"}, 3);
-            else
-                client_encode(&requests, argv, client_list_request(names->items[i], argv));
-        rc = client_send(c, &requests, e);
-        for (; at < end && rc == 0; at++)
-            rc = read_service(c, names->items[at], reader, &scratch, e);
-    }
-    buf_fini(&requests);
+    for (size_t at = 0; rc == 0 && at < names->n; at += BATCH_SIZE)
+        rc = read_batch(c, names->items + at, MIN(names->n - at, BATCH_SIZE), reader, &scratch, e);
     collection_fini(&scratch);
     return rc;
 }
@@ -380,7 +421,9 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
                  struct err *e)
 {
     struct name_list all = {NULL, 0, 0};
-    int rc = n_names == 0 ? read_names(c, &all, e) : 0;
+    int rc = 0;
+    if (n_names == 0)
+        rc = read_names(c, &all, e);
     for (size_t i = 0; i < n_names && rc == 0; i++)
         rc = names_put(&all, names[i], e);
     names_sort(&all);

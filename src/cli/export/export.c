@@ -16,6 +16,11 @@
 
 #define COMMAND_MAX_MS 60000 /* the command is killed after this time, because it blocks further exports */
 
+static const char *plural(uint64_t n)
+{
+    return n == 1 ? "" : "s";
+}
+
 /* ── selecting and counting instances ── */
 
 struct export_job {
@@ -28,77 +33,83 @@ struct export_job {
     uint64_t served_counts[EXPORT_MINIMUMS_MAX];
 };
 
-static bool has_tag(const struct instance_spec *d, const char *tag)
+static bool has_tag(const struct instance_spec *spec, const char *tag)
 {
     char folded[TAG_MAX + 1], other[TAG_MAX + 1];
     label_fold(tag, folded);
-    for (size_t i = 0; i < d->n_tags; i++)
-        if (strcmp(label_fold(d->more->tags[i], other), folded) == 0)
+    for (size_t i = 0; i < spec->n_tags; i++)
+        if (strcmp(label_fold(spec->more->tags[i], other), folded) == 0)
             return true;
     return false;
 }
 
 static bool is_selected(void *arg, const struct catalog_instance *i)
 {
-    struct export_job *w = arg;
-    const struct export *x = w->x;
+    struct export_job *job = arg;
+    const struct export *x = job->x;
     bool wants_unserved = x->options.is_all || x->format->is_full_dump || x->format->needs_unserved;
     if (!i->is_served && !wants_unserved)
         return false;
     if (x->tag != NULL && !has_tag(i->spec, x->tag))
         return false;
-    bool lacks_port = (x->format->takes & FORMAT_TAKES_PORT) != 0 && format_port(i->spec, x->options.port) == 0;
-    w->n_without_port += lacks_port && x->options.port == NULL;
-    return !lacks_port;
+    bool needs_port = (x->format->takes & FORMAT_TAKES_PORT) != 0;
+    if (!needs_port || format_port(i->spec, x->options.port) != 0)
+        return true;
+    if (x->options.port == NULL) /* An instance without the port that --port names is omitted silently. */
+        job->n_without_port++;
+    return false;
 }
 
-static void count(struct export_job *w, const struct catalog_service *s)
+/* Adds the service's served instances to the --min-instances requirements that cover it. */
+static void count_served(struct export_job *job, const struct catalog_service *s)
 {
-    uint64_t served = 0;
-    char folded[SERVICE_NAME_MAX + 1];
+    uint64_t n_served = 0;
     for (size_t i = 0; i < s->n; i++)
-        served += s->instances[i].is_served;
-    for (size_t i = 0; i < w->x->n_minimums; i++) {
-        const char *service = w->x->minimums[i].service;
+        if (s->instances[i].is_served)
+            n_served++;
+    for (size_t i = 0; i < job->x->n_minimums; i++) {
+        const char *service = job->x->minimums[i].service;
+        char folded[SERVICE_NAME_MAX + 1];
         if (service == NULL || strcmp(label_fold(service, folded), s->folded) == 0)
-            w->served_counts[i] += served;
+            job->served_counts[i] += n_served;
     }
-    w->n_services += s->n > 0;
+    if (s->n > 0)
+        job->n_services++;
 }
 
 static int write_service(void *arg, const struct catalog_service *s, struct err *e)
 {
-    struct export_job *w = arg;
-    if ((w->x->format->takes & FORMAT_TAKES_DOMAIN) != 0 && !service_name_is_in_dns(s->name)) {
-        format_warn(&w->run, "%s: the service is omitted because a name with a dot is not served in DNS", s->name);
+    struct export_job *job = arg;
+    if ((job->x->format->takes & FORMAT_TAKES_DOMAIN) != 0 && !service_name_is_in_dns(s->name)) {
+        format_warn(&job->run, "%s: the service is omitted because a name with a dot is not served in DNS", s->name);
         return 0;
     }
-    if (w->n_without_port > 0)
-        format_warn(&w->run, "%s: omitted %zu instance%s without a port", s->name, w->n_without_port,
-                    w->n_without_port == 1 ? "" : "s");
-    w->n_without_port = 0;
-    count(w, s);
-    w->x->format->service(&w->run, s);
-    if (w->text.failed || w->warnings.failed)
+    if (job->n_without_port > 0)
+        format_warn(&job->run, "%s: omitted %zu instance%s without a port", s->name, job->n_without_port,
+                    plural(job->n_without_port));
+    job->n_without_port = 0;
+    count_served(job, s);
+    job->x->format->service(&job->run, s);
+    if (job->text.failed || job->warnings.failed)
         return err_set(e, ERR_NOMEM, "out of memory");
-    output_write(&w->output, w->text.data, w->text.len);
-    buf_reset(&w->text);
-    if (w->run.n_instances < w->x->expected)
-        screen_progress(w->run.n_instances, w->x->expected);
+    output_write(&job->output, job->text.data, job->text.len);
+    buf_reset(&job->text);
+    if (job->run.n_instances < job->x->expected)
+        screen_progress(job->run.n_instances, job->x->expected);
     return 0;
 }
 
 /* ── messages ── */
 
 /* Prints the warnings unless they are identical to those of the previous export. */
-static void print_warnings(struct export_job *w)
+static void print_warnings(struct export_job *job)
 {
-    struct buf *last = &w->x->last_warnings;
-    if (w->warnings.len == last->len && (last->len == 0 || memcmp(w->warnings.data, last->data, last->len) == 0))
+    struct buf *last = &job->x->last_warnings;
+    if (strcmp(buf_cstr(&job->warnings), buf_cstr(last)) == 0)
         return;
     buf_reset(last);
-    buf_append(last, w->warnings.data, w->warnings.len);
-    for (const char *at = buf_cstr(&w->warnings); *at != '\0'; at += strcspn(at, "\n") + 1) {
+    buf_append(last, job->warnings.data, job->warnings.len);
+    for (const char *at = buf_cstr(&job->warnings); *at != '\0'; at += strcspn(at, "\n") + 1) {
         struct buf line;
         char warning[FORMAT_TEXT_MAX];
         buf_init(&line, 0);
@@ -109,115 +120,135 @@ static void print_warnings(struct export_job *w)
     }
 }
 
-static void print_outcome(const struct export_job *w, bool is_written)
+static void print_outcome(const struct export_job *job, bool is_written)
 {
     struct buf out;
-    if (w->x->path == NULL)
+    if (job->x->path == NULL)
         return;
     buf_init(&out, 0);
-    if (w->x->cli->is_json) {
+    if (job->x->cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "event", is_written ? "written" : "unchanged");
-        json_text(&j, "file", w->x->path);
-        json_int(&j, "services", (int64_t)w->n_services);
-        json_int(&j, "instances", (int64_t)w->run.n_instances);
+        json_text(&j, "file", job->x->path);
+        json_int(&j, "services", (int64_t)job->n_services);
+        json_int(&j, "instances", (int64_t)job->run.n_instances);
         json_line_end(&j);
     } else {
         buf_puts(&out, is_written ? "wrote " : "unchanged ");
-        screen_text(&out, w->x->path);
-        buf_printf(&out, ": %zu instance%s of %zu service%s\n", w->run.n_instances, w->run.n_instances == 1 ? "" : "s",
-                   w->n_services, w->n_services == 1 ? "" : "s");
+        screen_text(&out, job->x->path);
+        buf_printf(&out, ": %zu instance%s of %zu service%s\n", job->run.n_instances, plural(job->run.n_instances),
+                   job->n_services, plural(job->n_services));
     }
     (void)screen_print(&out);
     buf_fini(&out);
 }
 
-static bool has_enough(const struct export_job *w)
+static void print_too_few(const struct export *x, const struct export_minimum *minimum, uint64_t n_served)
 {
-    if (w->x->requires_instances && w->run.n_instances == 0) {
+    const char *subject = "nothing";
+    const char *outcome = "was written";
+    if (x->path != NULL) {
+        subject = x->path;
+        outcome = "was not written";
+    }
+    const char *of = "";
+    const char *service = "";
+    if (minimum->service != NULL) {
+        of = " of ";
+        service = minimum->service;
+    }
+    (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", subject,
+                   outcome, (unsigned long long)n_served, plural(n_served), of, service,
+                   (unsigned long long)minimum->count);
+}
+
+/* Returns true if the export has the required instances. Otherwise prints why not, once until it has them again. */
+static bool has_enough(const struct export_job *job)
+{
+    if (job->x->requires_instances && job->run.n_instances == 0) {
         (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
-                       w->x->path != NULL ? "backup file left unchanged" : "no backup written");
+                       job->x->path != NULL ? "backup file left unchanged" : "no backup written");
         return false;
     }
-    for (size_t i = 0; i < w->x->n_minimums; i++) {
-        const struct export_minimum *m = &w->x->minimums[i];
-        if (w->served_counts[i] >= m->count)
+    for (size_t i = 0; i < job->x->n_minimums; i++) {
+        const struct export_minimum *m = &job->x->minimums[i];
+        if (job->served_counts[i] >= m->count)
             continue;
-        if (w->x->has_reported_too_few)
-            return false;
-        w->x->has_reported_too_few = true;
-        const char *target = w->x->path != NULL ? w->x->path : "nothing";
-        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", target,
-                       w->x->path != NULL ? "was not written" : "was written", (unsigned long long)w->served_counts[i],
-                       w->served_counts[i] == 1 ? "" : "s", m->service != NULL ? " of " : "",
-                       m->service != NULL ? m->service : "", (unsigned long long)m->count);
+        if (!job->x->has_reported_too_few)
+            print_too_few(job->x, m, job->served_counts[i]);
+        job->x->has_reported_too_few = true;
         return false;
     }
-    w->x->has_reported_too_few = false;
+    job->x->has_reported_too_few = false;
     return true;
 }
 
 /* ── writing the file ── */
 
-static int write_text(struct export_job *w, struct client *c, struct err *e)
+static int write_text(struct export_job *job, struct client *c, struct err *e)
 {
-    const struct format *format = w->x->format;
-    const struct catalog_reader reader = {!w->x->format->is_full_dump, is_selected, write_service, w,
-                                          w->x->options.backup != NULL};
+    const struct format *format = job->x->format;
+    const struct catalog_reader reader = {.resolves_hosts = !format->is_full_dump,
+                                          .filter = is_selected,
+                                          .on_service = write_service,
+                                          .arg = job,
+                                          .needs_secrets = job->x->options.backup != NULL};
     if (format->begin != NULL)
-        format->begin(&w->run);
-    int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
+        format->begin(&job->run);
+    int rc = catalog_read(c, job->x->names, job->x->n_names, &reader, e);
     if (rc != 0)
         return rc;
-    screen_progress(w->x->expected, w->x->expected); /* finish the display even if the actual count differs */
+    screen_progress(job->x->expected, job->x->expected); /* finish the display even if the actual count differs */
     if (format->end != NULL)
-        format->end(&w->run);
-    output_write(&w->output, w->text.data, w->text.len);
-    return w->text.failed ? err_set(e, ERR_NOMEM, "out of memory") : 0;
+        format->end(&job->run);
+    output_write(&job->output, job->text.data, job->text.len);
+    if (job->text.failed)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    return 0;
 }
 
-static int commit(struct export_job *w, enum export_outcome *outcome, struct err *e)
+static int commit(struct export_job *job, enum export_outcome *outcome, struct err *e)
 {
-    struct output_serial stamp = {w->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
+    struct output_serial stamp = {job->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
     bool is_changed;
-    if (!has_enough(w)) {
+    if (!has_enough(job)) {
         *outcome = EXPORT_TOO_FEW;
-        output_abort(&w->output);
+        output_abort(&job->output);
         return 0;
     }
-    int rc = output_commit(&w->output, w->run.has_serial ? &stamp : NULL, &is_changed, e);
+    int rc = output_commit(&job->output, job->run.has_serial ? &stamp : NULL, &is_changed, e);
     if (rc != 0)
         return rc;
     *outcome = is_changed ? EXPORT_WRITTEN : EXPORT_UNCHANGED;
-    if (is_changed || !w->x->is_watch)
-        print_outcome(w, is_changed);
+    if (is_changed || !job->x->is_watch)
+        print_outcome(job, is_changed);
     return 0;
 }
 
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e)
 {
-    struct export_job w = {.x = x};
-    buf_init(&w.text, 0);
-    buf_init(&w.warnings, 0);
-    w.run = (struct format_run){.options = &x->options, .out = &w.text, .warnings = &w.warnings};
-    int rc = output_begin(&w.output, x->path, e);
-    w.output.is_secret = x->options.backup != NULL;
+    struct export_job job = {.x = x};
+    buf_init(&job.text, 0);
+    buf_init(&job.warnings, 0);
+    job.run = (struct format_run){.options = &x->options, .out = &job.text, .warnings = &job.warnings};
+    int rc = output_begin(&job.output, x->path, e);
+    job.output.is_secret = x->options.backup != NULL;
     if (rc == 0)
-        rc = write_text(&w, c, e);
+        rc = write_text(&job, c, e);
     if (rc == 0) {
-        print_warnings(&w);
-        rc = commit(&w, outcome, e);
+        print_warnings(&job);
+        rc = commit(&job, outcome, e);
     } else {
-        output_abort(&w.output);
+        output_abort(&job.output);
     }
-    buf_fini(&w.text);
-    buf_fini(&w.warnings);
+    buf_fini(&job.text);
+    buf_fini(&job.warnings);
     return rc;
 }
 
 /* ── post-export command ── */
 
-static bool is_stop_signal(int signo)
+bool export_is_stop_signal(int signo)
 {
     return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
 }
@@ -235,7 +266,7 @@ int export_command(const struct export *x, int *status)
         return 0;
     for (child_poll(&c); !c.has_exited; child_poll(&c)) {
         int signo = signals_wait(deadline);
-        if (is_stop_signal(signo)) {
+        if (export_is_stop_signal(signo)) {
             stop_signal = signo;
             child_signal(&c, signo);
         } else if (signo == 0) {

@@ -47,6 +47,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
 /* Runs x->command, if set, waits for it and stores its exit status in *status. Forwards a termination signal to the
  * command and returns that signal, or 0 if none arrived. Call signals_block first. */
 int export_command(const struct export *x, int *status);
+bool export_is_stop_signal(int signo); /* Returns true for the signals that end an export. */
 /* Implements --watch until a termination signal arrives. Prints any error and returns the exit status. */
 int export_follow(struct export *x);
 

@@ -14,13 +14,17 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "cli/backoff.h"
+#include "cli/export/catalog.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"
 
-#define RETRY_INTERVALS 5 /* multiples of --interval to wait after a failed write */
-#define IDLE_TIMEOUTS   2 /* poll INFO after being idle for this many multiples of --timeout */
+#define REVISION_TEXT_MAX 32
+#define RETRY_INTERVALS   5 /* multiples of --interval to wait after a failed write */
+#define IDLE_TIMEOUTS     2 /* poll INFO after being idle for this many multiples of --timeout */
 
 /* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
@@ -48,56 +52,71 @@ static const char *const info_request[] = {"INFO", "registry"};
 static const char *info_digits(const char *text, const char *line)
 {
     const char *at = strstr(text, line);
-    return at != NULL ? at + strlen(line) : "";
+    if (at == NULL)
+        return "";
+    return at + strlen(line);
 }
 
 /* Updates the counters from an INFO reply. Returns true if any has changed. */
-static bool update_counters(struct export_watcher *f, const char *text)
+static bool update_counters(struct export_watcher *watcher, const char *text)
 {
-    const struct info_counters previous = f->counters;
-    f->counters.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
-    f->counters.n_protected = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
-    f->counters.protected_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
-    return memcmp(&previous, &f->counters, sizeof(previous)) != 0;
+    const struct info_counters previous = watcher->counters;
+    watcher->counters.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
+    watcher->counters.n_protected = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
+    watcher->counters.protected_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
+    return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }
 
-static int fetch_revision(struct export_watcher *f, char out[32], struct err *e)
+/* Gets the registry's revision from a reply to INFO, and updates the counters. */
+static int parse_info(struct export_watcher *watcher, const struct reply *r, char revision[REVISION_TEXT_MAX],
+                      struct err *e)
+{
+    if (r->type == REPLY_ERROR)
+        return catalog_reply_error(r, e);
+    const char *digits = "";
+    if (r->type == REPLY_TEXT)
+        digits = info_digits(r->text, "\nrevision:");
+    snprintf(revision, REVISION_TEXT_MAX, "%.*s", (int)strspn(digits, "0123456789"), digits);
+    if (revision[0] == '\0')
+        return err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
+    (void)update_counters(watcher, r->text);
+    return 0;
+}
+
+static int fetch_revision(struct export_watcher *watcher, char out[REVISION_TEXT_MAX], struct err *e)
 {
     struct reply r;
-    int rc = client_call(&f->watch, info_request, 2, &r, e);
+    int rc = client_call(&watcher->watch, info_request, 2, &r, e);
     if (rc != 0)
         return rc;
-    const char *digits = r.type == REPLY_TEXT ? info_digits(r.text, "\nrevision:") : "";
-    snprintf(out, 32, "%.*s", (int)strspn(digits, "0123456789"), digits);
-    if (r.type == REPLY_ERROR)
-        rc = err_set(e, strncmp(r.text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
-    else if (out[0] == '\0')
-        rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
-    else
-        (void)update_counters(f, r.text);
+    rc = parse_info(watcher, &r, out, e);
     reply_fini(&r);
     return rc;
 }
 
-static int begin_watch(struct export_watcher *f, struct err *e)
+/* Opens both connections, and watches the only exported service or else all services. */
+static int begin_watch(struct export_watcher *watcher, struct err *e)
 {
-    char revision[32];
+    int rc = client_open(&watcher->watch, e);
+    if (rc != 0)
+        return rc;
+    rc = client_open(&watcher->read, e);
+    if (rc != 0)
+        return rc;
+    char revision[REVISION_TEXT_MAX];
+    rc = fetch_revision(watcher, revision, e);
+    if (rc != 0)
+        return rc;
+
+    const char *argv[4];
+    size_t argc = 0;
+    argv[argc++] = "WATCH";
+    if (watcher->x->n_names == 1)
+        argv[argc++] = watcher->x->names[0];
+    argv[argc++] = "FROM";
+    argv[argc++] = revision;
     struct reply r;
-    const char *words[] = {"WATCH", "FROM", revision, NULL};
-    size_t n = 3;
-    int rc = client_open(&f->watch, e);
-    if (rc == 0)
-        rc = client_open(&f->read, e);
-    if (rc == 0)
-        rc = fetch_revision(f, revision, e);
-    if (f->x->n_names == 1) {
-        words[1] = f->x->names[0];
-        words[2] = "FROM";
-        words[3] = revision;
-        n = 4;
-    }
-    if (rc == 0)
-        rc = client_call(&f->watch, words, n, &r, e);
+    rc = client_call(&watcher->watch, argv, argc, &r, e);
     if (rc != 0)
         return rc;
     if (r.type == REPLY_ERROR)
@@ -109,21 +128,26 @@ static int begin_watch(struct export_watcher *f, struct err *e)
 /* ── waiting ── */
 
 /* Consumes one pending signal without blocking. */
-static void handle_signal(struct export_watcher *f)
+static void handle_signal(struct export_watcher *watcher)
 {
     int signo = signals_wait(0);
-    f->is_stopping |= signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
+    if (export_is_stop_signal(signo))
+        watcher->is_stopping = true;
 }
 
 /* Returns true if `fd` is readable, or false on timeout or a termination signal. With fd -1, it only sleeps. */
-static bool wait_for(struct export_watcher *f, int fd, uint64_t until_ms)
+static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
 {
-    while (!f->is_stopping) {
-        uint64_t now = clock_mono_ms(), left = until_ms > now ? until_ms - now : 0;
-        struct pollfd p[] = {{.fd = fd, .events = POLLIN}, {.fd = f->signal_fd, .events = POLLIN}};
-        if (poll(p, 2, left > INT32_MAX ? INT32_MAX : (int)left) > 0 && p[1].revents != 0)
-            handle_signal(f);
-        else if (p[0].revents != 0)
+    while (!watcher->is_stopping) {
+        uint64_t now_ms = clock_mono_ms();
+        int timeout_ms = 0;
+        if (until_ms > now_ms)
+            timeout_ms = (int)MIN(until_ms - now_ms, INT32_MAX);
+        struct pollfd fds[] = {{.fd = fd, .events = POLLIN}, {.fd = watcher->signal_fd, .events = POLLIN}};
+        (void)poll(fds, 2, timeout_ms); /* After an error, no descriptor is ready. */
+        if (fds[1].revents != 0)
+            handle_signal(watcher);
+        else if (fds[0].revents != 0)
             return true;
         else if (clock_mono_ms() >= until_ms)
             return false;
@@ -131,113 +155,158 @@ static bool wait_for(struct export_watcher *f, int fd, uint64_t until_ms)
     return false;
 }
 
-/* Reads frames until `until_ms`, stopping then even if more keep arriving. A change frame or changed INFO counters mark
- * the file stale. Any frame clears *is_idle. */
-static int read_frames(struct export_watcher *f, uint64_t until_ms, bool *is_idle, struct err *e)
+/* Returns true if the watch connection has input, after waiting for it if none is buffered. */
+static bool wait_for_frame(struct export_watcher *watcher, uint64_t until_ms)
 {
-    struct reply r;
+    if (clock_mono_ms() >= until_ms)
+        return false;
+    if (watcher->watch.source.at < watcher->watch.source.end)
+        return true;
+    return wait_for(watcher, watcher->watch.fd, until_ms);
+}
+
+/* Returns true if a frame is a change, or is a reply to INFO whose counters have changed. Updates the counters. */
+static bool reveals_change(struct export_watcher *watcher, const struct reply *frame)
+{
+    if (frame->type == REPLY_TEXT)
+        return update_counters(watcher, frame->text);
+    return frame->type == REPLY_LIST && frame->n > 2; /* Shorter frames only mark a position. */
+}
+
+/* Returns the earliest time at which the file may be written again. */
+static uint64_t next_write_ms(const struct export_watcher *watcher)
+{
+    return watcher->written_ms + watcher->x->interval_ms;
+}
+
+/* Reads frames until `until_ms`, stopping then even if more keep arriving. A change marks the file stale, and ends the
+ * wait as soon as the file may be written. Sets *is_idle if no frame arrived. */
+static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *is_idle, struct err *e)
+{
     *is_idle = true;
-    while (clock_mono_ms() < until_ms &&
-           (f->watch.source.at < f->watch.source.end || wait_for(f, f->watch.fd, until_ms))) {
-        int rc = client_receive(&f->watch, &r, e);
+    while (wait_for_frame(watcher, until_ms)) {
+        struct reply frame;
+        int rc = client_receive(&watcher->watch, &frame, e);
         if (rc != 0)
             return rc;
         *is_idle = false;
-        bool is_change = r.type == REPLY_LIST ? r.n > 2 : r.type == REPLY_TEXT && update_counters(f, r.text);
-        reply_fini(&r);
-        f->is_stale |= is_change;
-        if (is_change && until_ms > f->written_ms + f->x->interval_ms)
-            until_ms = f->written_ms + f->x->interval_ms;
+        if (reveals_change(watcher, &frame)) {
+            watcher->is_stale = true;
+            until_ms = clock_earlier(until_ms, next_write_ms(watcher));
+        }
+        reply_fini(&frame);
     }
     return 0;
 }
 
-static int poll_info(struct export_watcher *f, struct err *e)
+/* Sends INFO on the watch connection. Fails if nothing at all arrives within --timeout. */
+static int poll_info(struct export_watcher *watcher, struct err *e)
 {
+    const struct client_options *options = &watcher->x->cli->client;
     struct buf request;
-    bool is_idle;
     buf_init(&request, 0);
     client_encode(&request, info_request, 2);
-    int rc = client_send(&f->watch, &request, e);
+    int rc = client_send(&watcher->watch, &request, e);
     buf_fini(&request);
-    if (rc == 0)
-        rc = read_frames(f, clock_mono_ms() + f->x->cli->client.timeout_ms, &is_idle, e);
-    if (rc == 0 && is_idle && !f->is_stopping)
-        rc = err_set(e, ERR_IO, "rollcalld at %s: timed out", f->x->cli->client.server);
-    return rc;
+    if (rc != 0)
+        return rc;
+    bool is_idle;
+    rc = read_frames(watcher, clock_mono_ms() + options->timeout_ms, &is_idle, e);
+    if (rc != 0)
+        return rc;
+    if (is_idle && !watcher->is_stopping)
+        return err_set(e, ERR_IO, "rollcalld at %s: timed out", options->server);
+    return 0;
 }
 
 /* ── writing the file ── */
 
 /* Writes the file. Returns only connection, protocol and authentication errors. Other failures are printed and retried
  * later. */
-static int write_file(struct export_watcher *f, struct err *e)
+static int write_file(struct export_watcher *watcher, struct err *e)
 {
     enum export_outcome outcome;
     struct err cause = {.code = 0};
     int status;
-    int rc = export_write(f->x, &f->read, &outcome, &cause);
-    f->written_ms = clock_mono_ms();
-    f->is_stale = false;
+    int rc = export_write(watcher->x, &watcher->read, &outcome, &cause);
+    watcher->written_ms = clock_mono_ms();
+    watcher->is_stale = false;
     if (rc == ERR_IO || rc == ERR_FORMAT || rc == ERR_NOAUTH)
         return err_set(e, rc, "%s", cause.text);
     if (rc != 0) {
-        if (!f->has_write_failed)
+        if (!watcher->has_write_failed)
             (void)cli_fail(CLI_REFUSED, "%s; retrying", cause.text);
-        f->has_write_failed = f->is_stale = true;
-        f->written_ms += RETRY_INTERVALS * (uint64_t)f->x->interval_ms;
+        watcher->has_write_failed = true;
+        watcher->is_stale = true;
+        watcher->written_ms += RETRY_INTERVALS * (uint64_t)watcher->x->interval_ms;
         return 0;
     }
-    f->has_write_failed = false;
-    if (outcome == EXPORT_WRITTEN && export_command(f->x, &status) != 0)
-        f->is_stopping = true;
+    watcher->has_write_failed = false;
+    if (outcome == EXPORT_WRITTEN) {
+        int stop_signal = export_command(watcher->x, &status);
+        if (stop_signal != 0)
+            watcher->is_stopping = true;
+    }
+    return 0;
+}
+
+/* Writes a stale file when that is due, and otherwise waits for changes. */
+static int follow_step(struct export_watcher *watcher, struct err *e)
+{
+    uint64_t now_ms = clock_mono_ms();
+    bool is_idle;
+    if (watcher->is_stale) {
+        if (now_ms >= next_write_ms(watcher))
+            return write_file(watcher, e);
+        return read_frames(watcher, next_write_ms(watcher), &is_idle, e);
+    }
+    uint64_t idle_ms = IDLE_TIMEOUTS * (uint64_t)watcher->x->cli->client.timeout_ms;
+    int rc = read_frames(watcher, now_ms + idle_ms, &is_idle, e);
+    if (rc != 0)
+        return rc;
+    if (is_idle && !watcher->is_stopping)
+        return poll_info(watcher, e);
     return 0;
 }
 
 /* Connects and keeps the file up to date until the connection fails or a signal arrives. */
-static int follow(struct export_watcher *f, struct err *e)
+static int follow(struct export_watcher *watcher, struct err *e)
 {
-    int rc = begin_watch(f, e);
-    if (rc == 0)
-        rc = write_file(f, e);
-    while (rc == 0 && !f->is_stopping) {
-        bool is_idle = false;
-        uint64_t now = clock_mono_ms(), due = f->written_ms + f->x->interval_ms;
-        uint64_t poll_at_ms = now + IDLE_TIMEOUTS * (uint64_t)f->x->cli->client.timeout_ms;
-        f->backoff.ms = 0;
-        f->has_started = true;
-        if (f->is_stale && now >= due)
-            rc = write_file(f, e);
-        else
-            rc = read_frames(f, f->is_stale ? due : poll_at_ms, &is_idle, e);
-        if (rc == 0 && is_idle && !f->is_stale && !f->is_stopping)
-            rc = poll_info(f, e);
-    }
+    int rc = begin_watch(watcher, e);
+    if (rc != 0)
+        return rc;
+    rc = write_file(watcher, e);
+    if (rc != 0)
+        return rc;
+    watcher->backoff.ms = 0;
+    watcher->has_started = true;
+    while (rc == 0 && !watcher->is_stopping)
+        rc = follow_step(watcher, e);
     return rc;
 }
 
 int export_follow(struct export *x)
 {
-    struct export_watcher f = {.x = x, .backoff = backoff_new()};
+    struct export_watcher watcher = {.x = x, .backoff = backoff_new()};
     struct err previous = {.code = 0};
-    f.signal_fd = signals_block();
-    x->cli->client.interrupt_fd = f.signal_fd;
-    client_init(&f.watch, &x->cli->client);
-    client_init(&f.read, &x->cli->client);
-    while (!f.is_stopping) {
+    watcher.signal_fd = signals_block();
+    x->cli->client.interrupt_fd = watcher.signal_fd;
+    client_init(&watcher.watch, &x->cli->client);
+    client_init(&watcher.read, &x->cli->client);
+    while (!watcher.is_stopping) {
         struct err e = {.code = 0};
-        int rc = follow(&f, &e);
-        client_close(&f.watch);
-        client_close(&f.read);
-        (void)wait_for(&f, -1, 0); /* check whether a signal interrupted the request */
-        if (rc == 0 || f.is_stopping)
+        int rc = follow(&watcher, &e);
+        client_close(&watcher.watch);
+        client_close(&watcher.read);
+        (void)wait_for(&watcher, -1, 0); /* check whether a signal interrupted the request */
+        if (rc == 0 || watcher.is_stopping)
             break;
-        if (!f.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH))
+        if (!watcher.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH))
             return cli_fail_err(&e);
-        if (f.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
+        if (watcher.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
             (void)cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
         previous = e;
-        (void)wait_for(&f, -1, clock_mono_ms() + backoff_next_ms(&f.backoff));
+        (void)wait_for(&watcher, -1, clock_mono_ms() + backoff_next_ms(&watcher.backoff));
     }
     return CLI_OK;
 }

@@ -53,14 +53,16 @@ const struct format *format_find(const char *name); /* returns NULL for an unkno
 
 /* Appends a line to f->warnings. */
 void format_warn(struct format_run *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Starts the line of an instance in a JSON array, and counts the instance. */
+void format_begin_json_instance(struct format_run *f);
 /* Returns the named port, preferring TCP to UDP, or 0 if there is none. A NULL name selects the main port. */
-uint16_t format_port(const struct instance_spec *d, const char *name);
+uint16_t format_port(const struct instance_spec *spec, const char *name);
 /* Formats "10.0.0.5:80" or "[2001:db8::1]:80" and returns `out`. Prefers IPv4, as the PICK command does. */
 #define FORMAT_ENDPOINT_MAX (ADDRESS_TEXT_MAX + 16)
-char *format_endpoint(const struct instance_spec *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
+char *format_endpoint(const struct instance_spec *spec, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
 /* These format the instance's IPv4 or IPv6 address and return `out`, or NULL if it has no such address. */
-char *format_v4(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
-char *format_v6(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
+char *format_v4(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX]);
+char *format_v6(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX]);
 /* Returns true if the string is valid UTF-8. */
 bool format_is_utf8(const char *text);
 /* Converts `name` to lower case and returns `out`. Unlike label_fold, it preserves '_'. */

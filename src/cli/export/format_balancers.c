@@ -3,6 +3,7 @@
  * Weights are exported, and instances with a priority above the lowest become backup servers. Empty services stay in
  * the file, because a configuration that refers to them would otherwise be rejected. The output contains only validated
  * names, addresses and numbers, so it needs no escaping. */
+#include "base/minmax.h"
 #include "cli/export/format.h"
 
 #define HAPROXY_WEIGHT_MAX 256
@@ -30,9 +31,9 @@ static uint16_t max_weight(const struct catalog_service *s, uint16_t lowest, boo
 {
     uint16_t weight = 1;
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].spec;
-        if ((d->priority > lowest) == is_backup && d->weight > weight)
-            weight = d->weight;
+        const struct instance_spec *spec = s->instances[i].spec;
+        if ((spec->priority > lowest) == is_backup && spec->weight > weight)
+            weight = spec->weight;
     }
     return weight;
 }
@@ -43,22 +44,27 @@ static unsigned haproxy_weight(unsigned weight, unsigned largest)
     if (largest <= HAPROXY_WEIGHT_MAX)
         return weight;
     unsigned scaled = (weight * HAPROXY_WEIGHT_MAX + largest / 2) / largest;
-    return scaled > 0 ? scaled : 1;
+    return MAX(scaled, 1);
 }
 
 static void haproxy_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);
-    const uint16_t weights[] = {max_weight(s, lowest, false), max_weight(s, lowest, true)};
-    char endpoint[FORMAT_ENDPOINT_MAX];
+    uint16_t largest_primary = max_weight(s, lowest, false);
+    uint16_t largest_backup = max_weight(s, lowest, true);
     buf_printf(f->out, "\nbackend %s\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].spec;
-        bool is_served = s->instances[i].is_served, is_backup = d->priority > lowest;
-        buf_printf(f->out, "    server %s %s weight %u check%s%s\n", d->id,
-                   format_endpoint(d, format_port(d, f->options->port), endpoint),
-                   haproxy_weight(d->weight, weights[is_backup]), is_backup ? " backup" : "",
-                   is_served ? "" : " disabled");
+        const struct instance_spec *spec = s->instances[i].spec;
+        char endpoint[FORMAT_ENDPOINT_MAX];
+        format_endpoint(spec, format_port(spec, f->options->port), endpoint);
+        buf_printf(f->out, "    server %s %s ", spec->id, endpoint);
+        if (spec->priority > lowest)
+            buf_printf(f->out, "weight %u check backup", haproxy_weight(spec->weight, largest_backup));
+        else
+            buf_printf(f->out, "weight %u check", haproxy_weight(spec->weight, largest_primary));
+        if (!s->instances[i].is_served)
+            buf_puts(f->out, " disabled");
+        buf_putc(f->out, '\n');
         f->n_instances++;
     }
 }
@@ -72,14 +78,17 @@ const struct format format_haproxy = {
 static void nginx_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);
-    char endpoint[FORMAT_ENDPOINT_MAX];
     buf_printf(f->out, "\nupstream %s {\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].spec;
-        bool is_served = s->instances[i].is_served;
-        buf_printf(f->out, "    server %s weight=%u%s%s;\n",
-                   format_endpoint(d, format_port(d, f->options->port), endpoint), d->weight,
-                   d->priority > lowest ? " backup" : "", is_served ? "" : " down");
+        const struct instance_spec *spec = s->instances[i].spec;
+        char endpoint[FORMAT_ENDPOINT_MAX];
+        format_endpoint(spec, format_port(spec, f->options->port), endpoint);
+        buf_printf(f->out, "    server %s weight=%u", endpoint, spec->weight);
+        if (spec->priority > lowest)
+            buf_puts(f->out, " backup");
+        if (!s->instances[i].is_served)
+            buf_puts(f->out, " down");
+        buf_puts(f->out, ";\n");
         f->n_instances++;
     }
     if (s->n == 0)

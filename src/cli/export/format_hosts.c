@@ -4,14 +4,14 @@
 
 #include "cli/export/format.h"
 
-static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
+static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                        const char *address)
 {
     char id[INSTANCE_ID_MAX + 1], lower[FORMAT_TEXT_MAX];
     const char *domain = f->options->domain;
     if (address == NULL)
         return;
-    buf_printf(f->out, "%s\t%s.%s.%s %s.%s", address, label_fold(d->id, id), s->folded, domain, s->folded, domain);
+    buf_printf(f->out, "%s\t%s.%s.%s %s.%s", address, label_fold(spec->id, id), s->folded, domain, s->folded, domain);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         buf_printf(f->out, " %s.%s", lower, domain);
     buf_putc(f->out, '\n');

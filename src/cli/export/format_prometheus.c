@@ -14,15 +14,15 @@ static void write_label(struct format_run *f, const char *name, const char *valu
 }
 
 /* Surrounds each tag with commas, as for Consul, so that a relabeling rule can match ",v2,". */
-static void write_tags(struct format_run *f, const struct instance_spec *d)
+static void write_tags(struct format_run *f, const struct instance_spec *spec)
 {
     struct buf tags;
-    if (d->n_tags == 0)
+    if (spec->n_tags == 0)
         return;
     buf_init(&tags, 0);
     buf_putc(&tags, ',');
-    for (size_t i = 0; i < d->n_tags; i++)
-        buf_printf(&tags, "%s,", d->more->tags[i]);
+    for (size_t i = 0; i < spec->n_tags; i++)
+        buf_printf(&tags, "%s,", spec->more->tags[i]);
     write_label(f, "tags", buf_cstr(&tags));
     f->out->failed |= tags.failed;
     buf_fini(&tags);
@@ -37,45 +37,46 @@ static void meta_label(const char *key, char out[FORMAT_TEXT_MAX])
     out[len] = '\0';
 }
 
-static bool is_taken(const struct instance_spec *d, size_t n, const char *label)
+/* Returns true if one of the first `n` metadata keys maps to this label. */
+static bool is_taken(const struct instance_spec *spec, size_t n, const char *label)
 {
     char other[FORMAT_TEXT_MAX];
     for (size_t i = 0; i < n; i++) {
-        meta_label(d->more->meta[i].key, other);
+        meta_label(spec->more->meta[i].key, other);
         if (strcmp(other, label) == 0)
             return true;
     }
     return false;
 }
 
-static void write_meta(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
+static void write_meta(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
 {
     char label[FORMAT_TEXT_MAX];
-    for (size_t i = 0; i < d->n_meta; i++) {
-        meta_label(d->more->meta[i].key, label);
-        if (is_taken(d, i, label))
+    for (size_t i = 0; i < spec->n_meta; i++) {
+        meta_label(spec->more->meta[i].key, label);
+        if (is_taken(spec, i, label))
             format_warn(f,
                         "%s %s: metadata key \"%s\" is omitted because another key maps to the same Prometheus label",
-                        s->name, d->id, d->more->meta[i].key);
+                        s->name, spec->id, spec->more->meta[i].key);
         else
-            write_label(f, label, d->more->meta[i].value);
+            write_label(f, label, spec->more->meta[i].value);
     }
 }
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct instance_spec *d = i->spec;
+    const struct instance_spec *spec = i->spec;
     char endpoint[FORMAT_ENDPOINT_MAX];
-    buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
+    format_begin_json_instance(f);
     buf_printf(f->out, "{\"targets\": [\"%s\"], \"labels\": {\"service\": \"%s\"",
-               format_endpoint(d, format_port(d, f->options->port), endpoint), s->name);
-    write_label(f, "id", d->id);
+               format_endpoint(spec, format_port(spec, f->options->port), endpoint), s->name);
+    write_label(f, "id", spec->id);
     if (!i->is_served)
         write_label(f, "state", instance_state_name(i->state));
-    if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
-        write_label(f, "region", attribute_text(d, ATTRIBUTE_REGION));
-    write_tags(f, d);
-    write_meta(f, s, d);
+    if (attribute_text(spec, ATTRIBUTE_REGION) != NULL)
+        write_label(f, "region", attribute_text(spec, ATTRIBUTE_REGION));
+    write_tags(f, spec);
+    write_meta(f, s, spec);
     buf_puts(f->out, "}}");
 }
 
@@ -92,7 +93,9 @@ static void service(struct format_run *f, const struct catalog_service *s)
 
 static void end(struct format_run *f)
 {
-    buf_puts(f->out, f->n_instances > 0 ? "\n]\n" : "]\n");
+    if (f->n_instances > 0)
+        buf_putc(f->out, '\n');
+    buf_puts(f->out, "]\n");
 }
 
 const struct format format_prometheus = {

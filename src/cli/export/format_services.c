@@ -7,85 +7,143 @@
 #include "cli/export/format.h"
 
 /* Writes a JSON string, with a warning if the value is not valid UTF-8 and therefore cannot be preserved. */
-static void write_text(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
+static void write_text(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                        const char *field_name, const char *text)
 {
     if (!format_is_utf8(text))
-        format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, d->id,
+        format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, spec->id,
                     field_name);
     buf_json_string(f->out, text, strlen(text));
 }
 
+/* Writes value `index` of an attribute, after its key if the attribute is a map. */
+static void write_item(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
+                       enum attribute_id id, size_t index)
+{
+    const struct attribute *a = &attribute_table[id];
+    struct attribute_item item;
+    attribute_get(spec, id, index, &item);
+    if (item.key != NULL) {
+        buf_json_string(f->out, item.key, strlen(item.key));
+        buf_puts(f->out, ": ");
+    }
+    if (a->type == ATTR_FLAG)
+        buf_puts(f->out, "true");
+    else if (a->type == ATTR_NUMBER)
+        buf_puts(f->out, item.value);
+    else if (id == ATTRIBUTE_META)
+        write_text(f, s, spec, "metadata value", item.value);
+    else
+        write_text(f, s, spec, a->stored_as, item.value);
+}
+
 /* Omits an attribute that reading the file would restore by default. */
-static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
+static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                             enum attribute_id id)
 {
     const struct attribute *a = &attribute_table[id];
-    size_t n = attribute_count(d, id);
-    if (n == 0 || (a->member != 0 && attribute_number(d, id) == a->fallback))
+    size_t n = attribute_count(spec, id);
+    if (n == 0)
         return;
-    buf_printf(f->out, ", \"%s\": %s", a->name, a->type == ATTR_MAP ? "{" : a->type == ATTR_LIST ? "[" : "");
-    for (size_t i = 0; i < n; i++) {
-        struct attribute_item item;
-        attribute_get(d, id, i, &item);
-        buf_puts(f->out, i > 0 ? ", " : "");
-        if (item.key != NULL) {
-            buf_json_string(f->out, item.key, strlen(item.key));
-            buf_puts(f->out, ": ");
-        }
-        if (a->type == ATTR_NUMBER || a->type == ATTR_FLAG)
-            buf_puts(f->out, a->type == ATTR_FLAG ? "true" : item.value);
-        else
-            write_text(f, s, d, id == ATTRIBUTE_META ? "metadata value" : a->stored_as, item.value);
+    if (a->member != 0 && attribute_number(spec, id) == a->fallback)
+        return;
+    const char *open = "";
+    const char *close = "";
+    if (a->type == ATTR_MAP) {
+        open = "{";
+        close = "}";
+    } else if (a->type == ATTR_LIST) {
+        open = "[";
+        close = "]";
     }
-    buf_puts(f->out, a->type == ATTR_MAP ? "}" : a->type == ATTR_LIST ? "]" : "");
+    buf_printf(f->out, ", \"%s\": %s", a->name, open);
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0)
+            buf_puts(f->out, ", ");
+        write_item(f, s, spec, id, i);
+    }
+    buf_puts(f->out, close);
 }
 
 /* Duplicate port names cannot be keys of a JSON object and need the array form. */
-static bool has_duplicate_port_name(const struct instance_spec *d)
+static bool has_duplicate_port_name(const struct instance_spec *spec)
 {
-    for (size_t i = 0; i < d->n_ports; i++)
+    for (size_t i = 0; i < spec->n_ports; i++)
         for (size_t j = 0; j < i; j++)
-            if (strcmp(d->more->ports[i].name, d->more->ports[j].name) == 0)
+            if (strcmp(spec->more->ports[i].name, spec->more->ports[j].name) == 0)
                 return true;
     return false;
 }
 
-static void write_ports(struct format_run *f, const struct instance_spec *d)
+static void write_port_number(struct buf *out, const struct named_port *port)
 {
-    bool is_list = has_duplicate_port_name(d); /* a TCP and a UDP port may share a name */
-    for (size_t i = 0; i < d->n_ports; i++) {
-        const struct named_port *p = &d->more->ports[i];
-        buf_puts(f->out, i > 0 ? ", " : is_list ? ", \"ports\": [" : ", \"ports\": {");
-        buf_printf(f->out, is_list ? "{\"name\": \"%s\", \"port\": " : "\"%s\": ", p->name);
-        buf_printf(f->out, p->is_udp ? "\"%u/udp\"" : "%u", p->number);
-        buf_puts(f->out, is_list ? "}" : "");
+    if (port->is_udp)
+        buf_printf(out, "\"%u/udp\"", port->number);
+    else
+        buf_printf(out, "%u", port->number);
+}
+
+static void write_port_array(struct buf *out, const struct instance_spec *spec)
+{
+    buf_putc(out, '[');
+    for (size_t i = 0; i < spec->n_ports; i++) {
+        if (i > 0)
+            buf_puts(out, ", ");
+        buf_printf(out, "{\"name\": \"%s\", \"port\": ", spec->more->ports[i].name);
+        write_port_number(out, &spec->more->ports[i]);
+        buf_putc(out, '}');
     }
-    buf_puts(f->out, d->n_ports == 0 ? "" : is_list ? "]" : "}");
+    buf_putc(out, ']');
+}
+
+static void write_port_object(struct buf *out, const struct instance_spec *spec)
+{
+    buf_putc(out, '{');
+    for (size_t i = 0; i < spec->n_ports; i++) {
+        if (i > 0)
+            buf_puts(out, ", ");
+        buf_printf(out, "\"%s\": ", spec->more->ports[i].name);
+        write_port_number(out, &spec->more->ports[i]);
+    }
+    buf_putc(out, '}');
+}
+
+static void write_ports(struct format_run *f, const struct instance_spec *spec)
+{
+    if (spec->n_ports == 0)
+        return;
+    buf_puts(f->out, ", \"ports\": ");
+    if (has_duplicate_port_name(spec)) /* a TCP and a UDP port may share a name */
+        write_port_array(f->out, spec);
+    else
+        write_port_object(f->out, spec);
 }
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct instance_spec *d = i->spec;
+    const struct instance_spec *spec = i->spec;
     char text[ADDRESS_TEXT_MAX];
-    buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
-    buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, d->id,
-               spec_address(d, text), d->port);
-    /* Tags and metadata come first and checks last, so that existing backups still compare line by line. */
-    write_attribute(f, s, d, ATTRIBUTE_TAG);
-    write_attribute(f, s, d, ATTRIBUTE_META);
+    format_begin_json_instance(f);
+    buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, spec->id,
+               spec_address(spec, text), spec->port);
+    /* Tags and metadata come first and checks last, because checks are long and hide what follows them. */
+    write_attribute(f, s, spec, ATTRIBUTE_TAG);
+    write_attribute(f, s, spec, ATTRIBUTE_META);
     ATTRIBUTE_FOREACH (id)
         if (id == ATTRIBUTE_PORT)
-            write_ports(f, d);
+            write_ports(f, spec);
         else if (id != ATTRIBUTE_TAG && id != ATTRIBUTE_META && id != ATTRIBUTE_CHECK)
-            write_attribute(f, s, d, id);
-    if (d->lease_ms != 0)
-        buf_printf(f->out, ", \"lease\": \"%s\"", duration_format(d->lease_ms, text));
-    write_attribute(f, s, d, ATTRIBUTE_CHECK);
-    for (size_t k = 0; k < d->n_checks; k++)
-        if (d->more->checks[k].is_redacted)
-            format_warn(f, "%s %s: check %zu is redacted; `rollcall backup` includes secrets", s->name, d->id, k + 1);
-    buf_puts(f->out, i->state == STATE_DRAINING ? ", \"draining\": true}" : "}");
+            write_attribute(f, s, spec, id);
+    if (spec->lease_ms != 0)
+        buf_printf(f->out, ", \"lease\": \"%s\"", duration_format(spec->lease_ms, text));
+    write_attribute(f, s, spec, ATTRIBUTE_CHECK);
+    for (size_t k = 0; k < spec->n_checks; k++)
+        if (spec->more->checks[k].is_redacted)
+            format_warn(f, "%s %s: check %zu is redacted; `rollcall backup` includes secrets", s->name, spec->id,
+                        k + 1);
+    if (i->state == STATE_DRAINING)
+        buf_puts(f->out, ", \"draining\": true");
+    buf_putc(f->out, '}');
 }
 
 static void begin(struct format_run *f)
@@ -104,7 +162,9 @@ static void service(struct format_run *f, const struct catalog_service *s)
 
 static void end(struct format_run *f)
 {
-    buf_puts(f->out, f->n_instances > 0 ? "\n]}\n" : "]}\n");
+    if (f->n_instances > 0)
+        buf_putc(f->out, '\n');
+    buf_puts(f->out, "]}\n");
 }
 
 const struct format format_services = {

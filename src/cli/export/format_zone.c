@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/export/format.h"
 #include "dns/srv_weights.h"
 
@@ -44,27 +45,47 @@ static int compare_strings(const void *a, const void *b)
     return strcmp(a, b);
 }
 
+/* Allocates an array. If that fails, marks the output as failed and returns NULL. */
+static void *allocate(struct format_run *f, size_t n, size_t size)
+{
+    void *array = malloc(MAX(n, 1) * size);
+    if (array == NULL)
+        f->out->failed = true;
+    return array;
+}
+
+/* Writes the A or the AAAA records of the instances, sorted and without duplicates. */
 static void write_addresses(struct format_run *f, const char *owner, const struct instance_spec *const *members,
                             size_t n, bool is_v6)
 {
-    char(*addresses)[ADDRESS_TEXT_MAX] = malloc((n > 0 ? n : 1) * sizeof(*addresses));
+    char(*addresses)[ADDRESS_TEXT_MAX] = allocate(f, n, sizeof(*addresses));
+    if (addresses == NULL)
+        return;
     size_t n_addresses = 0;
-    f->out->failed |= addresses == NULL;
-    for (size_t i = 0; i < n && addresses != NULL; i++)
-        n_addresses += (is_v6 ? format_v6(members[i], addresses[n_addresses])
-                              : format_v4(members[i], addresses[n_addresses])) != NULL;
-    if (n_addresses > 0)
-        qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
+    for (size_t i = 0; i < n; i++) {
+        const char *address;
+        if (is_v6)
+            address = format_v6(members[i], addresses[n_addresses]);
+        else
+            address = format_v4(members[i], addresses[n_addresses]);
+        if (address != NULL)
+            n_addresses++;
+    }
+    qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
     for (size_t i = 0; i < n_addresses; i++)
         if (i == 0 || strcmp(addresses[i], addresses[i - 1]) != 0)
             buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", addresses[i]);
-    f->has_underscore |= n_addresses > 0 && strchr(owner, '_') != NULL;
+    if (n_addresses > 0 && strchr(owner, '_') != NULL)
+        f->has_underscore = true;
     free(addresses);
 }
 
+/* A tag or an ID that is a reserved label, such as "peers", is served only after "all.". */
 static const char *prefix_of(const char *tag_or_id)
 {
-    return label_is_reserved(tag_or_id) ? LABEL_ALL "." : "";
+    if (label_is_reserved(tag_or_id))
+        return LABEL_ALL ".";
+    return "";
 }
 
 /* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
@@ -75,10 +96,13 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
     struct srv_weights all = {0};
     for (size_t i = 0; i < n; i++)
         srv_weights_add(&all, specs[i]->weight);
-    for (size_t i = 0; i < n; i++)
-        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, specs[i]->priority,
-                   srv_weights_scale(&all, specs[i]->weight), ports != NULL ? ports[i].port : specs[i]->port,
-                   prefix_of(specs[i]->id), label_fold(specs[i]->id, id), s->folded);
+    for (size_t i = 0; i < n; i++) {
+        const struct instance_spec *spec = specs[i];
+        uint16_t port = ports != NULL ? ports[i].port : spec->port;
+        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, spec->priority,
+                   srv_weights_scale(&all, spec->weight), port, prefix_of(spec->id), label_fold(spec->id, id),
+                   s->folded);
+    }
 }
 
 static bool name_fits(const struct format_run *f, size_t owner_len)
@@ -104,7 +128,8 @@ static void write_peers(struct format_run *f, const struct catalog_service *s, c
                         const struct instance_spec *const *members, size_t n)
 {
     char owner[OWNER_MAX];
-    if (name_fits(f, (size_t)snprintf(owner, sizeof(owner), LABEL_PEERS ".%s", parent)))
+    int len = snprintf(owner, sizeof(owner), LABEL_PEERS ".%s", parent);
+    if (name_fits(f, (size_t)len))
         write_all(f, s, owner, members, n);
 }
 
@@ -122,20 +147,22 @@ static void write_characters(struct buf *out, const char *text)
     }
 }
 
-static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *d)
+static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *spec)
 {
     buf_printf(f->out, "%s\tIN\tTXT", owner);
     size_t start = f->out->len;
-    for (size_t i = 0; i < d->n_meta; i++) {
-        if (strlen(d->more->meta[i].key) + 1 + strlen(d->more->meta[i].value) > META_PAIR_MAX)
+    for (size_t i = 0; i < spec->n_meta; i++) {
+        if (strlen(spec->more->meta[i].key) + 1 + strlen(spec->more->meta[i].value) > META_PAIR_MAX)
             continue;
         buf_puts(f->out, "\t\"");
-        write_characters(f->out, d->more->meta[i].key);
+        write_characters(f->out, spec->more->meta[i].key);
         buf_putc(f->out, '=');
-        write_characters(f->out, d->more->meta[i].value);
+        write_characters(f->out, spec->more->meta[i].value);
         buf_putc(f->out, '"');
     }
-    buf_puts(f->out, f->out->len == start ? "\t\"\"\n" : "\n");
+    if (f->out->len == start) /* A TXT record needs at least one string. */
+        buf_puts(f->out, "\t\"\"");
+    buf_putc(f->out, '\n');
 }
 
 /* ── groups ── */
@@ -149,8 +176,10 @@ static bool is_included(const struct format_run *f, const struct catalog_instanc
 static int compare_members(const void *a, const void *b)
 {
     const struct zone_member *x = a, *y = b;
-    int names = strcmp(x->name, y->name);
-    return names != 0 ? names : (x->order > y->order) - (x->order < y->order);
+    int by_name = strcmp(x->name, y->name);
+    if (by_name != 0)
+        return by_name;
+    return (x->order > y->order) - (x->order < y->order);
 }
 
 static int compare_id(const void *key, const void *item)
@@ -165,38 +194,44 @@ static bool is_id(const struct catalog_service *s, const char *folded)
     return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
 }
 
+static bool has_group(const struct zone_member *members, size_t n, const char *name)
+{
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(members[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+/* Stores a member in `out` for each tag of instance `at` that has a name in the zone. Returns their number. */
 static size_t collect_tags(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
-    const struct instance_spec *d = s->instances[at].spec;
+    const struct instance_spec *spec = s->instances[at].spec;
     size_t n = 0;
-    for (size_t i = 0; i < d->n_tags; i++) {
-        const char *tag = d->more->tags[i];
+    for (size_t i = 0; i < spec->n_tags; i++) {
+        const char *tag = spec->more->tags[i];
         /* BIND rejects a zone in which the owner of an address record is not a host name. */
-        if (!tag_is_name(tag) || strpbrk(tag, TAG_SYMBOLS) != NULL || is_id(s, label_fold(tag, out[n].name)))
+        if (!tag_is_name(tag) || strpbrk(tag, TAG_SYMBOLS) != NULL)
             continue;
-        out[n].original = tag;
-        out[n].spec = d;
-        out[n].order = at;
-        size_t first = 0;
-        while (strcmp(out[first].name, out[n].name) != 0)
-            first++;
-        n += first == n; /* a repeated tag must not repeat the records */
+        struct zone_member member = {.original = tag, .spec = spec, .order = at};
+        label_fold(tag, member.name);
+        if (is_id(s, member.name)) /* An instance ID takes precedence. */
+            continue;
+        if (!has_group(out, n, member.name)) /* A repeated tag must not repeat the records. */
+            out[n++] = member;
     }
     return n;
 }
 
+/* Stores a member in `out` for each named port of instance `at`. Returns their number. */
 static size_t collect_ports(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
-    const struct instance_spec *d = s->instances[at].spec;
-    for (size_t i = 0; i < d->n_ports; i++) {
-        const struct named_port *p = &d->more->ports[i];
-        strcat(strcat(strcpy(out[i].name, "_"), p->name), p->is_udp ? "._udp" : "._tcp");
-        out[i].original = NULL;
-        out[i].spec = d;
-        out[i].order = at;
-        out[i].port = p->number;
+    const struct instance_spec *spec = s->instances[at].spec;
+    for (size_t i = 0; i < spec->n_ports; i++) {
+        const struct named_port *port = &spec->more->ports[i];
+        out[i] = (struct zone_member){.spec = spec, .order = at, .port = port->number};
+        snprintf(out[i].name, sizeof(out[i].name), "_%s.%s", port->name, port->is_udp ? "_udp" : "_tcp");
     }
-    return d->n_ports;
+    return spec->n_ports;
 }
 
 struct group_kind {
@@ -210,7 +245,8 @@ static void write_tag(struct format_run *f, const struct catalog_service *s, con
                       const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     char name[OWNER_MAX];
-    if (name_fits(f, (size_t)snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner)))
+    int len = snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner);
+    if (name_fits(f, (size_t)len))
         write_all(f, s, name, specs, n);
     if (!label_is_reserved(owner))
         write_complete_alias(f, owner);
@@ -249,40 +285,45 @@ static const struct group_kind group_kinds[] = {
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
                         const struct zone_member *m, size_t n)
 {
-    const struct instance_spec **specs = malloc(n * sizeof(*specs));
-    char owner[OWNER_MAX], alias[OWNER_MAX], lower[FORMAT_TEXT_MAX];
-    f->out->failed |= specs == NULL;
+    const struct instance_spec **specs = allocate(f, n, sizeof(*specs));
     if (specs == NULL)
         return;
     for (size_t i = 0; i < n; i++)
         specs[i] = m[i].spec;
-    strcat(strcat(strcpy(owner, m->name), "."), s->folded);
-    strcpy(alias, format_lower(m->original != NULL ? m->original : m->name, lower));
-    strcat(strcat(alias, "."), format_lower(s->name, lower));
+    char owner[OWNER_MAX];
+    snprintf(owner, sizeof(owner), "%s.%s", m->name, s->folded);
     kind->write(f, s, owner, m, specs, n);
+
+    char alias[OWNER_MAX], group[FORMAT_TEXT_MAX], service[FORMAT_TEXT_MAX];
+    format_lower(m->original != NULL ? m->original : m->name, group);
+    format_lower(s->name, service);
+    snprintf(alias, sizeof(alias), "%s.%s", group, service);
     if (strcmp(alias, owner) != 0)
         kind->write(f, s, alias, m, specs, n);
     free(specs);
 }
 
+/* Writes all groups of one kind. Sorting makes the members of each group adjacent. */
 static void write_groups(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind)
 {
-    size_t cap = 1, n = 0;
+    size_t cap = 0;
     for (size_t i = 0; i < s->n; i++)
         cap += s->instances[i].spec->n_tags + (size_t)s->instances[i].spec->n_ports;
-    struct zone_member *members = malloc(cap * sizeof(*members));
-    f->out->failed |= members == NULL;
+    struct zone_member *members = allocate(f, cap, sizeof(*members));
     if (members == NULL)
         return;
+    size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
         if (kind->has_unserved || is_included(f, &s->instances[i]))
             n += kind->collect(s, i, members + n);
-    if (n > 0)
-        qsort(members, n, sizeof(*members), compare_members);
-    for (size_t at = 0, end; at < n; at = end) {
-        for (end = at + 1; end < n && strcmp(members[end].name, members[at].name) == 0; end++)
-            continue;
-        write_group(f, s, kind, &members[at], end - at);
+    qsort(members, n, sizeof(*members), compare_members);
+    size_t first = 0;
+    while (first < n) {
+        size_t end = first + 1;
+        while (end < n && strcmp(members[end].name, members[first].name) == 0)
+            end++;
+        write_group(f, s, kind, &members[first], end - first);
+        first = end;
     }
     free(members);
 }
@@ -294,7 +335,6 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
                         const struct instance_spec **specs)
 {
     char owner[OWNER_MAX];
-    static const char *const protocols[] = {"._tcp", "._udp"};
     size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
         if (is_included(f, &s->instances[i]))
@@ -302,29 +342,28 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     write_all(f, s, name, specs, n);
     if (n > 0)
         write_complete_alias(f, name);
-    for (size_t p = 0; p < 2; p++) {
-        strcat(strcat(strcpy(owner, "_"), name), protocols[p]);
-        write_srv(f, s, owner, specs, NULL, n);
-    }
+    snprintf(owner, sizeof(owner), "_%s._tcp", name);
+    write_srv(f, s, owner, specs, NULL, n);
+    snprintf(owner, sizeof(owner), "_%s._udp", name);
+    write_srv(f, s, owner, specs, NULL, n);
     for (size_t i = 0; i < s->n; i++)
         specs[i] = s->instances[i].spec;
     write_peers(f, s, name, specs, s->n);
 }
 
-static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
+static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
-    strcat(strcat(strcat(strcpy(owner, prefix_of(d->id)), label_fold(d->id, id)), "."), s->folded);
+    snprintf(owner, sizeof(owner), "%s%s.%s", prefix_of(spec->id), label_fold(spec->id, id), s->folded);
     f->n_instances++;
-    write_all(f, s, owner, &d, 1);
-    write_txt(f, owner, d);
+    write_all(f, s, owner, &spec, 1);
+    write_txt(f, owner, spec);
 }
 
 static void service(struct format_run *f, const struct catalog_service *s)
 {
-    const struct instance_spec **specs = malloc((s->n > 0 ? s->n : 1) * sizeof(*specs));
+    const struct instance_spec **specs = allocate(f, s->n, sizeof(*specs));
     char lower[FORMAT_TEXT_MAX];
-    f->out->failed |= specs == NULL;
     if (specs == NULL)
         return;
     write_named(f, s, s->folded, specs);

@@ -31,45 +31,61 @@ void format_warn(struct format_run *f, const char *fmt, ...)
     buf_putc(f->warnings, '\n');
 }
 
-uint16_t format_port(const struct instance_spec *d, const char *name)
+void format_begin_json_instance(struct format_run *f)
+{
+    if (f->n_instances > 0)
+        buf_putc(f->out, ',');
+    buf_puts(f->out, "\n  ");
+    f->n_instances++;
+}
+
+uint16_t format_port(const struct instance_spec *spec, const char *name)
 {
     uint16_t found = 0;
     if (name == NULL)
-        return d->port;
-    for (size_t i = 0; i < d->n_ports; i++) {
-        const struct named_port *p = &d->more->ports[i];
+        return spec->port;
+    for (size_t i = 0; i < spec->n_ports; i++) {
+        const struct named_port *p = &spec->more->ports[i];
         if (strcasecmp(p->name, name) == 0 && (found == 0 || !p->is_udp))
             found = p->number;
     }
     return found;
 }
 
-char *format_v4(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX])
+char *format_v4(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX])
 {
-    return d->has_v4 && inet_ntop(AF_INET, d->v4, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
+    if (!spec->has_v4)
+        return NULL;
+    inet_ntop(AF_INET, spec->v4, out, ADDRESS_TEXT_MAX);
+    return out;
 }
 
-char *format_v6(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX])
+char *format_v6(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX])
 {
-    return d->has_v6 && inet_ntop(AF_INET6, d->more->v6, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
+    if (!spec->has_v6)
+        return NULL;
+    inet_ntop(AF_INET6, spec->more->v6, out, ADDRESS_TEXT_MAX);
+    return out;
 }
 
-char *format_endpoint(const struct instance_spec *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX])
+char *format_endpoint(const struct instance_spec *spec, uint16_t port, char out[FORMAT_ENDPOINT_MAX])
 {
     char address[ADDRESS_TEXT_MAX];
-    if (format_v4(d, address) != NULL)
+    if (format_v4(spec, address) != NULL)
         snprintf(out, FORMAT_ENDPOINT_MAX, "%s:%u", address, port);
     else
-        snprintf(out, FORMAT_ENDPOINT_MAX, "[%s]:%u", format_v6(d, address), port);
+        snprintf(out, FORMAT_ENDPOINT_MAX, "[%s]:%u", format_v6(spec, address), port);
     return out;
 }
 
 bool format_is_utf8(const char *text)
 {
-    for (size_t left = strlen(text), len; left > 0; text += len, left -= len) {
-        len = utf8_char_len((const uint8_t *)text, left);
+    const char *end = text + strlen(text);
+    while (text < end) {
+        size_t len = utf8_char_len((const uint8_t *)text, (size_t)(end - text));
         if (len == 0)
             return false;
+        text += len;
     }
     return true;
 }

@@ -18,8 +18,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define CHUNK_SIZE 65536
+#define CHUNK_SIZE  65536
+#define SECRET_MODE 0600
 
+/* Describes the failure in errno. Returns ERR_UNAVAILABLE. */
 static int fail(const struct output *o, const char *operation, struct err *e)
 {
     return err_set(e, ERR_UNAVAILABLE, "cannot %s %s: %s", operation, o->path != NULL ? o->path : "standard output",
@@ -31,12 +33,16 @@ static int fail(const struct output *o, const char *operation, struct err *e)
 /* Returns an allocated mkstemp template, "directory/.name.XXXXXX", or NULL if out of memory. */
 static char *temporary_name(const char *path)
 {
-    char *dir = strdup(path), *name = strdup(path), *out = NULL;
-    if (dir != NULL && name != NULL && asprintf(&out, "%s/.%s.XXXXXX", dirname(dir), basename(name)) < 0)
-        out = NULL;
-    free(dir);
+    char *directory = strdup(path); /* dirname and basename may modify their argument */
+    char *name = strdup(path);
+    char *template = NULL;
+    if (directory != NULL && name != NULL) {
+        if (asprintf(&template, "%s/.%s.XXXXXX", dirname(directory), basename(name)) < 0)
+            template = NULL;
+    }
+    free(directory);
     free(name);
-    return out;
+    return template;
 }
 
 static int open_temporary(struct output *o, const char *path, struct err *e)
@@ -60,19 +66,23 @@ static int open_temporary(struct output *o, const char *path, struct err *e)
         return rc;
     }
     o->file = fdopen(fd, "w+");
-    if (o->file == NULL)
+    if (o->file == NULL) {
         close(fd);
-    return o->file != NULL ? 0 : err_set(e, ERR_NOMEM, "out of memory");
+        return err_set(e, ERR_NOMEM, "out of memory");
+    }
+    return 0;
 }
 
 int output_begin(struct output *o, const char *path, struct err *e)
 {
-    int rc = 0;
     *o = (struct output){.file = NULL};
-    if (path != NULL)
-        rc = open_temporary(o, path, e);
-    else if ((o->file = tmpfile()) == NULL)
-        rc = err_set(e, ERR_UNAVAILABLE, "cannot create a temporary file: %s", strerror(errno));
+    if (path == NULL) {
+        o->file = tmpfile();
+        if (o->file == NULL)
+            return err_set(e, ERR_UNAVAILABLE, "cannot create a temporary file: %s", strerror(errno));
+        return 0;
+    }
+    int rc = open_temporary(o, path, e);
     if (rc != 0)
         output_abort(o);
     return rc;
@@ -80,7 +90,9 @@ int output_begin(struct output *o, const char *path, struct err *e)
 
 void output_write(struct output *o, const void *data, size_t len)
 {
-    if (o->write_errno == 0 && len > 0 && fwrite(data, 1, len, o->file) != len)
+    if (o->write_errno != 0 || len == 0)
+        return;
+    if (fwrite(data, 1, len, o->file) != len)
         o->write_errno = errno;
 }
 
@@ -97,11 +109,14 @@ void output_abort(struct output *o)
 
 /* ── comparing ── */
 
+/* Replaces the serial number with spaces, as far as it lies in a chunk that starts at the file offset `at`. */
 static void mask_serial(char *chunk, size_t at, size_t len, const struct output_serial *serial)
 {
-    for (size_t i = 0; serial != NULL && i < len; i++)
-        if (at + i >= serial->offset && at + i < serial->offset + (size_t)serial->width)
-            chunk[i] = ' ';
+    if (serial == NULL)
+        return;
+    for (size_t offset = serial->offset; offset < serial->offset + (size_t)serial->width; offset++)
+        if (offset >= at && offset < at + len)
+            chunk[offset - at] = ' ';
 }
 
 /* Returns true if the files are identical except for the serial number. */
@@ -111,8 +126,9 @@ static bool is_same(FILE *a, FILE *b, const struct output_serial *serial)
     rewind(a);
     rewind(b);
     for (size_t at = 0;; at += CHUNK_SIZE) {
-        size_t n = fread(one, 1, CHUNK_SIZE, a), m = fread(other, 1, CHUNK_SIZE, b);
-        if (n != m || ferror(a) || ferror(b))
+        size_t n = fread(one, 1, CHUNK_SIZE, a);
+        size_t n_other = fread(other, 1, CHUNK_SIZE, b);
+        if (n != n_other || ferror(a) || ferror(b))
             return false;
         mask_serial(one, at, n, serial);
         mask_serial(other, at, n, serial);
@@ -127,92 +143,157 @@ static bool is_same(FILE *a, FILE *b, const struct output_serial *serial)
 static uint32_t old_serial(FILE *old, const struct output_serial *serial)
 {
     char text[32] = "";
-    if (old == NULL || fseek(old, (long)serial->offset, SEEK_SET) != 0 ||
-        fread(text, 1, (size_t)serial->width, old) != (size_t)serial->width)
+    if (old == NULL)
+        return 0;
+    if (fseek(old, (long)serial->offset, SEEK_SET) != 0)
+        return 0;
+    if (fread(text, 1, (size_t)serial->width, old) != (size_t)serial->width)
         return 0;
     return (uint32_t)strtoul(text, NULL, 10);
 }
 
-static void write_serial(struct output *o, FILE *old, const struct output_serial *serial)
+/* Fills in a serial number that is higher than the old file's. Returns false, with errno set, if the write fails. */
+static bool write_serial(struct output *o, FILE *old, const struct output_serial *serial)
 {
-    uint32_t value = serial->value, before = old_serial(old, serial);
+    uint32_t value = serial->value;
+    uint32_t before = old_serial(old, serial);
     if (before >= value && before < UINT32_MAX)
         value = before + 1;
-    if (o->write_errno == 0 && (fseek(o->file, (long)serial->offset, SEEK_SET) != 0 ||
-                                fprintf(o->file, "%*u", serial->width, value) != serial->width || fflush(o->file) != 0))
-        o->write_errno = errno;
+    if (fseek(o->file, (long)serial->offset, SEEK_SET) != 0)
+        return false;
+    if (fprintf(o->file, "%*u", serial->width, value) != serial->width)
+        return false;
+    return fflush(o->file) == 0;
 }
 
 /* ── commit ── */
 
-/* Copies the old file's owner, group and mode. Without an old file, the mode follows the umask. */
+/* Gives a file that replaces no other one the mode that the umask allows. */
+static int set_default_mode(struct output *o, struct err *e)
+{
+    mode_t mask = umask(0);
+    umask(mask);
+    mode_t mode = 0666 & ~mask;
+    if (o->is_secret)
+        mode = SECRET_MODE;
+    if (fchmod(fileno(o->file), mode) != 0)
+        return fail(o, "set the mode of", e);
+    return 0;
+}
+
+/* Copies the old file's owner, group and mode. A secret file always gets SECRET_MODE. */
 static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
 {
     struct stat old_st, new_st;
     int fd = fileno(o->file);
-    if (old == NULL) {
-        mode_t mask = umask(0);
-        umask(mask);
-        return fchmod(fd, o->is_secret ? 0600 : 0666 & ~mask) == 0 ? 0 : fail(o, "set the mode of", e);
-    }
-    if (fstat(fileno(old), &old_st) != 0 || fstat(fd, &new_st) != 0)
+    if (fstat(fileno(old), &old_st) != 0)
         return fail(o, "read", e);
-    if ((old_st.st_uid != new_st.st_uid || old_st.st_gid != new_st.st_gid) &&
-        fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
-        return fail(o, "preserve the owner of", e);
-    return fchmod(fd, o->is_secret ? 0600 : old_st.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
+    if (fstat(fd, &new_st) != 0)
+        return fail(o, "read", e);
+    if (old_st.st_uid != new_st.st_uid || old_st.st_gid != new_st.st_gid) {
+        if (fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
+            return fail(o, "preserve the owner of", e);
+    }
+    mode_t mode = old_st.st_mode & 07777;
+    if (o->is_secret)
+        mode = SECRET_MODE;
+    if (fchmod(fd, mode) != 0)
+        return fail(o, "preserve the mode of", e);
+    return 0;
 }
 
 static int sync_directory(const struct output *o, struct err *e)
 {
+    static const char operation[] = "sync the directory of";
     char *copy = strdup(o->path);
-    int fd = copy != NULL ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : fail(o, "sync the directory of", e);
-    if (fd >= 0)
+    if (copy == NULL)
+        return fail(o, operation, e);
+    int rc = 0;
+    int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        rc = fail(o, operation, e);
+    } else {
+        if (fsync(fd) != 0)
+            rc = fail(o, operation, e);
         close(fd);
+    }
     free(copy);
     return rc;
 }
 
+/* Moves the temporary file into place. `old` is the file that it replaces, or NULL. */
 static int replace(struct output *o, FILE *old, struct err *e)
 {
-    int rc = keep_owner_and_mode(o, old, e);
+    int rc;
+    if (old != NULL)
+        rc = keep_owner_and_mode(o, old, e);
+    else
+        rc = set_default_mode(o, e);
     if (rc != 0)
         return rc;
-    if (fsync(fileno(o->file)) != 0 || rename(o->temporary, o->path) != 0)
+    if (fsync(fileno(o->file)) != 0)
+        return fail(o, "write", e);
+    if (rename(o->temporary, o->path) != 0)
         return fail(o, "write", e);
     free(o->temporary);
     o->temporary = NULL;
     return sync_directory(o, e);
 }
 
+/* Copies the temporary file to standard output. */
 static int print(struct output *o, struct err *e)
 {
     char chunk[CHUNK_SIZE];
     rewind(o->file);
-    for (size_t n; (n = fread(chunk, 1, CHUNK_SIZE, o->file)) > 0;)
+    for (;;) {
+        size_t n = fread(chunk, 1, CHUNK_SIZE, o->file);
+        if (n == 0)
+            break;
         if (fwrite(chunk, 1, n, stdout) != n)
             return fail(o, "write", e);
-    return fflush(stdout) == 0 && !ferror(o->file) ? 0 : fail(o, "write", e);
+    }
+    if (fflush(stdout) != 0)
+        return fail(o, "write", e);
+    if (ferror(o->file))
+        return fail(o, "write", e);
+    return 0;
+}
+
+/* Does the work of output_commit. `old` is the existing file, or NULL if there is none. */
+static int install(struct output *o, FILE *old, const struct output_serial *serial, bool *changed, struct err *e)
+{
+    if (o->write_errno != 0) {
+        errno = o->write_errno;
+        return fail(o, "write", e);
+    }
+    if (fflush(o->file) != 0)
+        return fail(o, "write", e);
+    if (old != NULL && !o->is_secret) {
+        if (is_same(o->file, old, serial))
+            return 0;
+    }
+    *changed = true;
+    if (serial != NULL) {
+        if (!write_serial(o, old, serial))
+            return fail(o, "write", e);
+    }
+    if (o->path == NULL)
+        return print(o, e);
+    return replace(o, old, e);
 }
 
 int output_commit(struct output *o, const struct output_serial *serial, bool *changed, struct err *e)
 {
     int rc = 0;
-    FILE *old = o->path != NULL ? fopen(o->path, "re") : NULL;
-    if (old == NULL && o->path != NULL && errno != ENOENT)
-        rc = fail(o, "read", e);
-    if (o->write_errno == 0 && fflush(o->file) != 0)
-        o->write_errno = errno;
-    *changed = o->write_errno == 0 && rc == 0 && (old == NULL || o->is_secret || !is_same(o->file, old, serial));
-    if (*changed && serial != NULL)
-        write_serial(o, old, serial);
-    if (rc == 0 && o->write_errno != 0) {
-        errno = o->write_errno;
-        rc = fail(o, "write", e);
+    FILE *old = NULL;
+    *changed = false;
+    if (o->path != NULL) {
+        old = fopen(o->path, "re");
+        if (old == NULL && errno != ENOENT)
+            rc = fail(o, "read", e);
     }
-    if (rc == 0 && *changed)
-        rc = o->path == NULL ? print(o, e) : replace(o, old, e);
+    if (rc == 0)
+        rc = install(o, old, serial, changed, e);
     if (old != NULL)
         fclose(old);
     output_abort(o);
