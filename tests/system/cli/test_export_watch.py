@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import signal
+import socket
 import threading
 import time
 
@@ -250,10 +251,12 @@ def test_authentication_error_is_fatal(server, tmp_path):
 
 def test_signal_leaves_no_temporary_file(server):
     s = server()
-    register(s, 1)
-    s.signal(signal.SIGSTOP)
-    with CliProcess(s, "export", "-o", s.path("hosts"), "--timeout", "30s") as p:
-        wait_until(lambda: [name for name in os.listdir(s.folder) if name.startswith(".hosts.")])
-        assert p.end(signal.SIGTERM) == 3
-    s.signal(signal.SIGCONT)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        with CliProcess(s, "export", "-o", s.path("hosts"), "--timeout", "30s", registry=address) as p, \
+                listener.accept()[0] as peer:
+            assert b"HELLO" in peer.recv(4096)
+            peer.sendall(b"%1\r\n+rollcall_protocol\r\n:1\r\n")  # The peer never replies to the next request.
+            wait_until(lambda: [name for name in os.listdir(s.folder) if name.startswith(".hosts.")])
+            assert p.end(signal.SIGTERM) == 3
     assert not [name for name in os.listdir(s.folder) if "hosts" in name]
