@@ -88,6 +88,14 @@ static void errors_name_the_line_but_no_secret(void **state)
     }
 }
 
+static void error_without_a_word_quotes_nothing(void **state)
+{
+    struct access_tokens *t;
+    struct err e;
+    assert_int_equal(parse("a 12345678", &t, &e), ERR_BADARG);
+    assert_string_equal(e.text, "f:1: expected NAME TOKEN RIGHTS");
+}
+
 /* Returns `len` letters, which are valid until the next call. */
 static const char *letters(size_t len)
 {
@@ -180,6 +188,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(tokens_grant_their_rights),
         cmocka_unit_test(errors_name_the_line_but_no_secret),
+        cmocka_unit_test(error_without_a_word_quotes_nothing),
         cmocka_unit_test(names_secrets_and_patterns_have_a_maximum_length),
         cmocka_unit_test(only_the_pattern_for_all_services_matches_an_overlong_name),
         cmocka_unit_test(errors_in_any_source_are_reported_despite_valid_others),
