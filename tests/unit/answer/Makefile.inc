@@ -1,6 +1,6 @@
 unit_tests += \
 	tests/unit/answer/db/test_db \
-	tests/unit/answer/db/test_member_weights \
+	tests/unit/answer/db/test_members \
 	tests/unit/answer/db/test_regions \
 	tests/unit/answer/db/test_rotation \
 	tests/unit/answer/db/test_selection \
@@ -23,6 +23,8 @@ exchange = tests/unit/answer/exchange.c tests/unit/answer/exchange.h $(dns_fixtu
 
 tests_unit_answer_db_test_db_SOURCES = tests/unit/answer/db/test_db.c $(heap)
 tests_unit_answer_db_test_db_LDFLAGS = $(WRAP_HEAP)
+tests_unit_answer_db_test_members_SOURCES = tests/unit/answer/db/test_members.c $(heap)
+tests_unit_answer_db_test_members_LDFLAGS = $(WRAP_HEAP)
 tests_unit_answer_db_test_regions_SOURCES = tests/unit/answer/db/test_regions.c $(heap)
 tests_unit_answer_db_test_regions_LDFLAGS = $(WRAP_HEAP)
 tests_unit_answer_db_test_wrr_SOURCES = tests/unit/answer/db/test_wrr.c $(heap)

@@ -4,7 +4,7 @@
  *     an web.t. 5 A 10.0.0.1        one line per record, in packet order; an SOA has no RDATA
  *     opt ede 3                     one line per EDNS option
  *
- * A query that the forwarder takes over yields "forward", followed by "partial", "ra" and "failover N" if they apply. */
+ * A query that the forwarder takes over yields "forward", and "partial", "ra" and "failover N" if they apply. */
 #ifndef TESTS_UNIT_ANSWER_EXCHANGE_H
 #define TESTS_UNIT_ANSWER_EXCHANGE_H
 

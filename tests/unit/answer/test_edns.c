@@ -276,6 +276,110 @@ static void counters_add_up_within_a_batch(void **state)
     assert_int_equal(counters->nxdomain, 3);
 }
 
+/* ── queries that only request a cookie (RFC 7873 section 5.4) ── */
+
+/* Sends a query without a question, with the first `len` bytes of `cookie`, which receives the server's. Returns the
+ * extended RCODE. */
+static unsigned request_cookie(uint8_t cookie[COOKIE_LEN], uint16_t len, struct rrl *rrl)
+{
+    static const uint8_t head[] = {[11] = 1, 0, 0, DNS_OPT, 4, 208, 0, 0, 0, 0};
+    struct wire_writer w = wire_writer(f.packet, DNS_UDP_MAX);
+    wire_write(&w, head, sizeof(head));
+    wire_write_u16(&w, (uint16_t)(4 + len));
+    wire_write_u16(&w, DNS_OPTION_COOKIE);
+    wire_write_u16(&w, len);
+    wire_write(&w, cookie, len);
+    struct answer_item item = {.packet = f.packet,
+                               .len = (size_t)(w.at - f.packet),
+                               .cap = DNS_UDP_MAX,
+                               .is_unverified = rrl != NULL,
+                               .client = {&cookies, (const uint8_t[]){192, 0, 2, 1}, 4}};
+    answer_batch(answer_db_reader(f.answer_db, 0), &(struct answer_request){.now_ms = 5000, .rrl = rrl}, &item, 1);
+    assert_int_equal(item.len, DNS_HEADER_LEN + DNS_OPT_LEN + COOKIE_OPTION_LEN);
+    assert_int_equal(test_header_parse(f.packet).qd, 0);
+    memcpy(cookie, f.packet + item.len - COOKIE_LEN, COOKIE_LEN);
+    return (unsigned)f.packet[DNS_HEADER_LEN + 5] << 4 | (f.packet[3] & DNS_RCODE_MASK);
+}
+
+static void cookie_request_fails_only_with_a_wrong_server_cookie(void **state)
+{
+    uint8_t cookie[COOKIE_LEN] = {1, 2, 3};
+    assert_int_equal(request_cookie(cookie, COOKIE_CLIENT_LEN, NULL), DNS_NOERROR);
+    assert_int_equal(request_cookie(cookie, COOKIE_LEN, NULL), DNS_NOERROR);
+    assert_int_equal(request_cookie(cookie, COOKIE_MIN, NULL), DNS_BADCOOKIE);
+    cookie[COOKIE_LEN - 1]++;
+    assert_int_equal(request_cookie(cookie, COOKIE_LEN, NULL), DNS_BADCOOKIE);
+
+    struct rrl_networks limited = {0};
+    struct rrl *rrl;
+    assert_int_equal(rrl_new(1, &limited, &rrl), 0);
+    for (int i = 0; i < 3; i++) /* A limited client must be able to obtain its cookie. */
+        assert_int_equal(request_cookie(cookie, COOKIE_CLIENT_LEN, rrl), DNS_NOERROR);
+    rrl_free(rrl);
+}
+
+/* ── small buffers, and options that are turned off ── */
+
+static void each_option_is_written_if_it_fits_exactly(void **state)
+{
+    trust_client();
+    size_t query_len = DNS_HEADER_LEN + 7 + 4 + DNS_OPT_LEN;
+    struct outcome out = exchange_run(&f, &(struct exchange){.query = web, .cap = query_len});
+    assert_int_equal(out.len, query_len);
+
+    struct exchange x = {.query = web, OPTIONS(keepalive), .cap = query_len + 6};
+    x.query.is_tcp = true;
+    assert_string_equal(run(&x), "NOERROR aa\nopt keepalive 100\n");
+    x.cap--;
+    assert_string_equal(run(&x), "NOERROR aa\n");
+
+    x = (struct exchange){.query = web, .cap = query_len + 11};
+    x.query.subnet = "10.1.2.0/24";
+    assert_string_equal(run(&x), "NOERROR aa tc\nopt subnet /24 scope 0\n");
+}
+
+static void keepalive_is_omitted_without_a_timeout(void **state)
+{
+    const struct test_query q = {.name = "web.t", .type = DNS_A, .has_edns = true};
+    size_t query_len = test_query_encode(f.packet, &q);
+    f.packet[query_len - 1] = sizeof(keepalive);
+    memcpy(f.packet + query_len, keepalive, sizeof(keepalive));
+    struct answer_item item = {.packet = f.packet, .len = query_len + sizeof(keepalive), .cap = DNS_TCP_MAX};
+    answer_batch(answer_db_reader(f.answer_db, 0), &(struct answer_request){.now_ms = 1, .is_tcp = true}, &item, 1);
+    assert_int_equal(item.len, query_len + 16);
+}
+
+static void forwarded_query_has_ra_only_for_clients_that_may_recurse(void **state)
+{
+    struct dns_fixture_options o = {.domains = {"t"}, .cluster = "dc2.t"};
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    assert_string_equal(exchange_text(&f, "web.dc2.t", DNS_A), "forward\n");
+    o.has_ra = true;
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    assert_string_equal(exchange_text(&f, "web.dc2.t", DNS_A), "forward ra\n");
+}
+
+static void rare_errors_are_counted(void **state)
+{
+    size_t len = test_query_encode(f.packet, &web);
+    f.packet[len - 5] = 1; /* The EDNS version. */
+    struct answer_item item = {.packet = f.packet, .len = len, .cap = DNS_UDP_MAX};
+    struct answer_reader *r = answer_db_reader(f.answer_db, 0);
+    answer_batch(r, &(struct answer_request){.now_ms = 1}, &item, 1);
+    assert_int_equal(r->counters.badvers, 1);
+
+    static const uint8_t tsig[] = {0, 0, DNS_TSIG, 0, DNS_ANY_CLASS, 0, 0, 0, 0, 0, 1 + TSIG_FIXED, [27] = 0};
+    len = test_query_encode(f.packet, &(struct test_query){.name = "web.t", .type = DNS_A});
+    f.packet[11] = 1;
+    memcpy(f.packet + len, tsig, sizeof(tsig));
+    item.len = len + sizeof(tsig);
+    item.cap = item.len;
+    answer_batch(r, &(struct answer_request){.now_ms = 1}, &item, 1);
+    assert_int_equal(item.len, item.cap); /* The TSIG record of the response just fits. */
+    assert_int_equal(r->counters.refused, 1);
+    assert_int_equal(r->counters.noerror, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +394,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(limited_client_must_prove_its_address, setup, teardown),
         cmocka_unit_test_setup_teardown(metrics_sum_the_responses_of_all_workers, setup, teardown),
         cmocka_unit_test_setup_teardown(counters_add_up_within_a_batch, setup, teardown),
+        cmocka_unit_test_setup_teardown(cookie_request_fails_only_with_a_wrong_server_cookie, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_option_is_written_if_it_fits_exactly, setup, teardown),
+        cmocka_unit_test_setup_teardown(keepalive_is_omitted_without_a_timeout, setup, teardown),
+        cmocka_unit_test_setup_teardown(forwarded_query_has_ra_only_for_clients_that_may_recurse, setup, teardown),
+        cmocka_unit_test_setup_teardown(rare_errors_are_counted, setup, teardown),
     };
     return cmocka_run_group_tests_name("edns", tests, NULL, NULL);
 }

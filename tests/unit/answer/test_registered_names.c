@@ -578,6 +578,96 @@ static void query_without_memory_gets_servfail(void **state)
     expect_servfail_or_answer("1.0.0.10.in-addr.arpa", DNS_PTR);
 }
 
+/* ── PTR ── */
+
+static void pointer_records_are_limited_to_400_bytes(void **state)
+{
+    static const char long_id[] = "abcdefghijabcdefghijabcdefghijabcdefghijabcdefghijabcdefghij";
+    char id[64];
+    for (int i = 0; i < 5; i++) { /* Each record has 80 bytes. */
+        snprintf(id, sizeof(id), "%d%.59s", i, long_id);
+        add(&(struct test_instance){.id = id, .address = "10.0.0.1"});
+    }
+    assert_int_equal(query("1.0.0.10.in-addr.arpa", DNS_PTR).n_answers, 5);
+    add(&(struct test_instance){.id = "x", .address = "10.0.0.1", .lease_ms = 1500});
+    const char *text = query("1.0.0.10.in-addr.arpa", DNS_PTR).text;
+    assert_int_equal(count_occurrences(text, " 5 PTR "), 5); /* The omitted instance does not shorten the TTL. */
+    assert_int_equal(count_occurrences(text, " PTR "), 5);
+}
+
+static void pointer_lease_is_read_again_at_once_only_for_one_instance(void **state)
+{
+    add(&(struct test_instance){.id = "a", .address = "10.0.0.1", .lease_ms = 4000});
+    add(&(struct test_instance){.id = "b", .address = "10.0.0.2", .lease_ms = 4000});
+    add(&(struct test_instance){.id = "c", .address = "10.0.0.2", .lease_ms = 4000});
+    for (int i = 0; i < 5; i++) {
+        query("1.0.0.10.in-addr.arpa", DNS_PTR);
+        query("2.0.0.10.in-addr.arpa", DNS_PTR);
+        f.now_ms++;
+    }
+    assert_int_equal(cache_misses(), 5 + 2);
+}
+
+/* ── subsets by weight ── */
+
+static void light_instances_complete_a_subset(void **state)
+{
+    set_policy((struct service_policy){.answer = ANSWER_ALL, .max_answers = 3});
+    add(&(struct test_instance){.id = "heavy", .address = "10.0.1.1", .weight = 1000});
+    add_many(3, 0, (struct test_instance){0});
+    for (int i = 0; i < 1003; i++) {
+        const char *text = query("web.t", DNS_A).text;
+        assert_int_equal(count_occurrences(text, "10.0.1.1\n"), 1);
+        int n_distinct = (strstr(text, "10.0.0.0\n") != NULL) + (strstr(text, "10.0.0.1\n") != NULL) +
+                         (strstr(text, "10.0.0.2\n") != NULL);
+        assert_int_equal(n_distinct, 2);
+    }
+}
+
+/* ── priority groups of SRV ── */
+
+static void each_target_keeps_its_address_in_every_rotation(void **state)
+{
+    add_many(2, 1, (struct test_instance){.priority = 1});
+    add_many(3, 2, (struct test_instance){.priority = 2});
+    for (int round = 0; round < 6; round++) {
+        const char *text = query("web.t", DNS_SRV).text;
+        for (unsigned i = 0; i < 5; i++) {
+            unsigned network = i < 2 ? 1 : 2;
+            unsigned host = i < 2 ? i : i - 2;
+            char line[64];
+            snprintf(line, sizeof(line), "ar i%u-%04u.web.t. 5 A 10.%u.0.%u\n", network, host, network, host);
+            assert_int_equal(count_occurrences(text, line), 1);
+        }
+    }
+}
+
+/* ── clients that may recurse ── */
+
+static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
+{
+    assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t", "10.in-addr.arpa"}}), 0);
+    add(&(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    add(&(struct test_instance){.id = "b", .address = "192.0.2.1"});
+    static const struct {
+        const char *name;
+        uint16_t type;
+        const char *start;
+    } cases[] = {
+        {"1.0.0.10.in-addr.arpa", DNS_PTR, "NOERROR aa ra\nan"},
+        {"1.0.0.10.in-addr.arpa", DNS_TXT, "NOERROR aa ra\nns"},
+        {"web.t", DNS_PTR, "NOERROR aa ra\nns"},
+        {"1.2.0.192.in-addr.arpa", DNS_PTR, "forward partial ra\n"},
+        {"1.2.0.192.in-addr.arpa", DNS_TXT, "forward partial ra\n"},
+        {"2.2.0.192.in-addr.arpa", DNS_PTR, "forward ra\n"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const struct exchange x = {.query = {.name = cases[i].name, .type = cases[i].type},
+                                   .out_of_zone = OUT_OF_ZONE_FORWARDED};
+        assert_memory_equal(exchange_run(&f, &x).text, cases[i].start, strlen(cases[i].start));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -608,6 +698,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(regions_of_a_spillover_share_one_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(address_for_a_region_replaces_both_families, setup, teardown),
         cmocka_unit_test_setup_teardown(query_without_memory_gets_servfail, setup, teardown),
+        cmocka_unit_test_setup_teardown(pointer_records_are_limited_to_400_bytes, setup, teardown),
+        cmocka_unit_test_setup_teardown(pointer_lease_is_read_again_at_once_only_for_one_instance, setup, teardown),
+        cmocka_unit_test_setup_teardown(light_instances_complete_a_subset, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_target_keeps_its_address_in_every_rotation, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_reverse_names_out_of_zone_go_to_the_forwarder, setup, teardown),
     };
     return cmocka_run_group_tests_name("registered names", tests, NULL, NULL);
 }

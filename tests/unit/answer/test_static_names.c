@@ -416,6 +416,53 @@ static void saved_and_stale_answers_are_marked(void **state)
     assert_string_equal(resolve("example.org", DNS_A), "REFUSED\nopt ede 20\n");
 }
 
+/* ── long responses ── */
+
+/* Serves an RRset in which a name first occurs at packet offset `first_at`. Returns the length of its repetition. */
+static size_t repeated_name_len(size_t first_at)
+{
+    size_t fixed = DNS_HEADER_LEN + 5 + 4 + (RR_FIXED + 2) + (RR_FIXED + 2 + 1 + 2);
+    size_t filler_len = RR_FIXED + 2 + 2;
+    size_t n_fillers = (first_at - fixed - 1) / filler_len;
+    int label_len = (int)(first_at - fixed - n_fillers * filler_len);
+    add_to_zone("m MX 0 %.*s.m\n", label_len, LABEL_60);
+    for (size_t i = 0; i < n_fillers; i++)
+        add_to_zone("m MX %zu m\n", i);
+    serve("m MX 1 example.\nm MX 2 example.\n");
+    struct outcome out = over_tcp("m.t", DNS_MX);
+    assert_non_null(strstr(out.text, "MX 1 example.\nan m.t. 300 MX 2 example.\n"));
+    return out.len - first_at - sizeof("\7example") - (RR_FIXED + 2);
+}
+
+static void last_reachable_name_is_a_compression_target(void **state)
+{
+    assert_int_equal(repeated_name_len(DNS_POINTER_MAX), 2);
+}
+
+static void unreachable_name_is_repeated_in_full(void **state)
+{
+    assert_int_equal(repeated_name_len(DNS_POINTER_MAX + 1), sizeof("\7example"));
+}
+
+static void number_of_compression_targets_is_bounded(void **state)
+{
+    for (int i = 0; i < 70; i++)
+        add_to_zone("m MX 1 h%02d.\n", i);
+    serve("m MX 2 h61.\nm MX 2 h62.\n"); /* The QNAME takes two of the 64 targets. */
+    size_t names_len = 70 * 5 + 2 + 5;
+    assert_int_equal(over_tcp("m.t", DNS_MX).len, DNS_HEADER_LEN + 5 + 4 + 72 * (RR_FIXED + 2) + names_len);
+}
+
+static void negative_soa_is_compressed_only_within_the_zone(void **state)
+{
+    serve("@ SOA Primary.T. admin.example. 1 2 3 4 5\n");
+    size_t soa_len = RR_FIXED + (8 + 2) + sizeof("\5admin\7example") + SOA_NUMBERS_LEN;
+    struct outcome out = over_tcp("x.t", DNS_A);
+    assert_string_equal(out.text, NXDOMAIN);
+    assert_int_equal(out.len, DNS_HEADER_LEN + 5 + 4 + soa_len);
+    assert_memory_equal(f.packet + DNS_HEADER_LEN + 5 + 4 + RR_FIXED, "\7Primary\300\16\5admin", 16);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -444,6 +491,10 @@ int main(void)
         cmocka_unit_test_teardown(wildcard_for_a_possible_service_is_marked, teardown),
         cmocka_unit_test_teardown(only_static_names_are_answered_without_a_registry, teardown),
         cmocka_unit_test_teardown(saved_and_stale_answers_are_marked, teardown),
+        cmocka_unit_test_teardown(last_reachable_name_is_a_compression_target, teardown),
+        cmocka_unit_test_teardown(unreachable_name_is_repeated_in_full, teardown),
+        cmocka_unit_test_teardown(number_of_compression_targets_is_bounded, teardown),
+        cmocka_unit_test_teardown(negative_soa_is_compressed_only_within_the_zone, teardown),
     };
     return cmocka_run_group_tests_name("static names", tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* Tests when the weights in a member list make `answer = auto` balance its responses. */
+/* Tests when the weights in a member list make `answer = auto` balance its responses, and how edits divide the list
+ * into chunks. tests/unit/publish/test_large.c compares its contents with a model. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -8,6 +9,7 @@
 #include <cmocka.h>
 
 #include "answer/db/members.h"
+#include "tests/lib/c/heap.h"
 
 #define MEMBERS_MAX 1100
 
@@ -22,9 +24,11 @@ static struct member_list *list;
 static struct member *members[MEMBERS_MAX];
 static size_t n_members;
 static struct retire_batch replaced;
+static long live_before;
 
 static int setup(void **state)
 {
+    live_before = heap_live();
     list = member_list_draft(NULL);
     n_members = 0;
     return 0;
@@ -39,6 +43,7 @@ static int teardown(void **state)
         spec_unref(members[i]->spec);
         free(members[i]);
     }
+    assert_int_equal(heap_live(), live_before);
     return 0;
 }
 
@@ -140,6 +145,79 @@ static void appended_members_fill_their_chunks(void **state)
     assert_null(member_next_instance(&(struct member_cursor){.list = NULL}));
 }
 
+static void add_plain(int n)
+{
+    for (int i = 0; i < n; i++)
+        add((struct sample){.weight = 1});
+}
+
+static void remove_members(size_t first, size_t n)
+{
+    for (size_t i = first; i < first + n; i++)
+        assert_int_equal(member_list_set(&list, member_key(members[i]), 0, &replaced), 0);
+}
+
+static void neighbours_merge_when_they_fit_in_half_a_chunk(void **state)
+{
+    add_plain(3 * 256);
+    remove_members(0, 156);
+    remove_members(256, 227);
+    assert_int_equal(list->n_chunks, 3); /* They have 100, 29 and 256 members. */
+    remove_members(256 + 227, 1);
+    assert_int_equal(list->n_chunks, 2);
+    assert_int_equal(member_list_first(list, 1000).n, 128);
+
+    remove_members(512, 200);
+    remove_members(156, 55);
+    assert_int_equal(list->n_chunks, 2); /* They have 73 and 56. */
+    remove_members(156 + 55, 1);
+    assert_int_equal(list->n_chunks, 1);
+    assert_int_equal(member_list_first(list, 1000).n, 128);
+}
+
+static void failed_split_changes_nothing(void **state)
+{
+    add_plain(257);
+    remove_members(256, 1);
+    member_slot slot = member_slot_new(members[256], MEMBER_FAILED | MEMBER_STARTING, 0);
+    for (unsigned n = 0;; n++) {
+        heap_fail_at(n);
+        int rc = member_list_set(&list, member_key(members[256]), slot, &replaced);
+        if (!heap_reset())
+            break;
+        assert_int_equal(rc, ERR_NOMEM);
+        assert_true(list->n == 256 && list->n_chunks == 1);
+    }
+    assert_true(list->n == 257 && list->n_chunks == 2);
+    assert_true(list->n_healthy == 256 && list->n_failed == 1 && list->n_starting == 1 && list->n_regional == 0);
+}
+
+/* Puts the members from order `*first` on into region 1, and the others into none. */
+static member_slot assign_region(const void *first, member_slot slot)
+{
+    if (slot_member(slot)->order < *(const size_t *)first)
+        return member_slot_new(slot_member(slot), MEMBER_HEALTHY, 0);
+    return member_slot_new(slot_member(slot), MEMBER_HEALTHY | MEMBER_REGIONAL, 1);
+}
+
+static void mapping_copies_only_the_chunks_that_change(void **state)
+{
+    add_plain(300);
+    size_t first = 290;
+    heap_fail_at(0);
+    assert_int_equal(member_list_map(&list, assign_region, &first, &replaced), ERR_NOMEM);
+    assert_true(heap_reset());
+    assert_int_equal(list->n_regional, 0);
+    unsigned long calls = heap_calls();
+    assert_int_equal(member_list_map(&list, assign_region, &first, &replaced), 0);
+    assert_int_equal(heap_calls() - calls, 1);
+    assert_int_equal(list->n_regional, 10);
+    first = 295;
+    assert_int_equal(member_list_map(&list, assign_region, &first, &replaced), 0);
+    assert_int_equal(list->n_regional, 5);
+    assert_int_equal(replaced.bytes, 0); /* A draft frees its own chunks at once. */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -149,6 +227,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(override_replaces_the_registered_weight, setup, teardown),
         cmocka_unit_test_setup_teardown(totals_decide_for_long_lists, setup, teardown),
         cmocka_unit_test_setup_teardown(appended_members_fill_their_chunks, setup, teardown),
+        cmocka_unit_test_setup_teardown(neighbours_merge_when_they_fit_in_half_a_chunk, setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_split_changes_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(mapping_copies_only_the_chunks_that_change, setup, teardown),
     };
-    return cmocka_run_group_tests_name("member weights", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("members", tests, NULL, NULL);
 }
