@@ -141,12 +141,14 @@ enum store_update_kind {
     UPDATE_FAILED, /* Nothing was written. For STORE_PROXY, the owning node is unreachable or paused. */
     /* The remaining kinds occur only in a cluster. */
     UPDATE_OUTCOME_UNKNOWN, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
-    /* `record` is the new stored value of an ID, from another node or from a write that this node had abandoned. The
-     * store and the registry both cancel any in-flight write of that ID with an older `base`, including one submitted
-     * before this update is processed, and it gets no result. A deletion does not cancel a write with base 0. */
+    /* `record` is the new stored value of an instance or setting, from another node or from a write that this node had
+     * abandoned. The store and the registry both cancel any in-flight write of it with an older `base`, including one
+     * submitted before this update is processed, and that write gets no result. A deletion does not cancel a write with
+     * base 0. A replicated setting has been validated with setting_decode. */
     UPDATE_REPLICATED,
     /* This node must adopt an instance whose owner has left; `record` has only the service and ID. If this node already
-     * owns it, the store has lost it and it must be written again. Repeated until resolved. */
+     * owns it, the store has lost it and it must be written again. The same goes for a `record` with the key of a
+     * setting. Repeated until resolved. */
     UPDATE_ORPHANED,
     /* Like UPDATE_ORPHANED for a host-bound instance. It keeps its owner, and turns critical if that node is down. */
     UPDATE_STRANDED,

@@ -317,6 +317,23 @@ static void overrides_are_written_again_after_an_etcd_restore(void)
     finish();
 }
 
+static void only_lost_overrides_are_written_again(void)
+{
+    static const char key[] = KEY_PREFIX "instance/web/x";
+    start(1, true);
+    write_and_wait(node(0), "instance/web/x", "weight");
+    int64_t revision = etcd_store_last(etcd(), key, strlen(key))->kv.mod_revision;
+    uint64_t backup_us = test.sim.time.now_us;
+    run_for(SECOND);
+    write_and_wait(node(0), "instance/web/y", "weight");
+    etcd_model_restore(test.sim.nodes.etcd, backup_us);
+    invariants_on_restore(&test.sim.invariants);
+    run_for(20 * SECOND);
+    expect_everywhere(2);
+    expect(etcd_store_last(etcd(), key, strlen(key))->kv.mod_revision == revision);
+    finish();
+}
+
 static void node_that_missed_a_restore_does_not_revive_a_drain(void)
 {
     start(1, true);
@@ -450,6 +467,7 @@ int main(int argc, char **argv)
         simultaneous_changes_of_different_fields_both_apply();
         overrides_outlive_all_processes();
         overrides_are_written_again_after_an_etcd_restore();
+        only_lost_overrides_are_written_again();
         node_that_missed_a_restore_does_not_revive_a_drain();
         audit_repairs_lost_watch_events();
         invalid_keys_and_values_are_ignored();

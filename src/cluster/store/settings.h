@@ -9,7 +9,8 @@
 #include "cluster/layout.h"
 #include "cluster/store/store.h"
 
-static inline bool path_is_setting(const char *path)
+        static inline bool
+        path_is_setting(const char *path)
 {
     return path[0] == '/';
 }

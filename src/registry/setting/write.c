@@ -234,6 +234,7 @@ static int start_if_oldest(struct registry *r, struct setting_write *w, uint64_t
 int setting_submit(struct registry *r, const struct event *ev, const struct registry_setting *s, uint64_t now_ms,
                    struct effects *out)
 {
+    must(strlen(s->key) <= SETTING_KEY_MAX && s->len <= SETTING_VALUE_MAX);
     int rc = reserve_effects(NULL, out);
     if (rc != 0)
         return rc;

@@ -15,7 +15,7 @@ struct setting_handler {
     uint32_t (*safe_s)(const struct registry *r, const union setting_value *value, uint64_t now_ms);
 };
 
-/* Writes or deletes a valid setting for the client of `ev`, who gets the reply after the commit. In a cluster, the
+/* Writes or deletes a valid setting for the client of `ev`, and replies after the commit. In a cluster, the
  * client must first have waited for EVENT_SYNC, because a request that changes nothing is answered from the local
  * replica. Follows the contract of registry_step. */
 int setting_submit(struct registry *r, const struct event *ev, const struct registry_setting *s, uint64_t now_ms,

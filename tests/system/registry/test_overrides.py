@@ -227,7 +227,7 @@ def test_events_show_target_values_and_actor(server):
 @pytest.mark.invariant
 def test_events_follow_the_right_to_read(server, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("everybody - write=*\nreader reader-secret read=web\n")
+    tokens.write_text("anyone - write=*\nreader reader-secret read=web\n")
     tokens.chmod(0o600)
     s = server(options={"access.tokens": str(tokens)})
     stream = EventStream(s, token="reader-secret")
@@ -391,7 +391,7 @@ def test_the_number_is_bounded(server):
 @pytest.mark.invariant
 def test_a_token_cannot_use_all_overrides(server, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("everybody - write=web\nother other-secret write=web\n")
+    tokens.write_text("anyone - write=web\nother other-secret write=web\n")
     tokens.chmod(0o600)
     s = server(options={"access.tokens": str(tokens)})
     fill(s)
