@@ -40,7 +40,7 @@ static struct fixture {
     /* Faults of the next calls in the transport. */
     int send_errno, recv_errno;
     bool sends_single_bytes;
-    unsigned n_getrandom;
+    unsigned n_recv, n_getrandom; /* Calls so far. */
 } t;
 
 /* ── system calls ── */
@@ -69,6 +69,7 @@ ssize_t __wrap_send(int fd, const void *data, size_t len, int flags)
 
 ssize_t __wrap_recv(int fd, void *data, size_t len, int flags)
 {
+    t.n_recv++;
     if (t.recv_errno != 0)
         return fail_once(&t.recv_errno);
     return __real_recv(fd, data, len, flags);
@@ -94,12 +95,12 @@ static int count_fds(void)
     return n;
 }
 
-/* Returns a socket on a free port of 127.0.0.1. */
-static int bound_socket(int type, struct sockaddr_storage *address)
+/* Returns a socket on a free port of 127.0.0.`host`. */
+static int bound_socket(int type, uint8_t host, struct sockaddr_storage *address)
 {
     socklen_t len = sizeof(struct sockaddr_in);
     *(struct sockaddr_in *)address =
-        (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+        (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK - 1 + host)};
     int fd = socket(AF_INET, type | SOCK_NONBLOCK, 0);
     assert_int_equal(bind(fd, (struct sockaddr *)address, len), 0);
     assert_int_equal(getsockname(fd, (struct sockaddr *)address, &len), 0);
@@ -125,16 +126,16 @@ static void setup(int upstream_type)
     t.log = query_ring_new();
     t.log->wall_us = 1; /* Turns the log on. */
     t.n_fds = count_fds();
-    t.server = bound_socket(SOCK_DGRAM, &address);
-    t.client = bound_socket(SOCK_DGRAM, &t.client_address);
-    t.upstream = bound_socket(upstream_type, &address);
+    t.server = bound_socket(SOCK_DGRAM, 1, &address);
+    t.client = bound_socket(SOCK_DGRAM, 1, &t.client_address);
+    t.upstream = bound_socket(upstream_type, 3, &address);
     if (upstream_type == SOCK_STREAM)
         assert_int_equal(listen(t.upstream, 8), 0);
     assert_int_equal(forwarder_new(t.loop, answer_db_reader(t.dns.answer_db, 0), t.log, 4, 1, &t.forwarder), 0);
     t.options =
         (struct forward_options){.timeout_ms = 2 * WAIT_MS, .tries = 1, .table = {.n_servers = 1, .n_routes = 1}};
     t.options.table.servers[0] =
-        (struct forward_server){.address = {127, 0, 0, 1}, .port = ntohs(((struct sockaddr_in *)&address)->sin_port)};
+        (struct forward_server){.address = {127, 0, 0, 3}, .port = ntohs(((struct sockaddr_in *)&address)->sin_port)};
     t.options.table.routes[0] = (struct forward_route){.domain.len = 1, .servers = 1};
     forwarder_configure(t.forwarder, &t.options);
     memset(&t.tcp_client, 0xff, sizeof(t.tcp_client));
@@ -353,6 +354,8 @@ static void tcp_response_may_arrive_byte_by_byte(void **state)
 {
     setup(SOCK_STREAM);
     int fd = accept_query();
+    ev_run(t.loop, EVRUN_NOWAIT);
+    assert_int_equal(t.n_recv, 0); /* The worker sleeps until the response begins. */
     const struct packet *p = packet_respond(tcp_query + 2, "NOERROR | www A 10.0.0.1");
     send_slowly(fd, (const uint8_t[]){0, (uint8_t)p->len}, 2);
     send_slowly(fd, p->bytes, p->len);
@@ -533,7 +536,7 @@ static void upstream_can_have_an_ipv6_address(void **state)
 {
     setup(SOCK_DGRAM);
     t.options.table.servers[0].is_v6 = true;
-    memcpy(t.options.table.servers[0].address, "\0\0\0\0\0\0\0\0\0\0\377\377\177\0\0\1", 16);
+    memcpy(t.options.table.servers[0].address, "\0\0\0\0\0\0\0\0\0\0\377\377\177\0\0\3", 16);
     forwarder_configure(t.forwarder, &t.options);
     int fd = socket(AF_INET6, SOCK_DGRAM, 0);
     bool has_ipv6 = fd >= 0;
