@@ -31,21 +31,21 @@ def host(module_server, tmp_path_factory):
 def root():
     """Yields a function that writes configuration files and returns their root directory. The path is short because
     Unix socket paths are limited to 107 bytes."""
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="root-", dir="/tmp"))
-    (folder / "etc").mkdir()
+    directory = pathlib.Path(tempfile.mkdtemp(prefix="root-", dir="/tmp"))
+    (directory / "etc").mkdir()
 
     def make(resolv=RESOLV, nsswitch=HOSTS, **files):
         for name, text in {"resolv_conf": resolv, "nsswitch_conf": nsswitch, **files}.items():
-            (folder / "etc" / name.replace("_", ".")).write_text(text)
-        return folder
+            (directory / "etc" / name.replace("_", ".")).write_text(text)
+        return directory
 
     yield make
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)
 
 
-def findings(host, folder, *args):
+def findings(host, directory, *args):
     """Checks the exit status and returns the warnings and errors as {check: (state, message)}."""
-    status, found = host.doctor("--root", folder, *args)
+    status, found = host.doctor("--root", directory, *args)
     assert status == any(f["state"] == "error" for f in found), found
     return {f["check"]: (f["state"], f["message"]) for f in found if f["state"] != "ok"}
 
@@ -90,26 +90,26 @@ def test_nsswitch_conf(host, root, line, state, what):
 
 
 def test_systemd_resolved_bypasses_resolv_conf(host, root):
-    folder = root(nsswitch="hosts: files resolve [!UNAVAIL=return] dns\n")
-    assert findings(host, folder) == {}  # systemd-resolved is not running
-    with listen(folder / "run/systemd/resolve/io.systemd.Resolve"):
-        assert findings(host, folder)["nsswitch"][0] == "warning"  # there is no stub listener to query
+    directory = root(nsswitch="hosts: files resolve [!UNAVAIL=return] dns\n")
+    assert findings(host, directory) == {}  # systemd-resolved is not running
+    with listen(directory / "run/systemd/resolve/io.systemd.Resolve"):
+        assert findings(host, directory)["nsswitch"][0] == "warning"  # there is no stub listener to query
         with host, Upstream(public_dns, "127.0.0.53", 53):
-            state, what = findings(host, folder)["nsswitch"]
+            state, what = findings(host, directory)["nsswitch"]
     assert state == "error" and "bypasses resolv.conf and uses systemd-resolved" in what
 
 
 def test_stale_hosts_entry_is_an_error(host, root):
-    folder = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
+    directory = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
     assert findings(host,
-                    folder) == {"hosts": ("error", f"/etc/hosts maps {SERVICE} to 10.0.0.1, which overrides DNS")}
-    assert "hosts" not in findings(host, folder, "other")
+                    directory) == {"hosts": ("error", f"/etc/hosts maps {SERVICE} to 10.0.0.1, which overrides DNS")}
+    assert "hosts" not in findings(host, directory, "other")
 
 
 def test_nscd_host_cache_is_a_warning(host, root):
-    folder = root(nscd_conf="enable-cache passwd yes\n  enable-cache\thosts\tyes\n")
-    with listen(folder / "run/nscd/socket"):
-        assert findings(host, folder)["nscd"][0] == "warning"
+    directory = root(nscd_conf="enable-cache passwd yes\n  enable-cache\thosts\tyes\n")
+    with listen(directory / "run/nscd/socket"):
+        assert findings(host, directory)["nscd"][0] == "warning"
         assert findings(host, root(nscd_conf="enable-cache hosts no\n")) == {}
 
 
@@ -134,10 +134,10 @@ def test_failed_root_ns_query_is_a_warning(host, root, server):
 
 def test_advice_preserves_the_upstreams(host, root, server):
     """The server reads its upstreams from the resolv.conf that the advice would overwrite."""
-    folder = root(resolv=f"nameserver {UPSTREAM}\n")
+    directory = root(resolv=f"nameserver {UPSTREAM}\n")
     with host:
-        other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {folder}/etc/resolv.conf\n")
-    args = ["--root", folder, "-s", f"127.0.0.1:{other.registry_port}"]
+        other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {directory}/etc/resolv.conf\n")
+    args = ["--root", directory, "-s", f"127.0.0.1:{other.registry_port}"]
     text = host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
     assert text.startswith(f"# First: set upstreams = {UPSTREAM} in [forward] of {other.path('rollcalld.conf')}, ")
     _, found = host.doctor(*args)
@@ -289,7 +289,7 @@ def test_trailing_dots_are_accepted(host):
 
 
 @pytest.mark.parametrize("args",
-                         [["we b"], ["web..service.local"], ["."], ["--domain", "a b"], ["--root", "/no/such/folder"]])
+                         [["we b"], ["web..service.local"], ["."], ["--domain", "a b"], ["--root", "/no/such/dir"]])
 def test_invalid_arguments(host, args):
     done = host.server.cli("doctor", *args, check=False)
     assert (done.returncode, done.stdout) == (2, "")

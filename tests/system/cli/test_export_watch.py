@@ -211,12 +211,12 @@ def test_service_added_by_reload_updates_the_file(server):
 
 def test_failed_write_is_retried(server):
     s = server()
-    folder = s.path("sub")
+    directory = s.path("sub")
     register(s, 1)
-    with export(s, os.path.join(folder, "hosts"), "--format", "hosts") as p:
+    with export(s, os.path.join(directory, "hosts"), "--format", "hosts") as p:
         p.wait_error("No such file or directory; retrying")
-        os.mkdir(folder)
-        wait_until(lambda: "10.0.0.1" in (read(os.path.join(folder, "hosts")) or ""))
+        os.mkdir(directory)
+        wait_until(lambda: "10.0.0.1" in (read(os.path.join(directory, "hosts")) or ""))
         assert p.terminate() == 0
 
 

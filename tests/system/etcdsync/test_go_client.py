@@ -21,18 +21,18 @@ GO = "/usr/share/gocode"
 def program(tmp_path_factory):
     if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd"):
         pytest.skip("apt-get install golang-go golang-etcd-server-dev")
-    folder = tmp_path_factory.mktemp("registrar")
+    directory = tmp_path_factory.mktemp("registrar")
     env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
-           "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
+           "GOCACHE": os.environ.get("GOCACHE", str(directory / "cache"))}
     text = Path(__file__).with_name("registrar.go").read_text()
     if os.path.isdir(f"{GO}/src/go.etcd.io/etcd/client/v3"):  # the import path since etcd 3.5
         text = text.replace("etcd/clientv3", "etcd/client/v3")
-    source = folder / "registrar.go"
+    source = directory / "registrar.go"
     source.write_text(text)
     # Optimization and debug information only lengthen the build.
     flags = ["-gcflags=go.etcd.io/...=-N -l", "-gcflags=github.com/...=-N -l", "-gcflags=google.golang.org/...=-N -l"]
-    subprocess.run(["go", "build", *flags, "-ldflags=-w", "-o", folder / "registrar", source], env=env, check=True)
-    return folder / "registrar"
+    subprocess.run(["go", "build", *flags, "-ldflags=-w", "-o", directory / "registrar", source], env=env, check=True)
+    return directory / "registrar"
 
 
 @pytest.fixture

@@ -87,7 +87,7 @@ def differences(want, got, path, place=""):
     return out
 
 
-def ask(connection, method, target, body=None):
+def exchange(connection, method, target, body=None):
     connection.request(method, target, body, {"Content-Type": "application/json"} if body else {})
     reply = connection.getresponse()
     return reply.status, {k.lower(): v for k, v in reply.getheaders()}, reply.read().decode()
@@ -107,14 +107,14 @@ def test_each_reply_has_consuls_status_headers_keys_and_types(server):
         service = {"ID": f"user_service-{n}", "Name": "user_service", "Tags": ["v1"], "Address": f"10.0.0.{n}",
                    "Port": 8000 + n, "Meta": {"version": "1.0"},
                    "Check": {"CheckID": f"ttl:user_service-{n}", "TTL": "1h", "Status": "passing"}}
-        assert ask(connection, "PUT", "/v1/agent/service/register", json.dumps(service))[0] == 200
+        assert exchange(connection, "PUT", "/v1/agent/service/register", json.dumps(service))[0] == 200
     wrong, index = [], "1"
     for method, target, body, status, headers, want in exchanges():
         path = target.partition("?")[0]
         if "index=25" in target or "index=21" in target:  # recorded indexes; blocking is tested elsewhere
             target = re.sub(r"index=\d+&wait=\w+", f"index={index}&wait=10ms", target)
         body = body and body.replace("10.0.1.2", "127.0.1.2")  # keeps the probes of this instance on loopback
-        got_status, got_headers, got = ask(connection, method, target, body)
+        got_status, got_headers, got = exchange(connection, method, target, body)
         index = got_headers.get("x-consul-index", index)
         found = [] if got_status == status else [f"status {got_status}, not {status}: {got}"]
         missing = headers.keys() - got_headers.keys() - TRANSFER
