@@ -15,6 +15,8 @@
  * health changes are retried after RETRY_MS. */
 #include "registry/cluster/proxy.h"
 
+#include <string.h>
+
 #include "registry/change.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
@@ -79,6 +81,17 @@ static bool needs_sync(const struct op *op)
     return !entry_is_registered(e) || is_repeated_drain;
 }
 
+/* Recognizes a Consul registration with a loopback check that runs on its owner's host but records no node, because
+ * `rollcall restore` has copied it from a standalone server. */
+static bool is_bound_by_address(const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (attribute_count(i->spec, ATTRIBUTE_NODE) > 0 || !spec_probes_loopback(i->spec, NULL, true))
+        return false;
+    const char *target = spec_target(i->spec, NULL, address);
+    return strcmp(target, i->owner->host) == 0 && !host_is_loopback(target);
+}
+
 /* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. This node takes over an instance that can move. A
  * host-bound one keeps its owner, and becomes critical if that node is down. */
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -88,7 +101,8 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
         return 0;
     }
-    if (op->cause == OP_ADOPT && !spec_is_bound(e->pub.spec))
+    bool is_bound = spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub);
+    if (op->cause == OP_ADOPT && !is_bound)
         return put_rewrite(r, op, now_ms, out);
     enum instance_state state = instance_own_state(&e->pub);
     bool must_fail = e->pub.owner->is_down && state < STATE_CRITICAL;
