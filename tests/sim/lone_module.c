@@ -228,7 +228,7 @@ FAKE(void, alerting_check_certificate, struct alerting *a, const char *subject, 
     TRACE(TOPIC_ALERT, "%s expires at %" PRIu64, subject, expiry_us);
 }
 
-FAKE(void, notify_load, struct notify *n, const char *key, const void *value, size_t len)
+FAKE(void, alerting_load_silence, struct alerting *a, const char *key, const void *value, size_t len)
 {
     TRACE(TOPIC_KV, "%s=%.*s", key, (int)len, (const char *)value);
 }

@@ -1,16 +1,15 @@
 /* The registry's settings in etcd. A setting takes the same way as an instance, through the key table, the batches and
  * the update queue, but has no owner.
  *
- * Its path is /KIND/KEY, and its etcd key is KEY_SETTINGS followed by that path. The leading slash distinguishes it from
- * the path of an instance. The etcd value is the setting's value. */
+ * Its path is /KIND/KEY, and its etcd key is KEY_SETTINGS followed by that path. The leading slash distinguishes it
+ * from the path of an instance. The etcd value is the setting's value. */
 #ifndef CLUSTER_STORE_SETTINGS_H
 #define CLUSTER_STORE_SETTINGS_H
 
 #include "cluster/layout.h"
 #include "cluster/store/store.h"
 
-        static inline bool
-        path_is_setting(const char *path)
+static inline bool path_is_setting(const char *path)
 {
     return path[0] == '/';
 }

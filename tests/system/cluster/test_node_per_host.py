@@ -103,6 +103,7 @@ def test_dead_host_leaves_dns_and_returns(fleet):
             nodes_of(node)
             node.cli("register", "leased", ADDRESSES[2], 9001, "--check", "tcp://127.0.0.1 interval=1h remove=1s")
     fleet[2].call("REGISTER", "external", "192.0.2.7", 1, "TTL", 0)
+    # `rollcall restore` writes an instance of a standalone server without a node.
     fleet.etcd.ctl("put", "/rollcall/instances/restored/x", "owner host2\nstate passing\nservice restored\nid x\n"
                    f"address {ADDRESSES[2]}\nport 9001\n\ncheck tcp://localhost interval=1s mode=consul\nauthor admin")
     bound = ("bare", "leased", "restored")
