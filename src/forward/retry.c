@@ -323,10 +323,13 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *infligh
     mark_timed_out(f, inflight, now_ms);
     bool has_open = has_open_attempt(inflight);
     bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
-    if (now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0)
-        give_up(f, inflight, has_open ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
-    else
+    bool has_failed = now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0;
+    if (!has_failed)
         forward_attempt_next(f, inflight, now_ms);
+    else if (has_open)
+        give_up(f, inflight, EDE_NO_REACHABLE_AUTHORITY, now_ms);
+    else
+        give_up(f, inflight, EDE_NETWORK_ERROR, now_ms);
 }
 
 /* ── responses ── */
