@@ -9,24 +9,28 @@
 #include "protocol/resp_backend.h"
 #include "protocol/watch.h"
 
-/* The user "default" matches any token, because Redis clients send it if they have no user name. On failure, writes an
- * error reply and returns false; the connection keeps its previous token. */
-static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *input)
+/* The user "default" matches any token, because Redis clients send it if they have no user name. */
+static bool is_name_of_token(const struct resp_arg *user, const struct access_client *c)
 {
-    struct access_client c = call->client->access;
+    return user == NULL || command_is(user, PASSWORD_NAME) || command_is(user, access_name(c));
+}
+
+/* `user` may be NULL. On failure, writes an error reply and returns false; the connection keeps its previous token. */
+static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *secret)
+{
+    struct access_client candidate = call->client->access;
 
     if (call->server->tokens == NULL) {
         (void)command_fail(call, ERR_BADARG, "this server has no password or tokens; omit AUTH");
         return false;
     }
-    access_login(&c, call->server->tokens, input->text);
-    if (!access_is_authenticated(&c) ||
-        (user != NULL && !command_is(user, PASSWORD_NAME) && !command_is(user, access_name(&c)))) {
+    access_login(&candidate, call->server->tokens, secret->text);
+    if (!access_is_authenticated(&candidate) || !is_name_of_token(user, &candidate)) {
         call->client->auth_failures++;
         (void)command_fail(call, ERR_NOAUTH, "invalid password, token or token name");
         return false;
     }
-    call->client->access = c;
+    call->client->access = candidate;
     return true;
 }
 
@@ -47,6 +51,7 @@ static bool name_is_valid(const struct resp_arg *name)
     return name->len < CLIENT_NAME_MAX;
 }
 
+/* On failure, writes an error reply and returns false. */
 static bool set_name(struct command_call *call, const struct resp_arg *name)
 {
     if (!name_is_valid(name)) {
@@ -82,17 +87,21 @@ static void hello_reply(struct command_call *call)
 enum command_outcome command_hello(struct command_call *call)
 {
     bool is_resp3 = call->client->is_resp3;
-    const struct resp_arg *name = NULL, *auth = NULL;
+    const struct resp_arg *name = NULL;
+    const struct resp_arg *user = NULL;
+    const struct resp_arg *secret = NULL;
 
-    if (call->argc > 1 && !command_is(&call->argv[1], "2") && !command_is(&call->argv[1], "3")) {
-        resp_error(&call->reply, "NOPROTO", "argument 1 must be 2 or 3: RESP2 or RESP3");
-        return COMMAND_REPLIED;
+    if (call->argc > 1) {
+        is_resp3 = command_is(&call->argv[1], "3");
+        if (!is_resp3 && !command_is(&call->argv[1], "2")) {
+            resp_error(&call->reply, "NOPROTO", "argument 1 must be 2 or 3: RESP2 or RESP3");
+            return COMMAND_REPLIED;
+        }
     }
-    if (call->argc > 1)
-        is_resp3 = call->argv[1].text[0] == '3';
     for (size_t i = 2; i < call->argc;) {
         if (command_is(&call->argv[i], "AUTH") && i + 2 < call->argc) {
-            auth = &call->argv[i + 1];
+            user = &call->argv[i + 1];
+            secret = &call->argv[i + 2];
             i += 3;
         } else if (command_is(&call->argv[i], "SETNAME") && i + 1 < call->argc) {
             name = &call->argv[i + 1];
@@ -101,50 +110,68 @@ enum command_outcome command_hello(struct command_call *call)
             return command_bad_arg(call, i, "AUTH default <token> or SETNAME <name>");
         }
     }
-    if (auth != NULL && !authenticate(call, &auth[0], &auth[1]))
-        return COMMAND_REPLIED;
+    if (secret != NULL) {
+        if (!authenticate(call, user, secret))
+            return COMMAND_REPLIED;
+    }
     if (!access_allows(&call->client->access, RIGHT_ANY, NULL))
         return command_fail(call, ERR_NOAUTH, "authentication required: send HELLO 3 AUTH default <token>");
-    if (name != NULL && !set_name(call, name))
-        return COMMAND_REPLIED;
-    call->client->is_resp3 = call->reply.is_resp3 = is_resp3;
+    if (name != NULL) {
+        if (!set_name(call, name))
+            return COMMAND_REPLIED;
+    }
+    call->client->is_resp3 = is_resp3;
+    call->reply.is_resp3 = is_resp3;
     hello_reply(call);
     return COMMAND_REPLIED;
 }
 
+/* Returns true if the request has this subcommand, followed by `n_args` arguments. */
+static bool has_subcommand(const struct command_call *call, const char *name, size_t n_args)
+{
+    return call->argc == 2 + n_args && command_is(&call->argv[1], name);
+}
+
 enum command_outcome command_client(struct command_call *call)
 {
-    const struct resp_arg *subcommand = &call->argv[1];
+    const char *name = call->client->name;
 
-    if (command_is(subcommand, "ID") && call->argc == 2)
+    if (has_subcommand(call, "ID", 0)) {
         resp_int(&call->reply, call->client->id);
-    else if (command_is(subcommand, "GETNAME") && call->argc == 2)
-        resp_text(&call->reply, call->client->name[0] != '\0' ? call->client->name : NULL);
-    else if (command_is(subcommand, "SETNAME") && call->argc == 3)
-        return set_name(call, &call->argv[2]) ? command_ok(call) : COMMAND_REPLIED;
-    else if ((command_is(subcommand, "SETINFO") && call->argc == 4) ||
-             (command_is(subcommand, "NO-EVICT") && call->argc == 3) ||
-             (command_is(subcommand, "NO-TOUCH") && call->argc == 3))
+        return COMMAND_REPLIED;
+    }
+    if (has_subcommand(call, "GETNAME", 0)) {
+        resp_text(&call->reply, name[0] != '\0' ? name : NULL);
+        return COMMAND_REPLIED;
+    }
+    if (has_subcommand(call, "SETNAME", 1)) {
+        if (!set_name(call, &call->argv[2]))
+            return COMMAND_REPLIED;
         return command_ok(call);
-    else
-        return command_bad_arg(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
-    return COMMAND_REPLIED;
+    }
+    /* Redis libraries send these when they connect. They have no effect. */
+    if (has_subcommand(call, "SETINFO", 2) || has_subcommand(call, "NO-EVICT", 1) ||
+        has_subcommand(call, "NO-TOUCH", 1))
+        return command_ok(call);
+    return command_bad_arg(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
 }
 
 /* A RESP2 subscriber expects every frame to be an array, including the reply to PING. */
 enum command_outcome command_ping(struct command_call *call)
 {
-    const struct resp_arg *message = call->argc > 1 ? &call->argv[1] : NULL;
+    bool has_message = call->argc > 1;
+    bool is_resp2_subscriber = !call->reply.is_resp3 && watch_is_subscription(call->client->watch);
 
-    if (!call->reply.is_resp3 && watch_is_subscription(call->client->watch)) {
+    if (is_resp2_subscriber) {
         resp_array(&call->reply, 2);
         resp_text(&call->reply, "pong");
-        resp_bulk(&call->reply, message != NULL ? message->text : "", message != NULL ? message->len : 0);
-    } else if (message != NULL) {
-        resp_bulk(&call->reply, message->text, message->len);
-    } else {
-        resp_simple(&call->reply, "PONG");
     }
+    if (has_message)
+        resp_bulk(&call->reply, call->argv[1].text, call->argv[1].len);
+    else if (is_resp2_subscriber)
+        resp_text(&call->reply, "");
+    else
+        resp_simple(&call->reply, "PONG");
     return COMMAND_REPLIED;
 }
 
@@ -156,7 +183,9 @@ enum command_outcome command_echo(struct command_call *call)
 
 enum command_outcome command_select(struct command_call *call)
 {
-    return command_is(&call->argv[1], "0") ? command_ok(call) : command_bad_arg(call, 1, "0, the only database");
+    if (!command_is(&call->argv[1], "0"))
+        return command_bad_arg(call, 1, "0, the only database");
+    return command_ok(call);
 }
 
 enum command_outcome command_reset(struct command_call *call)
@@ -165,7 +194,8 @@ enum command_outcome command_reset(struct command_call *call)
 
     watch_free(c->watch);
     c->watch = NULL;
-    c->is_resp3 = call->reply.is_resp3 = false;
+    c->is_resp3 = false;
+    call->reply.is_resp3 = false;
     access_login(&c->access, call->server->tokens, NULL);
     c->name[0] = '\0';
     resp_simple(&call->reply, "RESET");

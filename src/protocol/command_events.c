@@ -75,22 +75,25 @@ static enum command_outcome list_silences(struct command_call *call)
 enum command_outcome command_silence(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    uint64_t ms;
+    uint64_t duration_ms;
     struct err e;
 
     if (call->argc == 1)
         return list_silences(call);
-    if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
+    struct notify_silence silence = {.service = call->argv[1].text, .note = ""};
+    if (!command_authorize(call, RIGHT_WRITE, silence.service))
         return COMMAND_REPLIED;
     if (call->argc == 2)
         return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
-                            call->argv[1].text);
-    if (duration_parse(call->argv[2].text, &ms) != 0 || ms > SILENCE_MS_MAX)
+                            silence.service);
+    int rc = duration_parse(call->argv[2].text, &duration_ms);
+    if (rc != 0 || duration_ms > SILENCE_MS_MAX)
         return command_bad_arg(call, 2, "a duration of at most a year, such as 2h; 0 ends a silence");
-    const struct notify_silence x = {.service = call->argv[1].text,
-                                     .until_us = ms > 0 ? s->time->wall_us + ms * 1000 : 0,
-                                     .note = call->argc > 3 ? call->argv[3].text : ""};
-    if (notify_silence(s->notify, &x, s->time, &e) != 0)
+    if (duration_ms > 0)
+        silence.until_us = s->time->wall_us + duration_ms * 1000;
+    if (call->argc > 3)
+        silence.note = call->argv[3].text;
+    if (notify_silence(s->notify, &silence, s->time, &e) != 0)
         return command_fail_err(call, &e);
     (void)command_ok(call);
     return COMMAND_SILENCED;

@@ -15,19 +15,24 @@
 /* Reports an unknown INFO section and lists the available ones, which depend on the configuration. */
 static void no_section(struct command_call *call, const struct buf *sections)
 {
+    const char *requested = call->argc > 1 ? call->argv[1].text : "all";
     char list[256] = "";
-    for (size_t i = 0, len = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
+    size_t len = 0;
+
+    for (size_t i = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
         if (sections[i].len > 0)
             len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len > 0 ? ", " : "", info_section_names[i]);
-    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", QUOTED_MAX,
-                       call->argc > 1 ? call->argv[1].text : "all", list);
+    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", QUOTED_MAX, requested,
+                       list);
 }
 
 static bool is_requested(const struct command_call *call, const char *section)
 {
+    if (call->argc == 1)
+        return true;
     const struct resp_arg *arg = &call->argv[1];
-    return call->argc == 1 || command_is(arg, section) || command_is(arg, "all") || command_is(arg, "default") ||
-           command_is(arg, "everything");
+    bool is_all = command_is(arg, "all") || command_is(arg, "default") || command_is(arg, "everything");
+    return is_all || command_is(arg, section);
 }
 
 enum command_outcome command_info(struct command_call *call)
@@ -46,7 +51,7 @@ enum command_outcome command_info(struct command_call *call)
         text.failed |= sections[i].failed;
     }
     if (text.failed)
-        (void)command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        (void)command_fail_nomem(call);
     else if (text.len == 0)
         no_section(call, sections);
     else
@@ -83,39 +88,56 @@ static enum command_outcome help_command(struct command_call *call, const struct
     return COMMAND_REPLIED;
 }
 
+static bool is_hidden(const struct command *cmd)
+{
+    return (cmd->flags & COMMAND_HIDDEN) != 0;
+}
+
 enum command_outcome command_help(struct command_call *call)
 {
-    size_t n, shown = 0;
+    size_t n_shown = 0;
+    size_t n;
     const struct command *all = command_table(&n);
 
     if (call->argc > 1)
         return help_command(call, command_find(&call->argv[1]));
     for (size_t i = 0; i < n; i++)
-        shown += (all[i].flags & COMMAND_HIDDEN) == 0;
-    resp_array(&call->reply, shown);
+        if (!is_hidden(&all[i]))
+            n_shown++;
+    resp_array(&call->reply, n_shown);
     for (size_t i = 0; i < n; i++)
-        if ((all[i].flags & COMMAND_HIDDEN) == 0)
+        if (!is_hidden(&all[i]))
             write_line(&call->reply, "%-12s %s", all[i].name, all[i].help);
     return COMMAND_REPLIED;
 }
 
 /* ── COMMAND ── */
 
-static void write_lower(struct resp_writer *w, const char *name)
+#define FIRST_NAME 2 /* index of the first command name in COMMAND INFO and COMMAND DOCS */
+#define NAME_SIZE  32
+
+static const char *lower_name(const struct command *cmd, char out[NAME_SIZE])
 {
-    char lower[32];
     size_t i;
 
-    for (i = 0; name[i] != '\0' && i < sizeof(lower) - 1; i++)
-        lower[i] = (char)tolower((unsigned char)name[i]);
-    resp_bulk(w, lower, i);
+    for (i = 0; cmd->name[i] != '\0' && i < NAME_SIZE - 1; i++)
+        out[i] = (char)tolower((unsigned char)cmd->name[i]);
+    out[i] = '\0';
+    return out;
+}
+
+static void write_name(struct resp_writer *w, const struct command *cmd)
+{
+    char name[NAME_SIZE];
+
+    resp_text(w, lower_name(cmd, name));
 }
 
 /* Writes a Redis COMMAND entry: name, arity (negative for a minimum), flags, and three key positions, all 0. */
 static void write_command(struct resp_writer *w, const struct command *cmd)
 {
     resp_array(w, 6);
-    write_lower(w, cmd->name);
+    write_name(w, cmd);
     if (cmd->min == cmd->max)
         resp_int(w, cmd->min);
     else
@@ -127,12 +149,12 @@ static void write_command(struct resp_writer *w, const struct command *cmd)
     resp_int(w, 0);
 }
 
-static void write_docs(struct resp_writer *out, const struct command *cmd)
+/* Writes the entry of a command in the map of COMMAND DOCS. */
+static void write_docs(struct writer *w, const struct command *cmd)
 {
-    struct resp_backend backend;
-    struct writer *w = resp_backend_init(&backend, out);
+    char name[NAME_SIZE];
 
-    write_lower(out, cmd->name);
+    writer_key(w, lower_name(cmd, name));
     writer_open_map(w, NULL);
     writer_text(w, "summary", cmd->help);
     writer_text(w, "since", "0.1.0");
@@ -141,15 +163,19 @@ static void write_docs(struct resp_writer *out, const struct command *cmd)
 }
 
 /* COMMAND INFO: describes the named commands, or all commands. An unknown name yields null. */
-static void write_commands(struct command_call *call, size_t from)
+static void write_commands(struct command_call *call)
 {
     size_t n;
     const struct command *all = command_table(&n);
 
-    resp_array(&call->reply, from < call->argc ? call->argc - from : n);
-    for (size_t i = 0; from >= call->argc && i < n; i++)
-        write_command(&call->reply, &all[i]);
-    for (size_t i = from; i < call->argc; i++) {
+    if (call->argc <= FIRST_NAME) {
+        resp_array(&call->reply, n);
+        for (size_t i = 0; i < n; i++)
+            write_command(&call->reply, &all[i]);
+        return;
+    }
+    resp_array(&call->reply, call->argc - FIRST_NAME);
+    for (size_t i = FIRST_NAME; i < call->argc; i++) {
         const struct command *cmd = command_find(&call->argv[i]);
         if (cmd == NULL)
             resp_null(&call->reply);
@@ -161,19 +187,21 @@ static void write_commands(struct command_call *call, size_t from)
 /* COMMAND DOCS: replies with a map by command name, omitting unknown names. */
 static void write_all_docs(struct command_call *call)
 {
-    size_t n, known = 0;
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    size_t n;
     const struct command *all = command_table(&n);
 
-    for (size_t i = 2; i < call->argc; i++)
-        known += command_find(&call->argv[i]) != NULL;
-    resp_map(&call->reply, call->argc > 2 ? known : n);
-    for (size_t i = 0; call->argc == 2 && i < n; i++)
-        write_docs(&call->reply, &all[i]);
-    for (size_t i = 2; i < call->argc; i++) {
+    writer_open_map(w, NULL);
+    if (call->argc == FIRST_NAME)
+        for (size_t i = 0; i < n; i++)
+            write_docs(w, &all[i]);
+    for (size_t i = FIRST_NAME; i < call->argc; i++) {
         const struct command *cmd = command_find(&call->argv[i]);
         if (cmd != NULL)
-            write_docs(&call->reply, cmd);
+            write_docs(w, cmd);
     }
+    writer_close_map(w);
 }
 
 enum command_outcome command_command(struct command_call *call)
@@ -182,7 +210,7 @@ enum command_outcome command_command(struct command_call *call)
     const struct command *all = command_table(&n);
 
     if (call->argc == 1 || command_is(&call->argv[1], "INFO")) {
-        write_commands(call, 2);
+        write_commands(call);
     } else if (command_is(&call->argv[1], "COUNT")) {
         resp_int(&call->reply, n);
     } else if (command_is(&call->argv[1], "DOCS")) {
@@ -190,7 +218,7 @@ enum command_outcome command_command(struct command_call *call)
     } else if (command_is(&call->argv[1], "LIST")) {
         resp_array(&call->reply, n);
         for (size_t i = 0; i < n; i++)
-            write_lower(&call->reply, all[i].name);
+            write_name(&call->reply, &all[i]);
     } else {
         return command_bad_arg(call, 1, "COUNT, LIST, INFO or DOCS");
     }
@@ -201,22 +229,20 @@ enum command_outcome command_command(struct command_call *call)
 
 enum command_outcome command_config(struct command_call *call)
 {
-    static const char *const values[][2] = {{"save", ""}, {"appendonly", "no"}, {"databases", "1"}};
-    bool matches[3] = {false};
-    size_t n = 0;
+    static const struct {
+        const char *name, *value;
+    } settings[] = {{"save", ""}, {"appendonly", "no"}, {"databases", "1"}};
+    struct resp_backend backend;
 
     if (!command_is(&call->argv[1], "GET") || call->argc != 3)
         return command_fail(
             call, ERR_BADARG,
             "only CONFIG GET pattern is supported; to change an option, edit the configuration file and send SIGHUP");
-    for (size_t i = 0; i < 3; i++)
-        n += matches[i] = fnmatch(call->argv[2].text, values[i][0], 0) == 0;
-    resp_map(&call->reply, n);
-    for (size_t i = 0; i < 3; i++) {
-        if (matches[i]) {
-            resp_text(&call->reply, values[i][0]);
-            resp_text(&call->reply, values[i][1]);
-        }
-    }
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    writer_open_map(w, NULL);
+    for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++)
+        if (fnmatch(call->argv[2].text, settings[i].name, 0) == 0)
+            writer_text(w, settings[i].name, settings[i].value);
+    writer_close_map(w);
     return COMMAND_REPLIED;
 }

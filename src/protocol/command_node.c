@@ -39,55 +39,84 @@ enum command_outcome command_node(struct command_call *call)
 static const struct command *proxied_command(const struct command_call *call)
 {
     const struct command *cmd = command_find(&call->argv[0]);
-    size_t n = call->argc;
 
-    if (cmd == NULL || (cmd->run != command_renew && cmd->run != command_report) || n < cmd->min || n > cmd->max)
+    if (cmd == NULL || !command_accepts_argc(cmd, call->argc))
         return NULL;
-    return cmd;
+    bool may_be_proxied = cmd->run == command_renew || cmd->run == command_report;
+    return may_be_proxied ? cmd : NULL;
 }
 
+/* Returns the kind of a health message, or PEER_LEASE for any other PEER request. */
+static enum peer_kind kind_of(const struct command_call *call)
+{
+    if (call->argc != HEALTH_ARGC)
+        return PEER_LEASE;
+    for (enum peer_kind kind = PEER_PROBE; kind < PEER_KINDS; kind++)
+        if (strcmp(call->argv[2].text, peer_kind_names[kind]) == 0)
+            return kind;
+    return PEER_LEASE;
+}
+
+/* PEER <number> <kind> <service> <id> <node> <serial> <value> <status> <failure> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
-    const struct resp_arg *a = call->argv;
-    struct proxy_request q = {.kind = kind, .service = a[3].text, .id = a[4].text, .from = a[5].text};
+    const struct resp_arg *argv = call->argv;
+    struct proxy_request message = {.kind = kind, .service = argv[3].text, .id = argv[4].text, .from = argv[5].text};
+    bool has_serial = command_number(&argv[6], &message.serial);
+    bool has_value = command_number(&argv[7], &message.value);
 
-    if (!command_number(&a[6], &q.serial) || !command_number(&a[7], &q.value))
+    if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
-    q.status = (uint8_t)check_status_parse(a[8].text);
-    q.is_fast_failure = failure_kind_parse(a[9].text, &q.failure);
-    call->server->cluster->receive(call->server->cluster->arg, &q);
+    message.status = (uint8_t)check_status_parse(argv[8].text);
+    message.is_fast_failure = failure_kind_parse(argv[9].text, &message.failure);
+    call->server->cluster->receive(call->server->cluster->arg, &message);
     resp_int(&call->reply, 0);
     return COMMAND_REPLIED;
 }
 
-/* PEER <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
-enum command_outcome command_peer(struct command_call *call)
+/* Removes the PEER prefix from the call's arguments, and runs the RENEW or REPORT that remains. */
+static enum command_outcome run_proxied(struct command_call *call, uint64_t number)
 {
-    const char *actor = command_is(&call->argv[2], "BY") ? call->argv[3].text : NULL;
-    size_t mark = call->reply.out->len;
-    uint64_t number;
+    const char *actor = NULL;
+    size_t prefix_len = 2; /* PEER <number> */
 
-    if (!call->client->is_node)
-        return command_fail(call, ERR_NOAUTH, "PEER is reserved for cluster nodes authenticated with NODE");
-    if (!command_number(&call->argv[1], &number) || number > PROXY_NUMBER_MAX)
-        return command_bad_arg(call, 1, "a number of at most 24 bits");
-    resp_array(&call->reply, 2);
-    resp_int(&call->reply, number);
-    for (enum peer_kind kind = PEER_PROBE; call->argc == HEALTH_ARGC && kind < PEER_KINDS; kind++)
-        if (strcmp(call->argv[2].text, peer_kind_names[kind]) == 0)
-            return receive_health(call, kind);
-    call->argv += actor != NULL ? 4 : 2;
-    call->argc -= actor != NULL ? 4 : 2;
+    if (command_is(&call->argv[prefix_len], "BY")) {
+        actor = call->argv[prefix_len + 1].text;
+        prefix_len += 2;
+    }
+    call->argv += prefix_len;
+    call->argc -= prefix_len;
     const struct command *cmd = proxied_command(call);
     if (cmd == NULL)
         return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PEER");
     if (cmd->run(call) != COMMAND_EVENT)
         return COMMAND_REPLIED;
-    call->reply.out->len = mark;
     call->event.is_proxied = true;
     call->event.actor = actor;
     call->event.request = number;
     return COMMAND_EVENT;
+}
+
+/* PEER <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
+enum command_outcome command_peer(struct command_call *call)
+{
+    size_t reply_at = call->reply.out->len;
+    uint64_t number;
+
+    if (!call->client->is_node)
+        return command_fail(call, ERR_NOAUTH, "PEER is reserved for cluster nodes authenticated with NODE");
+    bool is_number = command_number(&call->argv[1], &number);
+    if (!is_number || number > PROXY_NUMBER_MAX)
+        return command_bad_arg(call, 1, "a number of at most 24 bits");
+    resp_array(&call->reply, 2);
+    resp_int(&call->reply, number);
+    enum peer_kind kind = kind_of(call);
+    if (kind != PEER_LEASE)
+        return receive_health(call, kind);
+    enum command_outcome outcome = run_proxied(call, number);
+    if (outcome == COMMAND_EVENT)
+        call->reply.out->len = reply_at; /* command_proxy_reply will write the whole reply. */
+    return outcome;
 }
 
 void command_proxy_reply(uint32_t number, const struct effect *reply, struct resp_writer *w)

@@ -18,6 +18,14 @@ struct register_args {
     struct region_input region_addresses[RESP_ARGS_MAX / 2];
 };
 
+/* Returns what precedes item `i` in a list such as "a, b or c". */
+static const char *list_separator(size_t i, size_t n)
+{
+    if (i == 0)
+        return "";
+    return i + 1 < n ? ", " : " or ";
+}
+
 static enum command_outcome register_unknown(struct command_call *call, size_t at)
 {
     struct nearest near;
@@ -25,59 +33,77 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
     size_t len = 0;
 
     nearest_init(&near, call->argv[at].text);
-    for (size_t i = 0; i < N_REGISTER_OPTIONS; i++) {
-        const char *separator = i == 0 ? "" : i + 1 < N_REGISTER_OPTIONS ? ", " : " or ";
-        if (len < sizeof(names))
-            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", separator, attribute_table[i].keyword);
+    for (size_t i = 0; i < N_REGISTER_OPTIONS; i++)
         nearest_offer(&near, attribute_table[i].keyword);
-    }
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
                             QUOTED_MAX, call->argv[at].text, nearest_best(&near));
+    for (size_t i = 0; i < N_REGISTER_OPTIONS && len < sizeof(names); i++)
+        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", list_separator(i, N_REGISTER_OPTIONS),
+                                attribute_table[i].keyword);
     return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, QUOTED_MAX,
                         call->argv[at].text, names);
 }
 
-/* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
-static bool register_parse(struct command_call *call, struct register_args *w)
+/* Returns the option of REGISTER with this keyword, or N_REGISTER_OPTIONS. */
+static enum attribute_id find_option(const struct resp_arg *keyword)
 {
-    const struct attribute_lists lists = {w->tags, w->checks, w->meta, w->ports, w->region_addresses};
+    int initial = keyword->text[0] & ~ASCII_CASE_BIT; /* in upper case, to skip most string comparisons */
 
-    for (size_t i = 4, next; i < call->argc; i = next) {
-        int initial = call->argv[i].text[0] & ~0x20; /* upper-case first letter, to skip most string comparisons */
-        enum attribute_id o = 0;
-        while (o < N_REGISTER_OPTIONS &&
-               (initial != attribute_table[o].keyword[0] || !command_is(&call->argv[i], attribute_table[o].keyword)))
-            o++;
-        if (o == N_REGISTER_OPTIONS) {
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        if (initial == attribute_table[id].keyword[0] && command_is(keyword, attribute_table[id].keyword))
+            return id;
+    return N_REGISTER_OPTIONS;
+}
+
+/* Returns the number of arguments that follow an option's keyword. */
+static size_t n_values_of(const struct attribute *option)
+{
+    if (option->type == ATTR_FLAG)
+        return 0;
+    return option->type == ATTR_MAP ? 2 : 1;
+}
+
+/* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
+static bool register_parse(struct command_call *call, struct register_args *args)
+{
+    const struct attribute_lists lists = {args->tags, args->checks, args->meta, args->ports, args->region_addresses};
+
+    for (size_t i = 4; i < call->argc;) {
+        enum attribute_id id = find_option(&call->argv[i]);
+        if (id == N_REGISTER_OPTIONS) {
             (void)register_unknown(call, i);
             return false;
         }
-        const struct attribute *opt = &attribute_table[o];
-        next = i + 1 + (opt->type == ATTR_FLAG ? 0 : opt->type == ATTR_MAP ? 2 : 1);
-        if (next > call->argc) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value: %s", i, opt->keyword, opt->usage);
+        const struct attribute *option = &attribute_table[id];
+        size_t last = i + n_values_of(option);
+        if (last >= call->argc) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value: %s", i, option->keyword,
+                               option->usage);
             return false;
         }
-        if (attribute_input(&w->in, o) != NULL) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, opt->keyword);
+        if (attribute_input(&args->in, id) != NULL) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, option->keyword);
             return false;
         }
-        attribute_add(&w->in, &lists, o, opt->type == ATTR_MAP ? call->argv[i + 1].text : NULL,
-                      opt->type == ATTR_FLAG ? ATTRIBUTE_FLAG_SET : call->argv[next - 1].text);
+        const char *key = option->type == ATTR_MAP ? call->argv[i + 1].text : NULL;
+        const char *value = option->type == ATTR_FLAG ? ATTRIBUTE_FLAG_SET : call->argv[last].text;
+        attribute_add(&args->in, &lists, id, key, value);
+        i = last + 1;
     }
     return true;
 }
 
-static bool register_lease(struct command_call *call, struct register_args *w)
+/* Sets the lease duration from TTL or the default. On failure, writes an error reply and returns false. */
+static bool register_lease(struct command_call *call, struct register_args *args)
 {
     const struct registry_options *o = call->server->options;
     char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
     uint64_t ms = o->lease_default_ms;
 
-    if (w->in.ttl != NULL && duration_parse(w->in.ttl, &ms) != 0) {
+    if (args->in.ttl != NULL && duration_parse(args->in.ttl, &ms) != 0) {
         (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", QUOTED_MAX,
-                           w->in.ttl);
+                           args->in.ttl);
         return false;
     }
     if (ms == 0 && !o->allow_permanent) {
@@ -86,36 +112,41 @@ static bool register_lease(struct command_call *call, struct register_args *w)
     }
     if (ms != 0 && (ms < o->lease_min_ms || ms > o->lease_max_ms)) {
         (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", QUOTED_MAX,
-                           w->in.ttl == NULL ? "" : w->in.ttl, duration_format(o->lease_min_ms, low),
+                           args->in.ttl == NULL ? "" : args->in.ttl, duration_format(o->lease_min_ms, low),
                            duration_format(o->lease_max_ms, high));
         return false;
     }
-    w->in.lease_ms = (uint32_t)ms;
+    args->in.lease_ms = (uint32_t)ms;
     return true;
 }
 
 enum command_outcome command_register(struct command_call *call)
 {
-    struct register_args w;
+    struct register_args args;
     char author[AUTHOR_SIZE];
     struct instance_spec *spec;
     struct err e;
 
-    w.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
-    if (!register_parse(call, &w) || !register_lease(call, &w))
+    args.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
+    if (!register_parse(call, &args))
         return COMMAND_REPLIED;
-    w.in.author = access_author(&call->client->access, w.in.author, author);
+    if (!register_lease(call, &args))
+        return COMMAND_REPLIED;
+    args.in.author = access_author(&call->client->access, args.in.author, author);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
-    bool names_origin = (w.in.node != NULL && w.in.node[0] != '\0') || w.in.client != NULL;
+    bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
+    bool names_origin = names_node || args.in.client != NULL;
     if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
         return COMMAND_REPLIED;
-    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &spec, &e) != 0)
+    if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = call->client->access.actor;
     call->event.u.reg.spec = spec;
-    call->event.u.reg.session = w.in.session != NULL ? call->client->id : 0;
-    call->client->has_session |= w.in.session != NULL;
+    if (args.in.session != NULL) {
+        call->event.u.reg.session = call->client->id;
+        call->client->has_session = true;
+    }
     return COMMAND_EVENT;
 }
 
@@ -135,17 +166,20 @@ enum command_outcome command_renew(struct command_call *call)
 
 enum command_outcome command_deregister(struct command_call *call)
 {
-    const struct registry_options *o = call->server->options;
-    char high[DURATION_TEXT_MAX];
+    uint64_t hold_max_ms = call->server->options->lease_max_ms;
     uint64_t hold_ms = 0;
+    char max_text[DURATION_TEXT_MAX];
 
-    if (call->argc > 3 && !command_is(&call->argv[3], "HOLD"))
-        return command_bad_arg(call, 3, "HOLD");
-    if (call->argc == 4)
-        return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
-    if (call->argc > 4 && (duration_parse(call->argv[4].text, &hold_ms) != 0 || hold_ms > o->lease_max_ms))
-        return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
-                            call->argv[4].text, duration_format(o->lease_max_ms, high));
+    if (call->argc > 3) {
+        if (!command_is(&call->argv[3], "HOLD"))
+            return command_bad_arg(call, 3, "HOLD");
+        if (call->argc == 4)
+            return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
+        int rc = duration_parse(call->argv[4].text, &hold_ms);
+        if (rc != 0 || hold_ms > hold_max_ms)
+            return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
+                                call->argv[4].text, duration_format(hold_max_ms, max_text));
+    }
     init_event(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
     return COMMAND_EVENT;
@@ -253,25 +287,36 @@ enum command_outcome command_host(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* Returns CHECK_NONE for an invalid status. */
+static enum check_status reported_status(const struct resp_arg *a)
+{
+    if (command_is(a, "PASSING"))
+        return CHECK_PASSING;
+    if (command_is(a, "WARNING"))
+        return CHECK_WARNING;
+    if (command_is(a, "CRITICAL"))
+        return CHECK_CRITICAL;
+    return CHECK_NONE;
+}
+
+/* REPORT <service> <id> <status> [note] [CHECK check] */
 enum command_outcome command_report(struct command_call *call)
 {
-    static const struct {
-        const char *name;
-        enum check_status status;
-    } statuses[] = {{"PASSING", CHECK_PASSING}, {"WARNING", CHECK_WARNING}, {"CRITICAL", CHECK_CRITICAL}};
+    enum check_status status = reported_status(&call->argv[3]);
+    bool has_note = call->argc == 5 || call->argc == 7;
+    bool has_check = call->argc > 5;
 
-    if (call->argc > 5 && !command_is(&call->argv[call->argc - 2], "CHECK"))
+    if (has_check && !command_is(&call->argv[call->argc - 2], "CHECK"))
         return command_bad_arg(call, call->argc - 2, "CHECK");
-    for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
-        if (!command_is(&call->argv[3], statuses[i].name))
-            continue;
-        init_event(call, EVENT_REPORT);
-        call->event.u.report.status = statuses[i].status;
-        call->event.u.report.note = call->argc == 5 || call->argc == 7 ? call->argv[4].text : NULL;
-        call->event.u.report.check = call->argc > 5 ? call->argv[call->argc - 1].text : NULL;
-        return COMMAND_EVENT;
-    }
-    return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");
+    if (status == CHECK_NONE)
+        return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");
+    init_event(call, EVENT_REPORT);
+    call->event.u.report.status = status;
+    if (has_note)
+        call->event.u.report.note = call->argv[4].text;
+    if (has_check)
+        call->event.u.report.check = call->argv[call->argc - 1].text;
+    return COMMAND_EVENT;
 }
 
 void command_event_release(struct event *ev)

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "protocol/resp_write.h"
 #include "registry/check.h"
 
@@ -33,39 +34,67 @@ static void write_number(struct resp_writer *w, uint64_t number)
     resp_text(w, digits);
 }
 
+/* Starts a PEER request, which `n_args` further arguments complete. */
+static void write_prefix(struct resp_writer *w, uint32_t number, const char *actor, size_t n_args)
+{
+    size_t prefix_len = actor != NULL ? 4 : 2;
+
+    resp_array(w, prefix_len + n_args);
+    resp_text(w, "PEER");
+    write_number(w, number);
+    if (actor != NULL) {
+        resp_text(w, "BY");
+        resp_text(w, actor);
+    }
+}
+
+static void write_health(struct resp_writer *w, uint32_t number, const struct proxy_request *q)
+{
+    write_prefix(w, number, q->actor, HEALTH_ARGC - 2); /* HEALTH_ARGC includes PEER and the number. */
+    resp_text(w, peer_kind_names[q->kind]);
+    resp_text(w, q->service);
+    resp_text(w, q->id);
+    resp_text(w, q->from);
+    write_number(w, q->serial);
+    write_number(w, q->value);
+    resp_text(w, check_status_name(q->status));
+    resp_text(w, q->is_fast_failure ? failure_kind_name(q->failure) : "none");
+}
+
+static void write_report(struct resp_writer *w, uint32_t number, const struct proxy_request *q)
+{
+    const char *args[7] = {"REPORT", q->service, q->id, check_status_name(q->status)};
+    size_t n = 4;
+
+    if (q->note != NULL)
+        args[n++] = q->note;
+    if (q->check != NULL) {
+        args[n++] = "CHECK";
+        args[n++] = q->check;
+    }
+    write_prefix(w, number, q->actor, n);
+    for (size_t i = 0; i < n; i++)
+        resp_text(w, args[i]);
+}
+
+static void write_renewal(struct resp_writer *w, uint32_t number, const struct proxy_request *q)
+{
+    write_prefix(w, number, q->actor, 3);
+    resp_text(w, "RENEW");
+    resp_text(w, q->service);
+    resp_text(w, q->id);
+}
+
 void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q)
 {
     struct resp_writer w = {.out = out};
-    bool is_health = q->kind != PEER_LEASE, is_report = !is_health && q->status != CHECK_NONE;
 
-    size_t n = is_health ? HEALTH_ARGC : !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL);
-    resp_array(&w, q->actor != NULL ? n + 2 : n);
-    resp_text(&w, "PEER");
-    write_number(&w, number);
-    if (q->actor != NULL) {
-        resp_text(&w, "BY");
-        resp_text(&w, q->actor);
-    }
-    resp_text(&w, is_health ? peer_kind_names[q->kind] : is_report ? "REPORT" : "RENEW");
-    resp_text(&w, q->service);
-    resp_text(&w, q->id);
-    if (is_health) {
-        resp_text(&w, q->from);
-        write_number(&w, q->serial);
-        write_number(&w, q->value);
-    }
-    if (is_health || is_report)
-        resp_text(&w, check_status_name(q->status));
-    if (is_health && q->is_fast_failure)
-        resp_text(&w, failure_kind_name(q->failure));
-    else if (is_health)
-        resp_text(&w, "none");
-    if (is_report && q->note != NULL)
-        resp_text(&w, q->note);
-    if (is_report && q->check != NULL) {
-        resp_text(&w, "CHECK");
-        resp_text(&w, q->check);
-    }
+    if (q->kind != PEER_LEASE)
+        write_health(&w, number, q);
+    else if (q->status != CHECK_NONE)
+        write_report(&w, number, q);
+    else
+        write_renewal(&w, number, q);
 }
 
 /* ── replies ── */
@@ -78,7 +107,8 @@ struct reader {
 /* Returns the next line without its CRLF. Returns NULL and sets r->code if it is incomplete or malformed. */
 static const char *read_line(struct reader *r, size_t *len)
 {
-    const char *begin = r->at, *lf;
+    const char *begin = r->at;
+    const char *lf;
 
     if (r->code != 0)
         return NULL;
@@ -112,14 +142,19 @@ static uint32_t line_number(struct reader *r, const char *line, size_t len)
     return r->code == 0 ? (uint32_t)n : 0;
 }
 
+/* Reads a line with the RESP type byte `type` and a number. Returns 0 after an error. */
 static uint32_t read_number(struct reader *r, char type)
 {
-    size_t len;
+    size_t len = 0;
     const char *line = read_line(r, &len);
 
-    if (line != NULL && line[0] != type)
+    if (line == NULL)
+        return 0;
+    if (line[0] != type) {
         r->code = ERR_FORMAT;
-    return r->code == 0 ? line_number(r, line, len) : 0;
+        return 0;
+    }
+    return line_number(r, line, len);
 }
 
 /* Parses an error line such as "-MOVED message". An unknown prefix maps to ERR_UNAVAILABLE. */
@@ -143,11 +178,14 @@ static void parse_error(const char *line, size_t len, struct err *out)
 
 static void read_token(struct reader *r, struct proxy_reply *out)
 {
-    size_t len, expected = read_number(r, '$');
+    size_t announced_len = read_number(r, '$');
+    size_t len = 0;
     const char *line = read_line(r, &len);
 
-    if (r->code != 0 || len != expected || len >= sizeof(out->text)) {
-        r->code = r->code != 0 ? r->code : ERR_FORMAT;
+    if (line == NULL)
+        return;
+    if (len != announced_len || len >= sizeof(out->text)) {
+        r->code = ERR_FORMAT;
         return;
     }
     out->is_token = true;
@@ -155,6 +193,7 @@ static void read_token(struct reader *r, struct proxy_reply *out)
     out->text[len] = '\0';
 }
 
+/* Reads an error, or a lease duration in seconds. */
 static void read_result(struct reader *r, struct proxy_reply *out)
 {
     size_t len;
@@ -166,7 +205,7 @@ static void read_result(struct reader *r, struct proxy_reply *out)
         parse_error(line, len, &out->error);
     } else if (line[0] == ':') {
         uint64_t ms = (uint64_t)line_number(r, line, len) * MS_PER_S;
-        out->lease_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
+        out->lease_ms = (uint32_t)MIN(ms, UINT32_MAX);
     } else {
         r->code = ERR_FORMAT;
     }
@@ -180,7 +219,8 @@ int proxy_parse_reply(const char *data, size_t len, struct proxy_reply *out)
     if (len == 0)
         return ERR_MORE;
     if (data[0] == '*') {
-        if (read_number(&r, '*') != 2 && r.code == 0)
+        uint32_t n_elements = read_number(&r, '*');
+        if (r.code == 0 && n_elements != 2)
             r.code = ERR_FORMAT;
         out->number = read_number(&r, ':');
         read_result(&r, out);
@@ -191,5 +231,7 @@ int proxy_parse_reply(const char *data, size_t len, struct proxy_reply *out)
     } else {
         r.code = ERR_FORMAT;
     }
-    return r.code != 0 ? r.code : (int)(r.at - data);
+    if (r.code != 0)
+        return r.code;
+    return (int)(r.at - data);
 }

@@ -69,6 +69,7 @@ int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq)
     return 0;
 }
 
+/* Completes a slot with a copy of an encoded reply. */
 static int buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *data, size_t len)
 {
     char *text = malloc(len > 0 ? len : 1);
@@ -85,12 +86,15 @@ static int buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *
 int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
 {
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow(f) != 0 || buffer_bytes(f, slot(f, f->tail), data, len) != 0)
+    if (grow(f) != 0)
+        return ERR_NOMEM;
+    if (buffer_bytes(f, slot(f, f->tail), data, len) != 0)
         return ERR_NOMEM;
     f->tail++;
     return 0;
 }
 
+/* Writes the buffered replies that are next in order. */
 static void write_ready(struct reply_fifo *f, struct resp_writer *out)
 {
     for (; f->head != f->tail && slot(f, f->head)->text != NULL; f->head++) {

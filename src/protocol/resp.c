@@ -11,9 +11,11 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text/ascii.h"
 
-#define HEADER_MAX 24 /* maximum length of a "*N\r\n" or "$L\r\n" header */
+#define LENGTH_MAX 1000000000 /* A larger number in a header counts as this, which exceeds every limit. */
+#define HEADER_MAX 24         /* maximum length of a "*N\r\n" or "$L\r\n" header */
 
 void resp_request_init(struct resp_request *rq)
 {
@@ -31,17 +33,23 @@ void resp_request_fini(struct resp_request *rq)
  * the type byte. Returns 0, ERR_MORE or ERR_FORMAT. */
 static int read_header(const char *data, size_t len, size_t *at, long *out)
 {
+    size_t available = len - *at;
+    size_t end = *at + MIN(available, HEADER_MAX);
     size_t i = *at + 1;
-    size_t end = len - *at > HEADER_MAX ? *at + HEADER_MAX : len;
     bool is_negative = i < end && data[i] == '-';
-    size_t digits = 0;
     long value = 0;
 
-    for (i += is_negative; i < end && data[i] >= '0' && data[i] <= '9'; i++, digits++)
-        value = value < 100000000 ? value * 10 + (data[i] - '0') : 1000000000;
-    if (i == end && end == len && len - *at < HEADER_MAX)
-        return ERR_MORE;
-    if (digits == 0 || i == end || data[i] != '\r')
+    if (is_negative)
+        i++;
+    size_t first_digit = i;
+    for (; i < end && data[i] >= '0' && data[i] <= '9'; i++)
+        if (value < LENGTH_MAX / 10)
+            value = value * 10 + (data[i] - '0');
+        else
+            value = LENGTH_MAX;
+    if (i == end) /* The digits reach the end of the input, or the size limit of a header. */
+        return available < HEADER_MAX ? ERR_MORE : ERR_FORMAT;
+    if (i == first_digit || data[i] != '\r')
         return ERR_FORMAT;
     if (i + 1 == len)
         return ERR_MORE;
@@ -126,72 +134,87 @@ static bool is_space(char c)
 /* Decodes an escape in double quotes. `s` points after the backslash and before `end`. Returns the bytes consumed. */
 static size_t unescape(const char *s, const char *end, char *out)
 {
-    static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
-    const char *named = *s == '\0' ? NULL : strchr(from, *s);
+    static const char letters[] = "nrtba";
+    static const char controls[] = "\n\r\t\b\a";
 
-    if (*s == 'x' && end - s >= 3 && ascii_hex_value(s[1]) >= 0 && ascii_hex_value(s[2]) >= 0) {
-        *out = (char)(ascii_hex_value(s[1]) * 16 + ascii_hex_value(s[2]));
-        return 3;
+    if (*s == 'x' && end - s >= 3) {
+        int high = ascii_hex_value(s[1]);
+        int low = ascii_hex_value(s[2]);
+        if (high >= 0 && low >= 0) {
+            *out = (char)(high * 16 + low);
+            return 3;
+        }
     }
-    *out = named != NULL ? to[named - from] : *s;
+    const char *letter = memchr(letters, *s, strlen(letters));
+    *out = letter != NULL ? controls[letter - letters] : *s;
     return 1;
 }
 
-/* Copies a quoted string to *w; `s` points after the opening quote. Returns the position after the closing quote, or
- * NULL if there is none. */
-static const char *copy_quoted(const char *s, const char *end, char quote, char **w)
+/* Copies a quoted string to *to and advances it; `s` points after the opening quote. Returns the position after the
+ * closing quote, or NULL if there is none. */
+static const char *copy_quoted(const char *s, const char *end, char quote, char **to)
 {
     while (s < end) {
         char c = *s++;
         if (c == quote)
             return s;
-        if (c == '\\' && s < end && quote == '"')
+        bool is_escape = c == '\\' && s < end;
+        if (is_escape && quote == '"')
             s += unescape(s, end, &c);
-        else if (c == '\\' && s < end && *s == '\'')
+        else if (is_escape && *s == '\'') /* the only escape within single quotes */
             c = *s++;
-        *(*w)++ = c;
+        **to = c;
+        (*to)++;
     }
     return NULL;
 }
 
-/* Copies one argument and a NUL to *w. Returns NULL if a quote is unclosed or text directly follows a closing quote. */
-static const char *copy_arg(const char *s, const char *end, char **w)
+/* Copies one argument and a NUL to *to and advances it. Returns the position after the argument, or NULL if a quote is
+ * unclosed or text directly follows a closing quote. */
+static const char *copy_arg(const char *s, const char *end, char **to)
 {
     while (s < end && !is_space(*s)) {
-        if (*s != '"' && *s != '\'') {
-            *(*w)++ = *s++;
+        char c = *s++;
+        if (c != '"' && c != '\'') {
+            **to = c;
+            (*to)++;
             continue;
         }
-        s = copy_quoted(s + 1, end, *s, w);
-        if (s == NULL || (s < end && !is_space(*s)))
+        s = copy_quoted(s, end, c, to);
+        if (s == NULL)
+            return NULL;
+        if (s < end && !is_space(*s))
             return NULL;
     }
-    *(*w)++ = '\0';
+    **to = '\0';
+    (*to)++;
     return s;
 }
 
+/* Splits an inline request into rq->args, which point into rq->unquoted. */
 static int split_line(const char *line, size_t len, struct resp_request *rq, struct err *e)
 {
-    const char *s = line, *end = line + len;
-    char *w;
+    const char *s = line;
+    const char *end = line + len;
+    char *to;
 
     buf_reset(&rq->unquoted);
-    w = (char *)buf_reserve(&rq->unquoted, len + 1); /* enough, as each NUL but the last replaces a separator */
-    if (w == NULL)
+    to = (char *)buf_reserve(&rq->unquoted, len + 1); /* enough, as each NUL but the last replaces a separator */
+    if (to == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     for (;;) {
-        char *word = w;
+        char *word = to;
         while (s < end && is_space(*s))
             s++;
         if (s == end)
             return 0;
         if (rq->n == RESP_ARGS_MAX)
             return err_set(e, ERR_LIMIT, "too many arguments in the request: at most %d", RESP_ARGS_MAX);
-        s = copy_arg(s, end, &w);
+        s = copy_arg(s, end, &to);
         if (s == NULL)
             return err_set(e, ERR_BADARG, "unbalanced quotes: word %zu must end with the quote that opened it",
                            rq->n + 1);
-        rq->args[rq->n++] = (struct resp_arg){.text = word, .len = (size_t)(w - word) - 1};
+        rq->args[rq->n++] = (struct resp_arg){.text = word, .len = (size_t)(to - word) - 1};
     }
 }
 
@@ -226,7 +249,10 @@ int resp_parse(struct resp_progress *p, char *data, size_t len, size_t max, stru
     if (len == 0 || len < p->need)
         return ERR_MORE;
     rq->is_inline = data[0] != '*';
-    r = rq->is_inline ? parse_line(p, data, len, max, rq, e) : parse_array(p, data, len, max, rq, e);
+    if (rq->is_inline)
+        r = parse_line(p, data, len, max, rq, e);
+    else
+        r = parse_array(p, data, len, max, rq, e);
     if (r != ERR_MORE)
         *p = (struct resp_progress){0};
     return r;

@@ -55,15 +55,17 @@ static void on_tested(void *arg, const struct notifier_result *r)
 static void start_test(void *self, const char *name, uint64_t request)
 {
     struct protocol_state *p = self;
-    struct err e;
     struct pending_test *t = malloc(sizeof(*t));
-    if (t != NULL) {
-        *t = (struct pending_test){.protocol = p, .request = request};
-        if (notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e) == 0)
-            return;
+    struct err e;
+    int rc;
+    if (t == NULL) {
+        rc = err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     } else {
-        err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        *t = (struct pending_test){.protocol = p, .request = request};
+        rc = notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e);
     }
+    if (rc == 0)
+        return; /* on_tested replies and frees `t`. */
     protocol_server_reply(p->server, request, write_error, &e);
     free(t);
 }
@@ -72,14 +74,17 @@ static void start_test(void *self, const char *name, uint64_t request)
 
 static int load(struct config *c, void **files, struct err *e)
 {
-    /* A standalone server verifies no peers, and any CA file avoids parsing the system trust store. */
-    const char *ca = c->registry.tls_ca != NULL || config_is_cluster(c) ? c->registry.tls_ca : c->registry.tls_cert;
-    const struct tls_files paths = {
-        .ca = ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
+    struct tls_files paths = {
+        .ca = c->registry.tls_ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
     if (paths.cert == NULL)
         return 0;
+    /* A standalone server verifies no peers, and any CA file avoids parsing the system trust store. */
+    if (paths.ca == NULL && !config_is_cluster(c))
+        paths.ca = paths.cert;
     int rc = secret_check(paths.key, "tls_key", e);
-    return rc == 0 ? tls_new(&paths, (struct tls **)files, e) : rc;
+    if (rc != 0)
+        return rc;
+    return tls_new(&paths, (struct tls **)files, e);
 }
 
 static void unload(void *tls)
@@ -92,7 +97,9 @@ static int check(const void *self, const void *tls, struct err *e)
 {
     const struct protocol_state *p = self;
     bool is_working = p->tls == NULL || tls_check(p->tls, p->deps.node_ip, NULL) == 0;
-    return tls != NULL && is_working ? tls_check(tls, p->deps.node_ip, e) : 0;
+    if (tls == NULL || !is_working)
+        return 0;
+    return tls_check(tls, p->deps.node_ip, e);
 }
 
 static void reloaded(void *self, const struct module_settings *settings)
@@ -114,8 +121,9 @@ int protocol_module_start(struct protocol_state *p, const struct protocol_module
     p->deps = *deps;
     p->notifiers = (struct command_notifiers){.arg = p, .test = start_test};
     int rc = protocol_server_new(deps, &p->notifiers, &p->server);
-    if (rc == 0)
-        reloaded(p, settings);
+    if (rc != 0)
+        return rc;
+    reloaded(p, settings);
     for (size_t i = 0; rc == 0 && i < deps->sockets->registry.n; i++)
         rc = protocol_server_listen(p->server, deps->sockets->registry.fds[i]);
     return rc;

@@ -64,8 +64,10 @@ static int add_client(struct protocol_server *c, int fd, bool is_unix)
     uint32_t slot;
     struct conn *conn;
 
-    if (c->free_slot == NO_SLOT && grow_slots(c) != 0)
-        return ERR_NOMEM;
+    if (c->free_slot == NO_SLOT) {
+        if (grow_slots(c) != 0)
+            return ERR_NOMEM;
+    }
     slot = c->free_slot;
     conn = conn_new(c, fd, slot);
     if (conn == NULL)
@@ -88,12 +90,15 @@ static void release_slot(struct conn *conn)
 
     s->conn = NULL;
     s->generation = (s->generation + 1) & GENERATION_MASK;
-    s->generation += s->generation == 0;
+    if (s->generation == 0)
+        s->generation = 1;
     s->next_free = c->free_slot;
     c->free_slot = conn->slot;
     c->n_conns--;
-    c->counts.cleartext -= conn->is_cleartext && !conn->is_unix;
-    c->n_watching -= !list_is_empty(&conn->watching);
+    if (conn->is_cleartext && !conn->is_unix)
+        c->counts.cleartext--;
+    if (!list_is_empty(&conn->watching))
+        c->n_watching--;
     conn_free(conn);
 }
 
@@ -132,8 +137,8 @@ static void on_evicted(struct admission_entry *entry)
     struct conn *conn = CONTAINER_OF(entry, struct conn, admission);
 
     /* The client must not mistake the error for the reply to a request that has run. */
-    if (!handshake_is_waiting(&conn->handshake) && conn->out.len == 0 && reply_fifo_is_empty(&conn->pending) &&
-        !conn_is_streaming(conn))
+    bool expects_output = conn->out.len > 0 || !reply_fifo_is_empty(&conn->pending) || conn_is_streaming(conn);
+    if (!expects_output && !handshake_is_waiting(&conn->handshake))
         (void)!transport_write(conn->io.fd, conn->tls, reply, sizeof(reply) - 1, NULL);
     conn->server->counts.refused++;
     conn_release(conn);
@@ -184,7 +189,9 @@ static struct conn *find_conn(const struct protocol_server *c, uint64_t request)
     uint64_t slot = (request & ~c->request_tag) >> (GENERATION_BITS + REPLY_SEQ_BITS);
     uint64_t generation = (request >> REPLY_SEQ_BITS) & GENERATION_MASK;
 
-    return slot < c->n_slots && c->slots[slot].generation == generation ? c->slots[slot].conn : NULL;
+    if (slot >= c->n_slots || c->slots[slot].generation != generation)
+        return NULL;
+    return c->slots[slot].conn;
 }
 
 static void on_reply(void *server, const struct effect *reply)
@@ -232,7 +239,9 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
     const struct core_deps *parts = core_deps(deps->core);
     struct protocol_server *c = calloc(1, sizeof(*c));
 
-    if (c == NULL || admission_init(&c->admission, on_evicted) != 0) {
+    if (c == NULL)
+        return ERR_NOMEM;
+    if (admission_init(&c->admission, on_evicted) != 0) {
         free(c);
         return ERR_NOMEM;
     }

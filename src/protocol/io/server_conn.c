@@ -40,8 +40,9 @@ static void record_address(struct command_client *client, int fd)
     struct sockaddr_storage peer = {0};
     socklen_t len = sizeof(peer);
 
-    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0 ||
-        (peer.ss_family != AF_INET && peer.ss_family != AF_INET6))
+    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0)
+        return;
+    if (peer.ss_family != AF_INET && peer.ss_family != AF_INET6)
         return;
     struct cookie_client from = acl_client(&peer, NULL);
     memcpy(client->address, from.address, from.len);
@@ -102,11 +103,14 @@ const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
     socklen_t len = sizeof(addr);
     char host[48], port[8];
 
-    if (getpeername(c->io.fd, (struct sockaddr *)&addr, &len) != 0 || addr.ss_family == AF_UNIX ||
-        getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
-                    NI_NUMERICHOST | NI_NUMERICSERV) != 0)
-        return strcpy(out, "unix");
-    (void)snprintf(out, CONN_PEER_MAX, addr.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port);
+    strcpy(out, "unix");
+    int rc = getpeername(c->io.fd, (struct sockaddr *)&addr, &len);
+    if (rc != 0 || addr.ss_family == AF_UNIX)
+        return out;
+    rc = getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
+                     NI_NUMERICHOST | NI_NUMERICSERV);
+    if (rc == 0)
+        (void)snprintf(out, CONN_PEER_MAX, addr.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port);
     return out;
 }
 
@@ -119,14 +123,17 @@ static void conn_abort(struct conn *c)
     c->n_proxied = 0;
     listing_free(c->client.listing);
     c->client.listing = NULL;
-    c->is_ending = c->is_eof = true;
+    c->is_ending = true;
+    c->is_eof = true;
     c->has_frames = false;
     conn_mark_dirty(c);
 }
 
 void conn_reauthorize(struct conn *c)
 {
-    if (access_reload(&c->client.access, c->server->shared.tokens) || c->client.is_node)
+    bool has_same_rights = access_reload(&c->client.access, c->server->shared.tokens);
+
+    if (has_same_rights || c->client.is_node)
         return;
     c->has_written = false;
     admission_demote(&c->server->admission, &c->admission);
@@ -163,11 +170,18 @@ static struct buf *reply_begin(struct conn *c, size_t *mark)
     return out;
 }
 
+/* Completes the reply that starts at offset `mark` of the buffer from reply_begin. */
 static void reply_end(struct conn *c, struct buf *out, size_t mark)
 {
+    bool must_queue = out != &c->out;
+
     check_reply_size(c, out, mark);
-    if (out->failed || (out != &c->out && reply_fifo_push_ready(&c->pending, out->data, out->len) != 0))
+    if (out->failed) {
         conn_abort(c);
+    } else if (must_queue) {
+        if (reply_fifo_push_ready(&c->pending, out->data, out->len) != 0)
+            conn_abort(c);
+    }
     conn_mark_dirty(c);
 }
 
@@ -296,7 +310,8 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         return;
     }
     reply_end(c, out, mark);
-    c->is_ending |= outcome == COMMAND_CLOSE;
+    if (outcome == COMMAND_CLOSE)
+        c->is_ending = true;
     if (outcome == COMMAND_SILENCED) {
         const struct actor_fields by = actor_split(c->client.access.actor);
         log_event(LOG_LEVEL_INFO, "silenced", "service", call.argv[1].text, "duration", call.argv[2].text,
@@ -342,7 +357,7 @@ static bool must_wait_for_replies(struct conn *c, const struct command *cmd, con
 }
 
 /* Resets the sync state. Returns false if a CONSISTENT read failed to sync; the error reply is already written. */
-static bool has_synced(struct conn *c)
+static bool finish_sync(struct conn *c)
 {
     bool is_synced = c->sync != SYNC_FAILED;
 
@@ -357,19 +372,59 @@ static size_t request_max(const struct conn *c)
     return is_authenticated ? PROTOCOL_REQUEST_MAX : PRE_AUTH_MAX;
 }
 
-/* Counts request number `n` of this run against the `*credit` of the current slice, or of a new one. Returns false if
- * the connection must wait for its turn. The first renewals and check results never wait. */
-static bool admit(struct conn *c, const struct command *cmd, size_t n, unsigned *credit)
+/* The requests of one connection that run in one go. */
+struct request_run {
+    size_t n_requests; /* parsed so far */
+    unsigned credit;   /* requests left in the current slice */
+};
+
+/* Counts a request against the current slice, or a new one. Returns false if the connection must wait for its turn.
+ * The first renewals and check results never wait. */
+static bool admit(struct conn *c, const struct command *cmd, struct request_run *run)
 {
     unsigned flags = cmd != NULL ? cmd->flags : 0;
 
-    if ((flags & COMMAND_URGENT) != 0 && n < SLICE_REQUESTS)
+    if ((flags & COMMAND_URGENT) != 0 && run->n_requests < SLICE_REQUESTS)
         return true;
-    if (*credit == 0 && !slices_admit(c->server->requests)) {
-        slices_defer(c->server->requests, &c->resuming, on_resume, c->admission.source);
-        return false;
+    if (run->credit == 0) {
+        if (!slices_admit(c->server->requests)) {
+            slices_defer(c->server->requests, &c->resuming, on_resume, c->admission.source);
+            return false;
+        }
+        run->credit = SLICE_REQUESTS;
     }
-    *credit = (flags & COMMAND_READS) != 0 ? 0 : (*credit > 0 ? *credit : SLICE_REQUESTS) - 1;
+    if ((flags & COMMAND_READS) != 0)
+        run->credit = 0;
+    else
+        run->credit--;
+    return true;
+}
+
+/* Reports an invalid request. One of unknown length closes the connection. */
+static void reject_request(struct conn *c, const struct resp_request *rq, const struct err *e)
+{
+    reply_error(c, e);
+    if (rq->consumed == 0)
+        framing_error(c);
+}
+
+/* Runs a parsed request that is not empty. Returns false if it must wait and be parsed again later. */
+static bool try_request(struct conn *c, struct resp_request *rq, struct request_run *run)
+{
+    const struct command *cmd = command_find(&rq->args[0]);
+    struct err e;
+
+    c->waits_for_replies = must_wait_for_replies(c, cmd, rq);
+    if (c->waits_for_replies)
+        return false;
+    if (!admit(c, cmd, run))
+        return false;
+    if (resp_terminate(rq, command_takes_text(cmd), &e) != 0)
+        reject_request(c, rq, &e);
+    else if (finish_sync(c))
+        run_request(c, cmd, rq);
+    if (rq->is_inline)
+        run_renewals(c->server); /* the next inline request would overwrite the arguments */
     return true;
 }
 
@@ -377,48 +432,44 @@ static bool admit(struct conn *c, const struct command *cmd, size_t n, unsigned 
 static size_t process_requests(struct conn *c, char *data, size_t len, bool has_turn)
 {
     struct resp_request *rq = &c->server->request;
-    unsigned credit = has_turn ? SLICE_REQUESTS : 0;
+    struct request_run run = {.credit = has_turn ? SLICE_REQUESTS : 0};
     size_t at = 0;
 
-    c->is_waiting = c->waits_for_replies = false;
-    for (size_t n = 0; at < len && !c->is_ending; n++) {
+    c->is_waiting = false;
+    c->waits_for_replies = false;
+    for (; at < len && !c->is_ending; run.n_requests++) {
         struct err e;
 
-        if ((c->is_waiting = must_wait(c)))
+        c->is_waiting = must_wait(c);
+        if (c->is_waiting)
             return at;
-        int r = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
-        if (r == ERR_MORE)
+        int rc = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
+        if (rc == ERR_MORE)
             return at;
-        if (r == 0 && rq->n > 0) {
-            const struct command *cmd = command_find(&rq->args[0]);
-            c->waits_for_replies = must_wait_for_replies(c, cmd, rq);
-            if ((c->is_waiting = c->waits_for_replies || !admit(c, cmd, n, &credit)))
+        if (rc != 0) {
+            reject_request(c, rq, &e);
+        } else if (rq->n > 0) {
+            c->is_waiting = !try_request(c, rq, &run);
+            if (c->is_waiting)
                 return at;
-            r = resp_terminate(rq, command_takes_text(cmd), &e);
-            if (r == 0 && has_synced(c))
-                run_request(c, cmd, rq);
-            if (rq->is_inline)
-                run_renewals(c->server); /* the next inline request would overwrite the arguments */
         }
-        if (r != 0)
-            reply_error(c, &e);
-        if (r != 0 && rq->consumed == 0)
-            framing_error(c);
         at += rq->consumed;
     }
     return c->is_ending ? len : at;
 }
 
+/* Tells the admission control how valuable the connection is. One without any rights stays the first to be evicted. */
 static void update_rank(struct conn *c)
 {
     const struct access_client *client = &c->client.access;
-    const char *token = c->client.is_node                 ? "cluster nodes"
-                        : access_is_authenticated(client) ? access_name(client)
-                                                          : NULL;
+    struct admission *admission = &c->server->admission;
 
-    if (token != NULL || access_allows(client, RIGHT_ANY, NULL))
-        admission_use(&c->server->admission, &c->admission,
-                      token != NULL || c->has_written ? RANK_TRUSTED : RANK_READER, token);
+    if (c->client.is_node)
+        admission_use(admission, &c->admission, RANK_TRUSTED, "cluster nodes");
+    else if (access_is_authenticated(client))
+        admission_use(admission, &c->admission, RANK_TRUSTED, access_name(client));
+    else if (access_allows(client, RIGHT_ANY, NULL))
+        admission_use(admission, &c->admission, c->has_written ? RANK_TRUSTED : RANK_READER, NULL);
 }
 
 /* Runs the requests in data[0..len). Returns the number of bytes consumed. */
@@ -445,11 +496,14 @@ static void run_buffered(struct conn *c, bool has_turn)
         buf_consume(&c->in, done);
 }
 
+/* Runs newly received requests from the shared read buffer if possible, and keeps the rest in the connection's own. */
 static void handle_input(struct conn *c, char *data, size_t len)
 {
     bool has_buffered = c->in.len > 0;
-    size_t done = has_buffered ? 0 : run_requests(c, data, len, false);
+    size_t done = 0;
 
+    if (!has_buffered)
+        done = run_requests(c, data, len, false);
     if (done == len)
         return;
     buf_append(&c->in, data + done, len - done);
@@ -490,8 +544,11 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     conn_mark_dirty(c);
     if ((events & EV_READ) == 0)
         return;
-    if (!c->is_cleartext && c->tls == NULL && !c->is_ending && !conn_detect_tls(c))
-        return;
+    bool is_first_byte = !c->is_cleartext && c->tls == NULL && !c->is_ending;
+    if (is_first_byte) {
+        if (!conn_detect_tls(c))
+            return;
+    }
     /* The buffer holds a whole TLS record, so no input remains in OpenSSL, where the event loop would miss it. */
     n = transport_read(io->fd, c->tls, server->read_buffer, sizeof(server->read_buffer), NULL);
     if (n > 0 && !c->is_ending)
@@ -518,7 +575,8 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
     }
     if (c->sync == SYNC_REQUESTED) /* the sync is the only outstanding request, so this is its reply */
         c->sync = reply->u.reply.code == 0 ? SYNC_DONE : SYNC_FAILED;
-    if (reply_fifo_fill(&c->pending, seq, reply, &w) != 0 || c->out.failed)
+    int rc = reply_fifo_fill(&c->pending, seq, reply, &w);
+    if (rc != 0 || c->out.failed)
         conn_abort(c);
     conn_mark_dirty(c);
 }
@@ -527,28 +585,43 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
                      const void *arg)
 {
     struct buf text;
-    struct resp_writer w = conn_writer(c, &text), out = conn_writer(c, &c->out);
+    struct resp_writer w = conn_writer(c, &text);
+    struct resp_writer out = conn_writer(c, &c->out);
+    int rc = ERR_NOMEM;
 
     buf_init(&text, PROTOCOL_REPLY_MAX);
     write(&w, arg);
-    if (text.failed || reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out) != 0 || c->out.failed)
+    if (!text.failed)
+        rc = reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out);
+    if (rc != 0 || c->out.failed)
         conn_abort(c);
     buf_fini(&text);
     conn_mark_dirty(c);
 }
 
-static void update_io_events(struct conn *c)
+static bool wants_input(const struct conn *c)
 {
     bool is_lingering = !list_is_empty(&c->closing);
-    bool reads =
-        !handshake_is_waiting(&c->handshake) && !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
-    int events = (reads ? EV_READ : 0) | (conn_unsent(c) > 0 ? EV_WRITE : 0);
 
-    if (events == (c->io.events & (EV_READ | EV_WRITE)) && (events == 0) == !ev_is_active(&c->io))
+    if (handshake_is_waiting(&c->handshake) || c->is_eof || c->is_waiting)
+        return false;
+    return !c->is_ending || is_lingering;
+}
+
+static void update_io_events(struct conn *c)
+{
+    int watched = ev_is_active(&c->io) ? c->io.events & (EV_READ | EV_WRITE) : 0;
+    int wanted = 0;
+
+    if (wants_input(c))
+        wanted |= EV_READ;
+    if (conn_unsent(c) > 0)
+        wanted |= EV_WRITE;
+    if (wanted == watched)
         return;
     ev_io_stop(c->server->loop, &c->io);
-    ev_io_set(&c->io, c->io.fd, events);
-    if (events != 0)
+    ev_io_set(&c->io, c->io.fd, wanted);
+    if (wanted != 0)
         ev_io_start(c->server->loop, &c->io);
 }
 
@@ -559,7 +632,12 @@ static void close_or_linger(struct conn *c)
 
     tls_close(c->tls);
     c->tls = NULL;
-    if (handshake_cancel(&c->handshake) || c->is_eof || shutdown(c->io.fd, SHUT_WR) != 0) {
+    bool was_in_handshake = handshake_cancel(&c->handshake);
+    if (was_in_handshake || c->is_eof) {
+        conn_release(c);
+        return;
+    }
+    if (shutdown(c->io.fd, SHUT_WR) != 0) {
         conn_release(c);
         return;
     }
@@ -578,16 +656,35 @@ static void on_write_turn(struct slice *slice)
     conn_flush(CONTAINER_OF(slice, struct conn, writing), true);
 }
 
+/* Returns true if buffered requests were waiting for something that has happened by now. */
+static bool can_resume(const struct conn *c)
+{
+    if (!c->is_waiting || must_wait(c))
+        return false;
+    return !c->waits_for_replies || reply_fifo_is_empty(&c->pending);
+}
+
+/* Returns true if the connection is ending, or the client has stopped sending, and all replies have been sent. */
+static bool is_finished(const struct conn *c)
+{
+    bool has_open_requests = !reply_fifo_is_empty(&c->pending) || c->n_proxied > 0;
+
+    if (has_open_requests || conn_unsent(c) > 0 || c->client.listing != NULL)
+        return false;
+    if (c->is_ending)
+        return true;
+    return c->is_eof && !c->is_waiting && !c->has_frames;
+}
+
 void conn_flush(struct conn *c, bool has_turn)
 {
     if (!conn_write(c, has_turn)) {
         conn_release(c);
         return;
     }
-    if (c->is_waiting && !must_wait(c) && (reply_fifo_is_empty(&c->pending) || !c->waits_for_replies))
+    if (can_resume(c))
         slices_defer(c->server->requests, &c->resuming, on_resume, c->admission.source);
-    if (conn_unsent(c) == 0 && reply_fifo_is_empty(&c->pending) && c->n_proxied == 0 && c->client.listing == NULL &&
-        (c->is_ending || (c->is_eof && !c->is_waiting && !c->has_frames))) {
+    if (is_finished(c)) {
         close_or_linger(c);
         return;
     }

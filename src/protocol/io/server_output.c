@@ -5,9 +5,8 @@
  *
  * If a client does not read, its replies and further requests wait. A watcher that falls behind the change log is
  * disconnected. */
-#include <sys/param.h>
-
 #include "base/log.h"
+#include "base/minmax.h"
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 #include "protocol/watch.h"
@@ -57,30 +56,48 @@ static bool write_frames(struct conn *c, size_t budget)
 /* Detects a watcher that fell behind the change log while its output was full, when watch_pump is never called. */
 static bool has_fallen_behind(const struct conn *c)
 {
-    return c->has_frames && c->client.listing == NULL && conn_unsent(c) >= CONN_OUTPUT_SOFT &&
-           watch_is_lost(c->client.watch, &c->server->shared);
+    bool has_watch_frames = c->has_frames && c->client.listing == NULL;
+    bool is_full = conn_unsent(c) >= CONN_OUTPUT_SOFT;
+
+    return has_watch_frames && is_full && watch_is_lost(c->client.watch, &c->server->shared);
 }
 
-/* Counts and logs a slow watcher. Always returns false, so that the caller closes the connection. */
-static bool drop_watcher(struct conn *c)
+static void log_slow_watcher(struct conn *c)
 {
     char peer[CONN_PEER_MAX];
     c->server->counts.slow_watchers++;
     log_event(LOG_LEVEL_WARN, "watcher_dropped", "client", conn_peer(c, peer), "reason",
               "the client reads too slowly: its next revision is no longer in the change history ([registry] history)",
               NULL);
+}
+
+/* Generates one slice of the LIST or watch. Returns false if the connection must close. */
+static bool write_slice(struct conn *c)
+{
+    size_t room = CONN_OUTPUT_SOFT - conn_unsent(c);
+    size_t budget = MIN(room, SLICE_BYTES);
+
+    if (c->client.listing != NULL)
+        return write_list(c, budget);
+    if (write_frames(c, budget))
+        return true;
+    log_slow_watcher(c);
     return false;
 }
 
 bool conn_write(struct conn *c, bool has_turn)
 {
-    if (has_fallen_behind(c))
-        return drop_watcher(c);
-    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT && (has_turn || slices_admit(c->server->output))) {
-        size_t budget = MIN(CONN_OUTPUT_SOFT - conn_unsent(c), SLICE_BYTES);
-        bool is_list = c->client.listing != NULL;
-        if (!(is_list ? write_list(c, budget) : write_frames(c, budget)))
-            return is_list ? false : drop_watcher(c);
+    if (has_fallen_behind(c)) {
+        log_slow_watcher(c);
+        return false;
+    }
+    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
+        if (!has_turn)
+            has_turn = slices_admit(c->server->output);
+        if (has_turn) {
+            if (!write_slice(c))
+                return false;
+        }
     }
     return send_output(c);
 }

@@ -12,12 +12,23 @@ static void wait_for(struct conn *c, int events)
     handshake_wait(&c->server->handshakes, &c->handshake, c->io.fd, events, c->admission.source);
 }
 
+/* Returns the result of tls_handshake: positive when complete, 0 if it must wait, or an error. */
+static int advance_handshake(struct conn *c)
+{
+    if (c->tls == NULL) {
+        if (c->server->tls == NULL) /* A reload has disabled TLS meanwhile. */
+            return ERR_IO;
+        if (tls_open(c->server->tls, c->io.fd, NULL, &c->tls) != 0)
+            return ERR_IO;
+    }
+    return tls_handshake(c->tls, NULL);
+}
+
 void conn_handshake(struct slice *slice)
 {
     struct conn *c = CONTAINER_OF(slice, struct conn, handshake.slice);
     struct protocol_server *server = c->server;
-    bool is_open = c->tls != NULL || (server->tls != NULL && tls_open(server->tls, c->io.fd, NULL, &c->tls) == 0);
-    int rc = is_open ? tls_handshake(c->tls, NULL) : ERR_IO;
+    int rc = advance_handshake(c);
 
     if (rc == 0) {
         wait_for(c, tls_wants_write(c->tls) ? EV_WRITE : EV_READ);
@@ -45,7 +56,8 @@ bool conn_detect_tls(struct conn *c)
         conn_refuse(c, "-UNAVAILABLE this server requires TLS; use rollcall --tls-ca FILE or redis-cli --tls\r\n");
     } else {
         c->is_cleartext = true;
-        c->server->counts.cleartext += !c->is_unix;
+        if (!c->is_unix)
+            c->server->counts.cleartext++;
         return true;
     }
     return false;
