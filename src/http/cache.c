@@ -56,7 +56,9 @@ void http_cache_free(struct http_cache *c)
 uint64_t http_cache_version(const struct service *s, uint64_t index)
 {
     uint64_t version = hash_mix(index, HASH_C1);
-    return s == NULL ? version : hash_mix(version ^ ((uint64_t)s->check_changes << 1 | s->is_protected), HASH_C2);
+    if (s == NULL)
+        return version;
+    return hash_mix(version ^ ((uint64_t)s->check_changes << 1 | s->is_protected), HASH_C2);
 }
 
 bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
@@ -64,7 +66,10 @@ bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
     for (size_t i = 0; c->bytes > BYTES_MAX && i < SLOTS; i++)
         if (c->slots[i].response != NULL && c->slots[i].response->refs == 1)
             evict(&c->slots[i]);
-    return r->total_bytes == &c->bytes && !r->body.failed && r->body.len < BYTES_MAX / 2 && c->bytes <= BYTES_MAX;
+    bool is_counted_here = r->total_bytes == &c->bytes;
+    if (!is_counted_here || r->body.failed)
+        return false;
+    return r->body.len < BYTES_MAX / 2 && c->bytes <= BYTES_MAX;
 }
 
 /* ── cache keys ── */
@@ -78,41 +83,46 @@ static bool is_ignored_param(const char *name)
     return false;
 }
 
-static void key_append(struct http_cache_key *q, const char *text)
+static void key_append(struct http_cache_key *key, const char *text)
 {
     size_t size = strlen(text) + 1;
-    if (q->len == 0 || q->len + size > CACHE_KEY_MAX) {
-        q->len = 0;
+    if (key->len == 0 || key->len + size > CACHE_KEY_MAX) {
+        key->len = 0;
         return;
     }
-    memcpy(q->text + q->len, text, size);
-    q->len += size;
+    memcpy(key->text + key->len, text, size);
+    key->len += size;
 }
 
-static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache_key *q)
+/* Builds the key of a request and returns its slot, or NULL if the key is too long. */
+static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache_key *key)
 {
     const struct http_target *t = &call->request->target;
     struct http_cache *c = call->server->cache;
-    q->len = 1;
-    q->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
-    key_append(q, call->server->datacenter); /* a reload can change it */
-    key_append(q, call->args[0]);
-    key_append(q, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
+    key->len = 1;
+    key->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
+    key_append(key, call->server->datacenter); /* a reload can change it */
+    key_append(key, call->args[0]);
+    key_append(key, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
     for (size_t i = 0; i < t->n_params; i++) {
         if (is_ignored_param(t->params[i].name))
             continue;
-        key_append(q, t->params[i].name);
-        key_append(q, t->params[i].value);
+        key_append(key, t->params[i].name);
+        key_append(key, t->params[i].value);
     }
-    return q->len == 0 ? NULL : &c->slots[hash_bytes(q->text, q->len, c->seed ^ (uintptr_t)call->route) % SLOTS];
+    if (key->len == 0)
+        return NULL;
+    return &c->slots[hash_bytes(key->text, key->len, c->seed ^ (uintptr_t)call->route) % SLOTS];
 }
 
 bool http_cache_find(struct http_call *call, uint64_t version)
 {
-    struct http_cache_key q;
-    struct http_cache_slot *s = slot_of(call, &q);
-    if (s == NULL || s->response == NULL || s->version != version || s->route != call->route || s->len != q.len ||
-        memcmp(s->key, q.text, q.len) != 0 || s->response->body.failed)
+    struct http_cache_key key;
+    struct http_cache_slot *s = slot_of(call, &key);
+    if (s == NULL || s->response == NULL)
+        return false;
+    bool has_same_key = s->route == call->route && s->len == key.len && memcmp(s->key, key.text, key.len) == 0;
+    if (!has_same_key || s->version != version || s->response->body.failed)
         return false;
     http_response_unref(call->response);
     call->response = http_response_ref(s->response);
@@ -122,16 +132,16 @@ bool http_cache_find(struct http_call *call, uint64_t version)
 void http_cache_put(struct http_call *call, uint64_t version)
 {
     struct http_cache *c = call->server->cache;
-    struct http_cache_key q;
-    struct http_cache_slot *s = slot_of(call, &q);
+    struct http_cache_key key;
+    struct http_cache_slot *s = slot_of(call, &key);
     if (s == NULL || call->response->body.failed)
         return;
     evict(s);
     s->response = http_response_ref(call->response);
     s->route = call->route;
     s->version = version;
-    s->len = q.len;
-    memcpy(s->key, q.text, q.len);
+    s->len = key.len;
+    memcpy(s->key, key.text, key.len);
     c->bytes += s->response->body.len;
     s->response->total_bytes = &c->bytes;
 }

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "http/cache.h"
 
 #define FIRST_BYTES 49152        /* size of the first slice */
@@ -33,16 +34,60 @@ struct list_stream {
 
 /* ── writing ── */
 
+/* Starts the walk at the first instance of `s`, which may be NULL. */
 static void visit(struct list_writer *w, struct registry *r, struct service *s)
 {
     registry_walk(r, s, &w->walk);
-    w->last_order = s != NULL && s->n_registered > 0 ? CONTAINER_OF(s->ordered.prev, struct instance, link)->order : 0;
+    w->last_order = 0;
+    if (s != NULL && s->n_registered > 0)
+        w->last_order = CONTAINER_OF(s->ordered.prev, struct instance, link)->order;
 }
 
 static void writer_copy(struct list_writer *to, const struct list_writer *from)
 {
     *to = *from;
     registry_walk_copy(&to->walk, &from->walk);
+}
+
+/* Writes the next instance of the current service. Returns false if there is none. */
+static bool write_instance(struct list_writer *w, struct http_call *call)
+{
+    if (w->kind->instance == NULL)
+        return false;
+    struct instance *i = registry_walk_instance(&w->walk);
+    if (i == NULL)
+        return false;
+    if (w->is_one_service && i->order > w->last_order)
+        return false;
+    w->kind->instance(call, &w->json, i);
+    return true;
+}
+
+/* Moves a list of one service to the service that kind->next chooses. Returns false at the end. */
+static bool enter_chosen_service(struct list_writer *w, struct http_call *call)
+{
+    struct service *s = w->kind->next != NULL ? w->kind->next(call, &w->json) : NULL;
+    call->list_pass++;
+    if (s == NULL)
+        return false;
+    registry_walk_end(&w->walk);
+    visit(w, call->server->deps->registry, s);
+    return true;
+}
+
+/* Moves a list of all services to the next one, and writes it unless it is omitted. Returns false at the end. */
+static bool enter_next_service(struct list_writer *w, struct http_call *call)
+{
+    struct service *s = registry_walk_service(&w->walk);
+    call->list_pass++;
+    if (s == NULL)
+        return false;
+    bool is_wanted = s->n_registered > 0 || w->kind->has_empty;
+    if (!is_wanted || !http_is_allowed(call, RIGHT_READ, s->name))
+        registry_walk_skip(&w->walk);
+    else if (w->kind->service != NULL)
+        w->kind->service(call, &w->json, s);
+    return true;
 }
 
 /* Writes the next instance of the current service, or advances to the next service. */
@@ -52,26 +97,12 @@ static void write_next(struct list_writer *w, struct http_call *call)
         w->is_done = !w->kind->other(call, &w->json, &w->cursor);
         return;
     }
-    struct instance *i = w->kind->instance != NULL ? registry_walk_instance(&w->walk) : NULL;
-    if (i != NULL && (!w->is_one_service || i->order <= w->last_order)) {
-        w->kind->instance(call, &w->json, i);
+    if (write_instance(w, call))
         return;
-    }
-    struct service *s = !w->is_one_service      ? registry_walk_service(&w->walk)
-                        : w->kind->next != NULL ? w->kind->next(call, &w->json)
-                                                : NULL;
-    call->list_pass++;
-    w->is_done = s == NULL;
-    if (s == NULL)
-        return;
-    if (w->is_one_service) {
-        registry_walk_end(&w->walk);
-        visit(w, call->server->deps->registry, s);
-    } else if ((s->n_registered == 0 && !w->kind->has_empty) || !http_is_allowed(call, RIGHT_READ, s->name)) {
-        registry_walk_skip(&w->walk);
-    } else if (w->kind->service != NULL) {
-        w->kind->service(call, &w->json, s);
-    }
+    if (w->is_one_service)
+        w->is_done = !enter_chosen_service(w, call);
+    else
+        w->is_done = !enter_next_service(w, call);
 }
 
 /* Appends about `budget` bytes. */
@@ -81,8 +112,11 @@ static void write_slice(struct list_writer *w, struct http_call *call, struct bu
     w->json.out = out;
     call->filter_cost = 0;
     call->list_pass = w->pass;
-    for (int n = 0; !w->is_done && !out->failed && out->len < end && n < STEPS_MAX && call->filter_cost < COST_MAX; n++)
+    for (int n = 0; n < STEPS_MAX && !w->is_done; n++) {
+        if (out->failed || out->len >= end || call->filter_cost >= COST_MAX)
+            break;
         write_next(w, call);
+    }
     w->pass = call->list_pass;
     if (!w->is_done)
         return;
@@ -101,9 +135,13 @@ static void write_first(struct http_call *call, struct list_writer *w)
     if (w->kind->first != NULL)
         w->kind->first(call, &w->json);
     write_slice(w, call, &r->body, FIRST_BYTES);
-    if (!w->is_done && (r->writer = malloc(sizeof(*w))) != NULL)
-        writer_copy(r->writer, w);
-    r->body.failed |= !w->is_done && r->writer == NULL;
+    if (!w->is_done) {
+        r->writer = malloc(sizeof(*w));
+        if (r->writer != NULL)
+            writer_copy(r->writer, w);
+        else
+            r->body.failed = true;
+    }
     registry_walk_end(&w->walk);
 }
 
@@ -125,42 +163,59 @@ static void free_stream(struct http_stream *s)
     free(l);
 }
 
+/* Adds a slice to the shared head. If the cache has no room, the stream leaves the head and continues alone. */
+static void extend_head(struct list_stream *l, struct http_cache *cache, struct buf *out, size_t budget)
+{
+    struct http_response *head = l->head;
+    if (http_cache_has_room(cache, head)) {
+        size_t len_before = head->body.len;
+        write_slice(head->writer, l->call, &head->body, budget);
+        *head->total_bytes += head->body.len - len_before;
+        return;
+    }
+    writer_copy(&l->own, head->writer);
+    out->failed |= head->body.failed;
+    http_response_unref(head);
+    l->head = NULL;
+}
+
+static enum http_pump send_head(struct list_stream *l, struct buf *out, size_t budget)
+{
+    const struct http_response *head = l->head;
+    size_t n = MIN(head->body.len - l->sent, budget);
+    buf_append(out, head->body.data + l->sent, n);
+    out->failed |= head->body.failed;
+    l->sent += n;
+    bool is_complete = l->sent == head->body.len && head->writer->is_done;
+    return is_complete ? HTTP_PUMP_END : HTTP_PUMP_MORE;
+}
+
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
 {
     struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
-    struct http_response *head = l->head;
-    if (head != NULL && l->sent == head->body.len && !head->writer->is_done) {
-        if (http_cache_has_room(server->cache, head)) {
-            write_slice(head->writer, l->call, &head->body, budget);
-            *head->total_bytes += head->body.len - l->sent;
-        } else {
-            writer_copy(&l->own, head->writer);
-            out->failed |= head->body.failed;
-            http_response_unref(head);
-            head = l->head = NULL;
-        }
-    }
-    if (head == NULL) {
-        write_slice(&l->own, l->call, out, budget);
-        return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
-    }
-    size_t n = head->body.len - l->sent < budget ? head->body.len - l->sent : budget;
-    buf_append(out, head->body.data + l->sent, n);
-    out->failed |= head->body.failed;
-    l->sent += n;
-    return l->sent == head->body.len && head->writer->is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
+    bool is_at_end_of_head = l->head != NULL && l->sent == l->head->body.len;
+    if (is_at_end_of_head && !l->head->writer->is_done)
+        extend_head(l, server->cache, out, budget);
+    if (l->head != NULL)
+        return send_head(l, out, budget);
+    write_slice(&l->own, l->call, out, budget);
+    return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
 /* Replaces an incomplete or long response with one that has the same headers and streams the body. */
 enum http_outcome http_list_respond(struct http_call *call)
 {
     struct http_response *head = call->response;
-    if (head->body.failed || head->writer == NULL || (head->writer->is_done && head->body.len <= FIRST_BYTES))
+    if (head->body.failed || head->writer == NULL)
+        return HTTP_RESPONDED;
+    if (head->writer->is_done && head->body.len <= FIRST_BYTES)
         return HTTP_RESPONDED;
     struct list_stream *l = malloc(sizeof(*l));
     call->response = NULL;
-    if (l == NULL || !http_response_begin(call, head->status, head->type)) {
+    if (l != NULL)
+        (void)!http_response_begin(call, head->status, head->type);
+    if (call->response == NULL) { /* out of memory */
         http_response_unref(head);
         free(l);
         return HTTP_RESPONDED;

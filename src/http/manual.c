@@ -5,7 +5,7 @@
 
 #include "http/http.h"
 
-static void methods(unsigned methods, struct buf *out)
+static void write_methods(unsigned methods, struct buf *out)
 {
     static const struct {
         unsigned method;
@@ -16,7 +16,7 @@ static void methods(unsigned methods, struct buf *out)
             buf_printf(out, " Cm %s", names[i].name);
 }
 
-static void parameters(const struct http_route *r, struct buf *out)
+static void write_parameters(const struct http_route *r, struct buf *out)
 {
     if (r->query == NULL && !r->can_wait)
         return;
@@ -24,7 +24,8 @@ static void parameters(const struct http_route *r, struct buf *out)
     for (const char *at = r->query; at != NULL && *at != '\0';) {
         size_t len = strcspn(at, " ");
         buf_printf(out, "\n.Cm %.*s", (int)len, at);
-        at += len + (at[len] == ' ');
+        at += len;
+        at += strspn(at, " ");
     }
     buf_puts(out, r->can_wait ? "\n.Cm index wait consistent stale\n" : "\n");
 }
@@ -35,9 +36,12 @@ void http_write_man(struct buf *out)
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
             buf_puts(out, ".It");
-            methods(r->is_write ? r->methods & ~(unsigned)HTTP_GET : r->methods, out);
+            unsigned methods = r->methods;
+            if (r->is_write) /* Such a route accepts GET only for legacy clients. */
+                methods &= ~(unsigned)HTTP_GET;
+            write_methods(methods, out);
             buf_printf(out, " Pa %s\n%s\n", r->pattern, r->help);
-            parameters(r, out);
+            write_parameters(r, out);
         }
     }
     buf_puts(out, ".El\n");

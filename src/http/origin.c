@@ -37,13 +37,24 @@ static bool is_untrusted_host(const struct http_server *s, const char *host)
     size_t len = strcspn(host, ":");
     if (len > 0 && host[len - 1] == '.')
         len--;
-    if (host[0] == '[' || strspn(host, "0123456789.") >= len || memchr(host, '.', len) == NULL)
+    bool is_ip_address = host[0] == '[' || strspn(host, "0123456789.") >= len;
+    bool is_single_label = memchr(host, '.', len) == NULL;
+    if (is_ip_address || is_single_label)
         return false;
     if (len >= sizeof(name))
         return true;
     memcpy(name, host, len);
     name[len] = '\0';
     return !is_server_name(s, name);
+}
+
+/* A page that was loaded over HTTPS cannot be the result of DNS rebinding. */
+static bool is_untrusted_origin(const struct http_server *s, const char *origin)
+{
+    static const char http[] = "http://";
+    if (strncmp(origin, http, strlen(http)) == 0)
+        return is_untrusted_host(s, origin + strlen(http));
+    return strcmp(origin, "null") == 0; /* The page hides its origin. */
 }
 
 /* Returns the reason for rejecting a write, or NULL if allowed. Browsers may never write with GET: only
@@ -59,12 +70,10 @@ static const char *write_denial_reason(const struct http_call *call)
         return "cross-origin write requests are not allowed";
     if (access_is_authenticated(&call->access) || r->origin == NULL)
         return NULL;
-    bool is_untrusted = strncmp(r->origin, "http://", 7) == 0 ? is_untrusted_host(call->server, r->origin + 7)
-                                                              /* the page hides its origin */
-                                                              : strcmp(r->origin, "null") == 0;
-    return is_untrusted ? "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is "
-                          "listed in [http] allowed_hosts"
-                        : NULL;
+    if (!is_untrusted_origin(call->server, r->origin))
+        return NULL;
+    return "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is listed in [http] "
+           "allowed_hosts";
 }
 
 /* These routes reveal no service data to an untrusted Host, and monitoring systems use any name of the server. */
@@ -81,7 +90,8 @@ bool http_is_host_trusted(const struct http_call *call)
 
 bool http_origin_reject(struct http_call *call)
 {
-    const char *host = call->request->host, *reason = write_denial_reason(call);
+    const char *host = call->request->host;
+    const char *reason = write_denial_reason(call);
     if (reason != NULL) {
         (void)http_fail(call, 403, "%s", reason);
         return true;

@@ -25,7 +25,8 @@ static enum http_outcome send_file(struct http_call *call, const struct embedded
 {
     const char *etags = call->request->if_none_match;
     bool is_cached = etags != NULL && strstr(etags, f->etag) != NULL;
-    if (!http_response_begin(call, is_cached ? 304 : 200, is_cached ? NULL : type_of(f->name)))
+    const char *type = is_cached ? NULL : type_of(f->name);
+    if (!http_response_begin(call, is_cached ? 304 : 200, type))
         return HTTP_RESPONDED;
     http_response_header(call->response, "ETag", "%s", f->etag);
     http_response_header(call->response, "Cache-Control", "no-cache");
@@ -34,8 +35,11 @@ static enum http_outcome send_file(struct http_call *call, const struct embedded
     http_response_header(call->response, "X-Frame-Options", "DENY");
     http_response_header(call->response, "X-Content-Type-Options", "nosniff");
     http_response_header(call->response, "Referrer-Policy", "no-referrer");
-    call->response->static_body = is_cached ? "" : (const char *)f->data;
-    call->response->static_len = is_cached ? 0 : f->len;
+    call->response->static_body = "";
+    if (!is_cached) {
+        call->response->static_body = (const char *)f->data;
+        call->response->static_len = f->len;
+    }
     return HTTP_RESPONDED;
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/text/utf8.h"
 #include "http/consul/consul.h"
 #include "http/http.h"
@@ -15,9 +16,10 @@
 #include "http/origin.h"
 #include "http/routes.h"
 
-#define WAIT_DEFAULT_MS (5 * 60 * 1000)
-#define WAIT_MAX_MS     (10 * 60 * 1000)
-#define JITTER_DIVISOR  16 /* extends each wait by up to 1/16, so that waits do not expire together */
+#define WAIT_DEFAULT_MS  (5 * 60 * 1000)
+#define WAIT_MAX_MS      (10 * 60 * 1000)
+#define INDEX_DIGITS_MAX 20
+#define JITTER_DIVISOR   16 /* extends each wait by up to 1/16, so that waits do not expire together */
 
 const struct http_route *const http_routes[] = {http_consul_routes, http_api_routes, http_page_routes,
                                                 http_openapi_routes, NULL};
@@ -44,7 +46,10 @@ struct http_response *http_response_ref(struct http_response *r)
 
 void http_response_unref(struct http_response *r)
 {
-    if (r == NULL || --r->refs > 0)
+    if (r == NULL)
+        return;
+    r->refs--;
+    if (r->refs > 0)
         return;
     if (r->io_response != NULL)
         r->free_io_response(r->io_response);
@@ -91,7 +96,7 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
     for (const char *at = text; *at != '\0';) { /* a quoted value may be invalid UTF-8, or cut inside a character */
         size_t len = utf8_char_len((const uint8_t *)at, strlen(at));
         buf_append(&call->response->body, at, len);
-        at += len > 0 ? len : 1;
+        at += MAX(len, 1); /* skips an invalid byte */
     }
     return HTTP_RESPONDED;
 }
@@ -113,16 +118,24 @@ const char *http_param(const struct http_call *call, const char *name)
     return NULL;
 }
 
-/* Parses ?index, which defaults to 0. Returns false if it is invalid. Lua formats an index of 10^14 or more as in
- * "1.79e+15". Such an index is not from this server, so it counts as 0 and the client receives a current one. */
+/* Lua formats a number of 10^14 or more as in "1.79e+15". The '+' may have been decoded to a space. */
+static bool is_lua_exponent(const char *text)
+{
+    int end = 0;
+    (void)sscanf(text, "%*[0-9.]e%*1[+ ]1%*1[4-9]%n", &end);
+    return end > 0 && text[end] == '\0';
+}
+
+/* Parses ?index, which defaults to 0. Returns false if it is invalid. An index in Lua's exponent notation is not from
+ * this server, so it counts as 0 and the client receives a current one. */
 static bool read_index(const struct http_call *call, uint64_t *out)
 {
     const char *text = http_param(call, "index");
-    int end = 0;
     *out = 0;
-    if (text == NULL || (sscanf(text, "%*[0-9.]e%*1[+ ]1%*1[4-9]%n", &end) <= 0 && text[end] == '\0'))
+    if (text == NULL || is_lua_exponent(text))
         return true;
-    if (strlen(text) > 20 || text[strspn(text, "0123456789")] != '\0')
+    size_t n_digits = strspn(text, "0123456789");
+    if (n_digits > INDEX_DIGITS_MAX || text[n_digits] != '\0')
         return false;
     *out = strtoull(text, NULL, 10);
     return true;
@@ -131,9 +144,12 @@ static bool read_index(const struct http_call *call, uint64_t *out)
 uint64_t http_client_index(const struct http_call *call)
 {
     uint64_t index;
-    return read_index(call, &index) ? index : 0;
+    if (!read_index(call, &index))
+        return 0;
+    return index;
 }
 
+/* Parses ?wait, with its default and its maximum. Returns false if it is invalid. */
 static bool read_wait(const struct http_call *call, uint64_t *ms)
 {
     const char *text = http_param(call, "wait");
@@ -144,7 +160,7 @@ static bool read_wait(const struct http_call *call, uint64_t *ms)
         return false;
     if (*ms == 0)
         *ms = WAIT_DEFAULT_MS;
-    *ms = *ms > WAIT_MAX_MS ? WAIT_MAX_MS : *ms;
+    *ms = MIN(*ms, WAIT_MAX_MS);
     return true;
 }
 
@@ -167,8 +183,12 @@ bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char
 bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index)
 {
     uint64_t known = http_client_index(call);
-    return known != 0 && index <= known && known <= http_latest_index(call->server) &&
-           http_prepare_wait(call, topic, service);
+    if (known == 0 || index > known)
+        return false;
+    bool is_from_future = known > http_latest_index(call->server);
+    if (is_from_future)
+        return false;
+    return http_prepare_wait(call, topic, service);
 }
 
 /* ── authorization ── */
@@ -182,11 +202,12 @@ bool http_call_authorize(struct http_call *call)
 {
     const char *secret = call->request->token;
     access_login(&call->access, call->server->tokens, secret);
-    bool is_allowed = http_is_allowed(call, call->route->right, call->args[0]);
-    if (!is_allowed && call->stream == NULL)
-        (void)http_fail(call, 403,
-                        call->access.token == NULL && secret != NULL ? "ACL not found" : "Permission denied");
-    return is_allowed;
+    if (http_is_allowed(call, call->route->right, call->args[0]))
+        return true;
+    bool is_unknown_token = secret != NULL && call->access.token == NULL;
+    if (call->stream == NULL)
+        (void)http_fail(call, 403, is_unknown_token ? "ACL not found" : "Permission denied");
+    return false;
 }
 
 /* ── routing ── */
@@ -222,24 +243,36 @@ static void refuse_path(struct http_call *call)
                     is_api ? "not a recognized HTTP API endpoint" : "HTTP API paths start with /v1/");
 }
 
-static bool find_route(struct http_call *call)
+/* Returns the route for the request's path and method, or NULL with the methods that the path supports in *methods.
+ * Sets call->is_consul by the last route whose path matches. */
+static const struct http_route *match_route(struct http_call *call, unsigned *methods)
 {
-    unsigned methods = 0;
-    bool is_literal = false; /* a literal pattern has matched, so skip patterns with placeholders */
+    bool has_literal_match = false; /* Patterns with placeholders are then skipped. */
+    *methods = 0;
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
-            if (!http_target_matches(&call->request->target, r->pattern) ||
-                (is_literal && http_pattern_arg(r->pattern) != NULL))
+            if (!http_target_matches(&call->request->target, r->pattern))
+                continue;
+            bool is_literal = http_pattern_arg(r->pattern) == NULL;
+            if (has_literal_match && !is_literal)
                 continue;
             call->is_consul = *table == http_consul_routes;
-            if ((r->methods & call->request->method) != 0) {
-                call->route = r;
-                return true;
-            }
-            is_literal |= http_pattern_arg(r->pattern) == NULL;
-            methods |= r->methods;
+            if ((r->methods & call->request->method) != 0)
+                return r;
+            has_literal_match = is_literal;
+            *methods |= r->methods;
         }
     }
+    return NULL;
+}
+
+/* Sets call->route, or returns false with an error response. */
+static bool find_route(struct http_call *call)
+{
+    unsigned methods;
+    call->route = match_route(call, &methods);
+    if (call->route != NULL)
+        return true;
     call->route = consul_unsupported_route(call->request->target.path);
     if (call->route != NULL && call->request->method != HTTP_OPTIONS)
         return true;
@@ -250,10 +283,29 @@ static bool find_route(struct http_call *call)
     return false;
 }
 
-bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request)
+/* Validates ?filter, ?index and ?wait. Returns false with an error response. */
+static bool check_common_params(struct http_call *call)
 {
+    bool takes_wait = call->route->can_wait || call->is_consul;
     uint64_t ignored;
     struct err e;
+    if (http_filter_check(http_param(call, "filter"), call->route->selectors, &e) != 0) {
+        (void)http_fail(call, 400, "%s", e.text);
+        return false;
+    }
+    if (call->route->can_wait && !read_index(call, &ignored)) {
+        (void)http_fail(call, 400, "Invalid index");
+        return false;
+    }
+    if (takes_wait && !read_wait(call, &ignored)) {
+        (void)http_fail(call, 400, "Invalid wait time");
+        return false;
+    }
+    return true;
+}
+
+bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request)
+{
     *call = (struct http_call){.server = server, .request = request, .access = request->client};
     if (!find_route(call))
         return false;
@@ -263,21 +315,28 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     }
     if (request->token == NULL)
         request->token = http_param(call, "token");
-    if (!http_call_authorize(call) || http_origin_reject(call) || (call->is_consul && consul_reject(call)))
+    if (!http_call_authorize(call))
         return false;
-    if (http_filter_check(http_param(call, "filter"), call->route->selectors, &e) != 0) {
-        (void)http_fail(call, 400, "%s", e.text);
+    if (http_origin_reject(call))
         return false;
+    if (call->is_consul) {
+        if (consul_reject(call))
+            return false;
     }
-    if (call->route->can_wait && !read_index(call, &ignored)) {
-        (void)http_fail(call, 400, "Invalid index");
+    return check_common_params(call);
+}
+
+/* Returns true if the route must not answer because this node has not loaded the registry. Clients would trust an empty
+ * list, or the successful deregistration of an unknown ID. */
+static bool lacks_registry(const struct http_call *call)
+{
+    static const char status_prefix[] = "/v1/status/";
+    const bool *is_joining = call->server->app.is_joining;
+    if (is_joining == NULL || !*is_joining)
         return false;
-    }
-    if ((call->route->can_wait || call->is_consul) && !read_wait(call, &ignored)) {
-        (void)http_fail(call, 400, "Invalid wait time");
-        return false;
-    }
-    return true;
+    if (call->route->can_wait)
+        return true;
+    return call->is_consul && strncmp(call->route->pattern, status_prefix, strlen(status_prefix)) != 0;
 }
 
 /* With ?consistent, this node must first catch up with the writes that other nodes have committed. */
@@ -296,17 +355,15 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         call->is_synced = true;
         result = NULL;
     }
-    const bool *is_joining = call->server->app.is_joining;
-    /* Clients would trust an empty list, or the successful deregistration of an unknown ID. */
-    if (is_joining != NULL && *is_joining &&
-        (call->route->can_wait || (call->is_consul && strncmp(call->route->pattern, "/v1/status/", 11) != 0)))
+    if (lacks_registry(call))
         return http_fail(call, 503, "this node has not loaded the registry from etcd yet; use another node");
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};
         return HTTP_EVENT;
     }
     call->result = result;
-    call->step += result != NULL;
+    if (result != NULL)
+        call->step++;
     call->is_timed_out = is_timed_out;
     enum http_outcome outcome = call->route->run(call);
     if (outcome == HTTP_EVENT && call->event.type == EVENT_OVERRIDE && !call->is_synced)

@@ -1,6 +1,7 @@
 /* Updates the shared state in struct http_server when the registry changes, and converts revisions to indexes. */
 #include <string.h>
 
+#include "base/minmax.h"
 #include "http/consul/ids.h"
 #include "http/http.h"
 
@@ -10,22 +11,27 @@
 /* Only the first revision, a time in microseconds, is scaled down. See "Indexes" in docs/design/http.md. */
 uint64_t http_index(const struct http_server *s, uint64_t revision)
 {
-    const struct core_deps *d = s->deps;
-    uint64_t first =
-        d->store_vtable->first_revision != NULL ? d->store_vtable->first_revision(d->store) : d->first_revision;
-    return first / US_PER_INDEX % INDEX_BASE_MAX + 2 * (revision > first ? revision - first : 0) + 1;
+    const struct core_deps *deps = s->deps;
+    uint64_t first = deps->first_revision;
+    if (deps->store_vtable->first_revision != NULL)
+        first = deps->store_vtable->first_revision(deps->store);
+    uint64_t base = first / US_PER_INDEX % INDEX_BASE_MAX;
+    uint64_t n_revisions = MAX(revision, first) - first;
+    return base + 2 * n_revisions + 1;
 }
 
 uint64_t http_latest_index(const struct http_server *s)
 {
     uint64_t revision = registry_revision(s->deps->registry);
-    return http_index(s, s->nodes != NULL && s->nodes->revision > revision ? s->nodes->revision : revision);
+    if (s->nodes != NULL)
+        revision = MAX(revision, s->nodes->revision);
+    return http_index(s, revision);
 }
 
 /* A cluster resync delivers revisions out of order, but an index must never decrease. */
 static void raise_to(uint64_t *index, uint64_t revision)
 {
-    *index = revision > *index ? revision : *index;
+    *index = MAX(*index, revision);
 }
 
 static void record_protection(struct http_protection_log *g, const struct service *s)

@@ -8,34 +8,55 @@
 
 #include "base/text/ascii.h"
 
+/* Returns the byte of an escape such as "%2f", or -1 if it lacks two hexadecimal digits. */
+static int escaped_byte(const char *escape)
+{
+    int high = ascii_hex_value(escape[1]);
+    if (high < 0)
+        return -1;
+    int low = ascii_hex_value(escape[2]);
+    if (low < 0)
+        return -1;
+    return 16 * high + low;
+}
+
 /* Percent-decodes a string in place. In a query string, '+' means a space. */
 static int decode(char *text, bool is_query)
 {
     char *to = text;
     for (const char *at = text; *at != '\0'; at++) {
-        if (*at != '%') {
-            *to++ = is_query && *at == '+' ? ' ' : *at;
-            continue;
+        if (is_query && *at == '+') {
+            *to++ = ' ';
+        } else if (*at != '%') {
+            *to++ = *at;
+        } else {
+            int byte = escaped_byte(at);
+            if (byte <= 0)
+                return ERR_BADARG;
+            *to++ = (char)byte;
+            at += 2;
         }
-        int high = ascii_hex_value(at[1]), low = high < 0 ? -1 : ascii_hex_value(at[2]);
-        if (low < 0 || high + low == 0)
-            return ERR_BADARG;
-        *to++ = (char)(16 * high + low);
-        at += 2;
     }
     *to = '\0';
     return 0;
 }
 
+/* Adds "name" or "name=value", which is decoded in place. */
 static int add_param(struct http_target *t, char *text)
 {
-    char *value = strchr(text, '=');
+    char *equals = strchr(text, '=');
     if (t->n_params == HTTP_PARAMS_MAX)
         return ERR_LIMIT;
-    if (value != NULL)
-        *value++ = '\0';
-    t->params[t->n_params++] = (struct http_param){.name = text, .value = value != NULL ? value : ""};
-    return decode(text, true) != 0 || (value != NULL && decode(value, true) != 0) ? ERR_BADARG : 0;
+    struct http_param *param = &t->params[t->n_params++];
+    *param = (struct http_param){.name = text, .value = ""};
+    if (equals == NULL)
+        return decode(text, true);
+    *equals = '\0';
+    param->value = equals + 1;
+    int rc = decode(text, true);
+    if (rc != 0)
+        return rc;
+    return decode(equals + 1, true);
 }
 
 int http_target_parse(char *text, struct http_target *out)
@@ -72,13 +93,16 @@ static bool match_pattern(char *path, const char *pattern, char *args[HTTP_ARGS_
     size_t n = 0;
     while (*pattern != '\0') {
         if (pattern != arg) {
-            if (*pattern++ != *path++)
+            if (*pattern != *path)
                 return false;
+            pattern++;
+            path++;
             continue;
         }
         pattern += strcspn(pattern, "/");
         arg = http_pattern_arg(pattern);
-        size_t len = *pattern == '\0' ? strlen(path) : strcspn(path, "/");
+        bool takes_rest = *pattern == '\0'; /* A final placeholder also matches slashes. */
+        size_t len = takes_rest ? strlen(path) : strcspn(path, "/");
         if (len == 0)
             return false;
         if (args != NULL)

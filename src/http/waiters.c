@@ -44,12 +44,24 @@ static struct http_group *find_or_create(struct http_waiters *w, const char *nam
 {
     uint64_t hash = hash_bytes(name, strlen(name), w->key);
     struct http_group *g = find(w, name, hash);
-    if (g == NULL && (g = calloc(1, sizeof(*g))) != NULL) {
-        list_init(&g->waiters);
-        memcpy(g->name, name, strlen(name) + 1);
-        map_insert(&w->groups, &g->node, hash);
-    }
+    if (g != NULL)
+        return g;
+    g = calloc(1, sizeof(*g));
+    if (g == NULL)
+        return NULL;
+    list_init(&g->waiters);
+    memcpy(g->name, name, strlen(name) + 1);
+    map_insert(&w->groups, &g->node, hash);
     return g;
+}
+
+static void leave_group(struct http_waiters *w, struct http_group *g)
+{
+    g->n--;
+    if (g->n > 0)
+        return;
+    map_remove(&w->groups, &g->node);
+    free(g);
 }
 
 void http_waiter_init(struct http_waiter *waiter)
@@ -85,10 +97,8 @@ void http_waiters_remove(struct http_waiters *w, struct http_waiter *waiter)
     list_remove(&waiter->link);
     wheel_disarm(&w->wheel, &waiter->timer);
     w->n--;
-    if (waiter->group != NULL && --waiter->group->n == 0) {
-        map_remove(&w->groups, &waiter->group->node);
-        free(waiter->group);
-    }
+    if (waiter->group != NULL)
+        leave_group(w, waiter->group);
     waiter->group = NULL;
 }
 

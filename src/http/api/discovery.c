@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "http/api/api.h"
 #include "http/list.h"
 
@@ -50,19 +51,33 @@ static bool has_tag(const struct instance_spec *d, const char *tag)
     return false;
 }
 
-/* Writes one target group. Skips an instance that lacks the requested port or tag. */
+/* Selects the port to scrape. Returns false if the instance lacks the port or tag that the request asks for. */
+static bool select_port(const struct http_call *call, const struct instance_spec *d, uint16_t *port)
+{
+    const char *port_name = http_param(call, "port");
+    const char *tag = http_param(call, "tag");
+    if (tag != NULL && !has_tag(d, tag))
+        return false;
+    *port = d->port;
+    if (port_name != NULL) {
+        const struct named_port *named = spec_any_port(d, port_name);
+        if (named == NULL)
+            return false;
+        *port = named->number;
+    }
+    return *port != 0 || http_param(call, "portless") != NULL;
+}
+
+/* Writes one target group, unless the request excludes the instance. */
 static void write_target(struct http_call *call, struct json *j, struct instance *i)
 {
     const struct instance_spec *d = i->spec;
-    const char *port_name = http_param(call, "port"), *tag = http_param(call, "tag");
-    const struct named_port *named = port_name != NULL ? spec_any_port(d, port_name) : NULL;
-    char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + 10];
-    uint16_t port = named != NULL ? named->number : d->port;
-    if ((port_name != NULL && named == NULL) || (port == 0 && http_param(call, "portless") == NULL) ||
-        (tag != NULL && !has_tag(d, tag)))
+    char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + sizeof("[]:65535")];
+    uint16_t port;
+    if (!select_port(call, d, &port))
         return;
     spec_address(d, address);
-    address[strcspn(address, ",")] = '\0';
+    address[strcspn(address, ",")] = '\0'; /* the first of "v4,v6" */
     snprintf(target, sizeof(target), strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, port);
     json_open(j, NULL, '{');
     json_open(j, "targets", '[');
@@ -115,7 +130,9 @@ static const char *envoy_health(const struct instance *i)
 {
     if (instance_is_served(i))
         return i->state == STATE_WARNING ? "DEGRADED" : "HEALTHY";
-    return i->is_draining || i->state == STATE_MAINTENANCE ? "DRAINING" : "UNHEALTHY";
+    if (i->is_draining || i->state == STATE_MAINTENANCE)
+        return "DRAINING";
+    return "UNHEALTHY";
 }
 
 static void write_endpoint(struct json *j, const struct registry *r, const struct instance *i)
@@ -139,8 +156,12 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
 /* Returns NULL both for an unknown service and for one that the token may not read, to hide its existence. */
 static struct service *find_readable(const struct http_call *call, const char *name)
 {
-    struct service *s = name != NULL ? registry_service(call->server->deps->registry, name) : NULL;
-    return s != NULL && http_is_allowed(call, RIGHT_READ, s->name) ? s : NULL;
+    if (name == NULL)
+        return NULL;
+    struct service *s = registry_service(call->server->deps->registry, name);
+    if (s == NULL || !http_is_allowed(call, RIGHT_READ, s->name))
+        return NULL;
+    return s;
 }
 
 /* Writes an instance with a port and an IP address in the pass of its priority. The last rank takes all that remain. */
@@ -151,7 +172,7 @@ static void list_endpoint(struct http_call *call, struct json *j, struct instanc
     if (i->spec->port == 0 || i->is_unresolved || priority < d->priority)
         return;
     if (priority > d->priority && d->rank < RANK_MAX) {
-        d->next_priority = priority < d->next_priority ? priority : d->next_priority;
+        d->next_priority = MIN(d->next_priority, priority);
         return;
     }
     if (!d->is_group_open) {
@@ -163,38 +184,54 @@ static void list_endpoint(struct http_call *call, struct json *j, struct instanc
     write_endpoint(j, call->server->deps->registry, i);
 }
 
+/* Closes an array and the object whose last member it is. */
 static void close_list(struct json *j)
 {
     json_close(j, ']');
     json_close(j, '}');
 }
 
-/* Starts the pass for the next priority, or else the assignment of the next cluster. */
-static struct service *next_pass(struct http_call *call, struct json *j)
+/* Closes the open assignment and opens those of the following clusters, up to one that is a readable service. Returns
+ * that service, or NULL at the end. */
+static struct service *next_assignment(struct http_call *call, struct json *j)
 {
     struct discovery *d = call->state;
-    struct service *s = d->next_priority != NO_PRIORITY ? find_readable(call, d->cluster) : NULL;
-    if (d->is_group_open)
-        close_list(j);
-    d->rank += d->is_group_open;
-    d->is_group_open = false;
-    d->priority = d->next_priority;
-    d->next_priority = NO_PRIORITY;
+    struct service *s = NULL;
     while (s == NULL) {
         if (d->cluster != NULL)
             close_list(j);
         if (d->next_name == json_array_size(d->names))
             return NULL;
-        if ((d->cluster = json_string_value(json_array_get(d->names, d->next_name++))) == NULL)
+        d->cluster = json_string_value(json_array_get(d->names, d->next_name));
+        d->next_name++;
+        if (d->cluster == NULL)
             continue;
         json_open(j, NULL, '{');
         json_text(j, "@type", ENDPOINT_TYPE);
         json_text(j, "cluster_name", d->cluster);
         json_open(j, "endpoints", '[');
-        d->priority = d->rank = 0;
+        d->priority = 0;
+        d->rank = 0;
         s = find_readable(call, d->cluster);
     }
     return s;
+}
+
+/* Starts the pass for the next priority, or else the assignment of the next cluster. */
+static struct service *next_pass(struct http_call *call, struct json *j)
+{
+    struct discovery *d = call->state;
+    if (d->is_group_open) {
+        close_list(j);
+        d->is_group_open = false;
+        d->rank++;
+    }
+    d->priority = d->next_priority;
+    d->next_priority = NO_PRIORITY;
+    struct service *same = d->priority != NO_PRIORITY ? find_readable(call, d->cluster) : NULL;
+    if (same != NULL)
+        return same;
+    return next_assignment(call, j);
 }
 
 /* Duplicates are rejected because repeating a large service a thousand times in a response would waste time. */
@@ -250,13 +287,15 @@ enum http_outcome api_endpoints(struct http_call *call)
 {
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_resources, .next = next_pass, .instance = list_endpoint, .last = close_resources};
-    struct discovery *d = call->state = calloc(1, sizeof(*d));
+    struct discovery *d = calloc(1, sizeof(*d));
     json_error_t e;
     struct json j;
+    call->state = d;
     call->free_state = free_discovery;
     if (d == NULL)
         return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    if ((d->request = json_loadb(call->request->body, call->request->body_len, 0, &e)) == NULL)
+    d->request = json_loadb(call->request->body, call->request->body_len, 0, &e);
+    if (d->request == NULL)
         return http_fail(call, 400, "line %d: %s", e.line, e.text);
     d->names = json_object_get(d->request, "resource_names");
     d->next_priority = NO_PRIORITY;
@@ -270,5 +309,7 @@ enum http_outcome api_endpoints(struct http_call *call)
         (void)!http_response_begin(call, 304, NULL);
         return HTTP_RESPONDED;
     }
-    return api_begin(call, &j) ? http_list_service(call, &kind, NULL) : HTTP_RESPONDED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    return http_list_service(call, &kind, NULL);
 }

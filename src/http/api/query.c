@@ -6,6 +6,7 @@
  *
  * The request fails if the name or type is invalid, or if only another cluster can answer. Running out of memory while
  * building a response results in SERVFAIL, as it does over DNS. */
+#include "dns/header.h"
 #include "http/api/api.h"
 
 #include <stdio.h>
@@ -24,28 +25,30 @@ struct query {
     uint8_t packet[DNS_TCP_MAX];
 };
 
-static enum http_outcome parse_request(struct http_call *call)
+/* Parses ?name and ?type. Returns false with an error response. */
+static bool parse_request(struct http_call *call, struct query *q)
 {
-    const char *name = http_param(call, "name"), *type = http_param(call, "type");
-    struct query *q = malloc(sizeof(*q));
+    const char *name = http_param(call, "name");
+    const char *type = http_param(call, "type");
     struct err e;
-    if (q == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    call->state = q;
-    call->free_state = free;
-    q->flags = DNS_RD;
+    if (name == NULL || *name == '\0') {
+        (void)http_fail(call, 400,
+                        "missing name parameter; example: ?name=web.service.local&type=SRV (Consul's prepared queries "
+                        "are not supported)");
+        return false;
+    }
+    if (dns_name_parse(name, &q->name, &e) != 0) {
+        (void)http_fail(call, 400, "%s", e.text);
+        return false;
+    }
     q->type_name = type != NULL && *type != '\0' ? type : "A";
     q->type = message_type(q->type_name);
-    if (name == NULL || *name == '\0')
-        return http_fail(call, 400,
-                         "missing name parameter; example: ?name=web.service.local&type=SRV (Consul's prepared queries "
-                         "are not supported)");
-    if (dns_name_parse(name, &q->name, &e) != 0)
-        return http_fail(call, 400, "%s", e.text);
-    if (q->type == 0)
-        return http_fail(call, 400, "unknown record type \"%.16s\"; common types are A, AAAA, SRV and TXT",
-                         q->type_name);
-    return HTTP_WAIT;
+    if (q->type == 0) {
+        (void)http_fail(call, 400, "unknown record type \"%.16s\"; common types are A, AAAA, SRV and TXT",
+                        q->type_name);
+        return false;
+    }
+    return true;
 }
 
 /* Writes an EDNS query like dig's, but with ID 0. Returns its length. */
@@ -53,10 +56,10 @@ static size_t write_query(struct query *q)
 {
     static const uint8_t opt[11] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff}; /* RFC 6891 section 6.1.2 */
     struct wire_writer w = wire_writer(q->packet, sizeof(q->packet));
-    wire_write_u32(&w, q->flags);
-    wire_write_u16(&w, 1);
-    wire_write_u32(&w, 0);
-    wire_write_u16(&w, 1);
+    wire_write_u32(&w, q->flags); /* ID and flags */
+    wire_write_u16(&w, 1);        /* question count */
+    wire_write_u32(&w, 0);        /* answer and authority counts */
+    wire_write_u16(&w, 1);        /* additional count */
     wire_write(&w, q->name.wire, q->name.len);
     wire_write_u16(&w, q->type);
     wire_write_u16(&w, DNS_IN);
@@ -111,26 +114,52 @@ enum http_outcome api_explain(struct http_call *call)
     return explain(call, (const char *[2]){NULL}, call->args[0], &j);
 }
 
+/* Returns false if `word` is an absolute name that the client may not read. */
+static bool may_read_word(struct http_call *call, const char *word, size_t len)
+{
+    char text[DNS_NAME_TEXT_MAX];
+    struct publish_lookup match;
+    struct dns_name name;
+    if (len == 0 || word[len - 1] != '.')
+        return true;
+    snprintf(text, sizeof(text), "%.*s", (int)len, word);
+    if (dns_name_parse(text, &name, NULL) != 0)
+        return true;
+    dns_name_fold_exact(&name);
+    if (publish_lookup(call->server->deps->publisher, &name, &match) != 0)
+        return false;
+    return explain_may_read(&call->access, match.service, &match);
+}
+
 /* Checks every absolute name in the text of a response, because aliases and additional records lead to other
  * services. The presentation format escapes white space in names (RFC 1035 section 5.1). */
 static bool may_read_names(struct http_call *call, const char *text)
 {
-    char word[DNS_NAME_TEXT_MAX];
-    struct publish_lookup match;
-    struct dns_name name;
-    for (size_t len; *text != '\0'; text += len + (text[len] != '\0')) {
-        len = strcspn(text, " \t\n");
-        snprintf(word, sizeof(word), "%.*s", (int)len, text);
-        if (len == 0 || text[len - 1] != '.' || dns_name_parse(word, &name, NULL) != 0)
-            continue;
-        dns_name_fold_exact(&name);
-        if (publish_lookup(call->server->deps->publisher, &name, &match) != 0 ||
-            !explain_may_read(&call->access, match.service, &match))
+    static const char spaces[] = " \t\n";
+    if (http_is_allowed(call, RIGHT_READ, NULL))
+        return true;
+    while (*text != '\0') {
+        size_t len = strcspn(text, spaces);
+        if (!may_read_word(call, text, len))
             return false;
+        text += len;
+        text += strspn(text, spaces);
     }
     return true;
 }
 
+/* Returns a sentence about a successful response without records, or NULL for any other response. */
+static const char *no_data_note(const uint8_t *response, const char *rcode)
+{
+    if (strcmp(rcode, "NOERROR") != 0 || dns_answer_count(response) > 0)
+        return NULL;
+    bool is_authoritative = (wire_get16(response + 2) & DNS_AA) != 0;
+    if (is_authoritative)
+        return "The name has no record of this type.";
+    return "The name is delegated to other name servers.";
+}
+
+/* Responds with the DNS response of `len` bytes in q->packet, and its explanation. */
 static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
 {
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
@@ -145,34 +174,41 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         json_open(&j, NULL, '{');
         json_text(&j, "type", q->type_name);
         json_text(&j, "status", rcode);
-        json_uint(&j, "answers", wire_get16(q->packet + 6));
+        json_uint(&j, "answers", dns_answer_count(q->packet));
         json_text(&j, "extended_error", buf_cstr(&reason));
         json_text(&j, "text", buf_cstr(&text));
-        const char *notes[2] = {NULL, q->flags == 0 ? "DNS queries for this name fail over to other clusters." : NULL};
-        if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
-            notes[0] = (wire_get16(q->packet + 2) & DNS_AA) != 0 ? "The name has no record of this type."
-                                                                 : "The name is delegated to other name servers.";
+        const char *notes[2] = {no_data_note(q->packet, rcode), NULL};
+        if (q->flags == 0)
+            notes[1] = "DNS queries for this name fail over to other clusters.";
         (void)explain(call, notes, dns_name_text(q->name.wire, name), &j);
-        if (!http_is_allowed(call, RIGHT_READ, NULL) && !may_read_names(call, buf_cstr(&text)))
+        if (!may_read_names(call, buf_cstr(&text)))
             (void)http_fail(call, 403, "Permission denied");
     }
     buf_fini(&text);
     buf_fini(&reason);
-    return rc == 0 ? HTTP_RESPONDED : http_fail(call, 500, "%s", err_string(rc));
+    if (rc != 0)
+        return http_fail(call, 500, "%s", err_string(rc));
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
         return http_fail(call, 503, "this server does not serve DNS");
-    if (parse_request(call) == HTTP_RESPONDED)
+    struct query *q = malloc(sizeof(*q));
+    if (q == NULL)
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    call->state = q;
+    call->free_state = free;
+    if (!parse_request(call, q))
         return HTTP_RESPONDED;
-    struct query *q = call->state;
+    q->flags = DNS_RD;
     size_t len = run_query(call, q);
     if (len == 0) {
         q->flags = 0;
         len = run_query(call, q);
     }
-    return len > 0 ? respond(call, q, len)
-                   : http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
+    if (len == 0)
+        return http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
+    return respond(call, q, len);
 }

@@ -7,20 +7,25 @@
 
 #define LABELLED_MAX 1000 /* services with their own series */
 
+struct service_names {
+    const char *items[LABELLED_MAX];
+    uint64_t n;
+};
+
 struct service_values {
-    const char *names[LABELLED_MAX];
+    struct service_names names;
     const struct registry *registry;
-    uint64_t n, omitted;
+    uint64_t omitted;
 };
 
 static void emit_services(const void *values, struct metric_sink *sink)
 {
     const struct service_values *v = values;
-    for (size_t i = 0; i < v->n; i++) {
-        const struct service *s = registry_service(v->registry, v->names[i]);
+    for (size_t i = 0; i < v->names.n; i++) {
+        const char *name = v->names.items[i];
+        const struct service *s = registry_service(v->registry, name);
         for (enum instance_state k = STATE_STARTING; k <= STATE_LOST; k++)
-            metric_sample(sink, s != NULL ? s->by_state[k] : 0, "service", v->names[i], "state", instance_state_name(k),
-                          NULL);
+            metric_sample(sink, s != NULL ? s->by_state[k] : 0, "service", name, "state", instance_state_name(k), NULL);
     }
 }
 
@@ -31,30 +36,47 @@ static const struct metric rows[] = {
 };
 const struct metric_table service_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
 
-static void add_service(struct service_values *v, const char *name)
+static void add_name(struct service_names *names, const char *name)
 {
-    if (v->n < LABELLED_MAX)
-        v->names[v->n++] = name;
+    if (names->n < LABELLED_MAX)
+        names->items[names->n++] = name;
+}
+
+static void add_names(struct service_names *names, const struct service_names *more)
+{
+    for (size_t i = 0; i < more->n; i++)
+        add_name(names, more->items[i]);
 }
 
 /* Services that are down come first and degraded ones next, so that alert rules still work above the limit. */
 static void collect_services(const struct http_call *call)
 {
-    struct service_values v = {.registry = call->server->deps->registry}, others[2] = {{.n = 0}, {.n = 0}};
+    struct service_values v = {.registry = call->server->deps->registry};
+    struct service_names degraded = {.n = 0};
+    struct service_names healthy = {.n = 0};
+    struct alert *position = NULL;
+    const struct alert_event *vanished;
     uint64_t total = 0;
-    for (const struct service *s = NULL; (s = registry_each(v.registry, s)) != NULL;) {
-        if (http_is_allowed(call, RIGHT_READ, s->name)) {
-            add_service(s->n_served == 0 ? &v : &others[s->n_served >= s->n_registered], s->name);
-            total++;
-        }
+    for (const struct service *s = registry_each(v.registry, NULL); s != NULL; s = registry_each(v.registry, s)) {
+        if (!http_is_allowed(call, RIGHT_READ, s->name))
+            continue;
+        if (s->n_served == 0)
+            add_name(&v.names, s->name);
+        else if (s->n_served < s->n_registered)
+            add_name(&degraded, s->name);
+        else
+            add_name(&healthy, s->name);
+        total++;
     }
-    for (struct alert *at = NULL; alert_next_vanished(call->server->alert_events, &call->access, NULL, &at); total++)
-        add_service(&v, at->newest->event.service);
-    for (int k = 0; k < 2; k++)
-        for (size_t i = 0; i < others[k].n; i++)
-            add_service(&v, others[k].names[i]);
-    v.n = http_is_host_trusted(call) ? v.n : 0;
-    v.omitted = total - v.n;
+    while ((vanished = alert_next_vanished(call->server->alert_events, &call->access, NULL, &position)) != NULL) {
+        add_name(&v.names, vanished->service);
+        total++;
+    }
+    add_names(&v.names, &degraded);
+    add_names(&v.names, &healthy);
+    if (!http_is_host_trusted(call))
+        v.names.n = 0; /* Service names must not reach a page that uses DNS rebinding. */
+    v.omitted = total - v.names.n;
     metrics_emit(&(struct metric_sink){.prometheus = &call->response->body}, &service_metrics, &v);
 }
 

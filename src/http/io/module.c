@@ -27,14 +27,20 @@ static bool is_enabled(const struct config *c)
 
 static int load(struct config *c, void **files, struct err *e)
 {
-    return http_config(c)->n_tls_listen > 0 ? httpd_tls_load(c, (struct httpd_tls **)files, e) : 0;
+    if (http_config(c)->n_tls_listen == 0)
+        return 0;
+    return httpd_tls_load(c, (struct httpd_tls **)files, e);
 }
 
+/* If the certificate in use is invalid too, the reload proceeds, because it may revoke a token. */
 static int check(const void *self, const void *files, struct err *e)
 {
-    const struct httpd_tls *old = ((const struct http_state *)self)->tls, *tls = files;
-    bool is_working = old != NULL && tls_check(old->parsed, NULL, NULL) == 0;
-    return tls != NULL && is_working ? tls_check(tls->parsed, NULL, e) : 0;
+    const struct httpd_tls *in_use = ((const struct http_state *)self)->tls;
+    const struct httpd_tls *loaded = files;
+    bool is_working = in_use != NULL && tls_check(in_use->parsed, NULL, NULL) == 0;
+    if (loaded == NULL || !is_working)
+        return 0;
+    return tls_check(loaded->parsed, NULL, e);
 }
 
 static int listen_to(struct http_state *s, const struct socket_list *list, bool is_tls)
@@ -45,29 +51,38 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
     return rc;
 }
 
-/* Chooses the advertised address: services_address, else the cluster address, else a specific non-loopback listener,
- * else the host's address. A server that listens only on loopback advertises 127.0.0.1. */
-static void set_address(struct http_state *s, const struct config *c)
+/* Sets the advertised address to the first specific listener that is not loopback. If there is none, a wildcard
+ * listener yields the host's address, and otherwise the address is left unchanged. */
+static void advertise_listener(struct http_state *s)
 {
     const struct socket_list *lists[] = {&s->deps.sockets->http, &s->deps.sockets->http_tls,
                                          &s->deps.sockets->registry};
-    if (c->registry.services_address != NULL) {
-        snprintf(s->address, sizeof(s->address), "%.*s", (int)strcspn(c->registry.services_address, ","),
-                 c->registry.services_address);
-        return;
-    }
-    bool has_peers = s->deps.nodes != NULL && !s->deps.nodes->is_one_host;
-    snprintf(s->address, sizeof(s->address), "%s", has_peers ? s->deps.nodes->self->host : "127.0.0.1");
-    for (size_t i = 0; !has_peers && i < sizeof(lists) / sizeof(lists[0]); i++) {
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             const struct config_listen *at = &lists[i]->at[k];
-            if (listen_is_wildcard(at))
+            if (listen_is_wildcard(at)) {
                 (void)netconf_host_address(s->address);
-            if (!listen_is_wildcard(at) && !config_listen_is_local(at)) {
+            } else if (!config_listen_is_local(at)) {
                 inet_ntop(at->is_v6 ? AF_INET6 : AF_INET, at->address, s->address, sizeof(s->address));
                 return;
             }
         }
+    }
+}
+
+/* Chooses the advertised address: services_address, else the cluster address, else that of a listener. A server that
+ * listens only on loopback advertises 127.0.0.1. */
+static void set_address(struct http_state *s, const struct config *c)
+{
+    const char *configured = c->registry.services_address;
+    bool has_peers = s->deps.nodes != NULL && !s->deps.nodes->is_one_host;
+    if (configured != NULL) {
+        snprintf(s->address, sizeof(s->address), "%.*s", (int)strcspn(configured, ","), configured);
+    } else if (has_peers) {
+        snprintf(s->address, sizeof(s->address), "%s", s->deps.nodes->self->host);
+    } else {
+        strcpy(s->address, "127.0.0.1");
+        advertise_listener(s);
     }
 }
 
@@ -91,7 +106,9 @@ int http_module_start(struct http_state *s, const struct http_module_deps *deps,
         return rc;
     reloaded(s, settings);
     rc = listen_to(s, &deps->sockets->http, false);
-    return rc == 0 ? listen_to(s, &deps->sockets->http_tls, true) : rc;
+    if (rc != 0)
+        return rc;
+    return listen_to(s, &deps->sockets->http_tls, true);
 }
 
 static void on_event(void *self, enum module_event event)

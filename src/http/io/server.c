@@ -12,6 +12,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "http/cache.h"
 #include "http/consul/ids.h"
 #include "http/io/server_private.h"
@@ -37,7 +38,10 @@ static bool has_daemon_work(const struct httpd *h)
 {
     for (int i = 0; i < N_DAEMONS; i++) {
         MHD_UNSIGNED_LONG_LONG timeout;
-        if (h->daemons[i].mhd != NULL && MHD_get_timeout(h->daemons[i].mhd, &timeout) == MHD_YES && timeout == 0)
+        if (h->daemons[i].mhd == NULL)
+            continue;
+        bool has_timeout = MHD_get_timeout(h->daemons[i].mhd, &timeout) == MHD_YES;
+        if (has_timeout && timeout == 0)
             return true;
     }
     return false;
@@ -57,14 +61,24 @@ static int no_certificate(void)
 static int start_daemon(struct httpd *h, int which)
 {
     struct httpd_daemon *d = &h->daemons[which];
-    bool is_tls = which == DAEMON_TLS;
+    unsigned flags = MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET;
+    enum MHD_OPTION last_option = MHD_OPTION_END; /* Without TLS, the list of options ends one earlier. */
+    if (which == DAEMON_TLS) {
+        flags |= MHD_USE_TLS;
+        last_option = MHD_OPTION_HTTPS_CERT_CALLBACK;
+    }
     d->httpd = h;
-    d->mhd = MHD_start_daemon(
-        MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET | (is_tls ? MHD_USE_TLS : 0), 0, NULL, NULL,
-        exchange_request, h, MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h, MHD_OPTION_NOTIFY_COMPLETED,
-        exchange_completed, h, MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-        (size_t)MEMORY_LIMIT, MHD_OPTION_CONNECTION_LIMIT, 1000000U, MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
-        is_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, no_certificate, MHD_OPTION_END);
+    /* clang-format off */
+    d->mhd = MHD_start_daemon(flags, 0, NULL, NULL, exchange_request, h,
+                              MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h,
+                              MHD_OPTION_NOTIFY_COMPLETED, exchange_completed, h,
+                              MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h,
+                              MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MEMORY_LIMIT,
+                              MHD_OPTION_CONNECTION_LIMIT, 1000000U,
+                              MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
+                              last_option, no_certificate,
+                              MHD_OPTION_END);
+    /* clang-format on */
     if (d->mhd == NULL)
         return ERR_NOMEM;
     ev_io_init(&d->io, on_ready, MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, EV_READ);
@@ -84,14 +98,13 @@ int httpd_listen(struct httpd *h, int fd, bool is_tls)
 static void on_reply(void *arg, const struct effect *reply)
 {
     struct httpd *h = arg;
-    uint64_t id = reply->u.reply.request;
-    for (struct map_node *n = map_first(&h->pending, id); n != NULL; n = map_next(n)) {
-        struct exchange *x = CONTAINER_OF(n, struct exchange, node);
-        map_remove(&h->pending, n);
-        x->id = 0;
-        exchange_run(x, reply, false);
-        return;
-    }
+    struct map_node *node = map_first(&h->pending, reply->u.reply.request); /* The request ID is the hash. */
+    if (node == NULL)
+        return; /* The client has disconnected. */
+    struct exchange *x = CONTAINER_OF(node, struct exchange, node);
+    map_remove(&h->pending, node);
+    x->id = 0;
+    exchange_run(x, reply, false);
 }
 
 void httpd_nodes_changed(struct httpd *h)
@@ -117,18 +130,26 @@ void httpd_setting_changed(struct httpd *h, const struct registry_setting *setti
 void httpd_flush(struct httpd *h)
 {
     peers_expire(h);
-    for (struct http_waiter *w; !h->is_paused && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL;)
+    while (!h->is_paused) {
+        struct http_waiter *w = http_waiters_next(&h->waiters, h->server.time->now_ms);
+        if (w == NULL)
+            break;
         exchange_defer(CONTAINER_OF(w, struct exchange, waiter), w->is_timed_out);
+    }
     if (h->must_run || has_daemon_work(h))
         run_daemons(h);
 }
 
 uint64_t httpd_next_ms(const struct httpd *h)
 {
-    if ((h->is_finishing && h->deadlines.n > 0) || h->must_run || has_daemon_work(h))
+    bool has_connections_to_close = h->is_finishing && h->deadlines.n > 0;
+    if (has_connections_to_close || h->must_run || has_daemon_work(h))
         return 0;
-    uint64_t a = h->is_paused ? UINT64_MAX : http_waiters_next_ms(&h->waiters), b = wheel_next_ms(&h->deadlines);
-    return a < b ? a : b;
+    uint64_t deadline_ms = wheel_next_ms(&h->deadlines);
+    if (h->is_paused)
+        return deadline_ms;
+    uint64_t waiter_ms = http_waiters_next_ms(&h->waiters);
+    return MIN(deadline_ms, waiter_ms);
 }
 
 /* ── pause and shutdown ── */
@@ -156,6 +177,30 @@ void httpd_finish(struct httpd *h)
 }
 
 /* ── lifecycle ── */
+
+/* Runs the steps of httpd_new that can fail. After an error, httpd_free releases what has been started. */
+static int start_parts(struct httpd *h, bool has_tls)
+{
+    int rc = peers_init(h);
+    if (rc != 0)
+        return rc;
+    rc = http_waiters_init(&h->waiters, random_u64(), h->server.time->now_ms);
+    if (rc != 0)
+        return rc;
+    rc = map_init(&h->pending);
+    if (rc != 0)
+        return rc;
+    rc = http_ids_new(h->server.deps->registry, random_u64(), &h->server.ids);
+    if (rc != 0)
+        return rc;
+    h->server.cache = http_cache_new(random_u64());
+    if (h->server.cache == NULL)
+        return ERR_NOMEM;
+    rc = start_daemon(h, DAEMON_PLAIN);
+    if (rc != 0 || !has_tls)
+        return rc;
+    return start_daemon(h, DAEMON_TLS);
+}
 
 int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e)
 {
@@ -193,19 +238,7 @@ int httpd_new(const struct http_module_deps *deps, const char *address, struct h
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->exchanges);
     list_init(&h->held);
-    int rc = peers_init(h);
-    if (rc == 0)
-        rc = http_waiters_init(&h->waiters, random_u64(), deps->time->now_ms);
-    if (rc == 0)
-        rc = map_init(&h->pending);
-    if (rc == 0)
-        rc = http_ids_new(parts->registry, random_u64(), &h->server.ids);
-    if (rc == 0 && (h->server.cache = http_cache_new(random_u64())) == NULL)
-        rc = ERR_NOMEM;
-    if (rc == 0)
-        rc = start_daemon(h, DAEMON_PLAIN);
-    if (rc == 0 && deps->sockets->http_tls.n > 0)
-        rc = start_daemon(h, DAEMON_TLS);
+    int rc = start_parts(h, deps->sockets->http_tls.n > 0);
     if (rc != 0) {
         httpd_free(h);
         return err_set(e, rc, "http: %s", err_string(rc));

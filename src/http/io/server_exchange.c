@@ -12,6 +12,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "http/io/server_private.h"
 
 #define CHECK_PATH        "/v1/agent/check/"
@@ -44,8 +45,8 @@ static void finish(struct exchange *x)
 static void update_rank(struct exchange *x, bool is_write)
 {
     const char *token = access_is_authenticated(&x->call.access) ? access_name(&x->call.access) : NULL;
-    admission_use(&x->httpd->admission, &x->peer->admission, token != NULL || is_write ? RANK_TRUSTED : RANK_READER,
-                  token);
+    bool is_trusted = token != NULL || is_write;
+    admission_use(&x->httpd->admission, &x->peer->admission, is_trusted ? RANK_TRUSTED : RANK_READER, token);
 }
 
 /* Submits the handler's event. If memory is short, the core may deliver the result before core_event returns. */
@@ -108,15 +109,22 @@ static bool pump_stream(struct exchange *x)
     return x->body.failed;
 }
 
+/* Generates a slice of the stream if it may run now. Returns false if the exchange waits for its turn or for output. */
+static bool pump_in_turn(struct exchange *x)
+{
+    if (slices_admit(x->httpd->output))
+        return pump_stream(x);
+    exchange_defer(x, false);
+    return false;
+}
+
 /* libmicrohttpd callback that supplies the next chunk of a streamed body. */
 static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
-    if (x->body.len == 0 && !x->body.failed && !x->has_stream_ended) {
-        bool is_admitted = slices_admit(x->httpd->output);
-        if (!is_admitted)
-            exchange_defer(x, false);
-        if (!is_admitted || !pump_stream(x)) {
+    bool needs_output = x->body.len == 0 && !x->body.failed && !x->has_stream_ended;
+    if (needs_output) {
+        if (!pump_in_turn(x)) {
             x->is_suspended = true;
             MHD_suspend_connection(x->connection);
             return 0;
@@ -126,7 +134,7 @@ static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
         return MHD_CONTENT_READER_END_WITH_ERROR;
     if (x->body.len == 0)
         return MHD_CONTENT_READER_END_OF_STREAM;
-    size_t n = x->body.len < max ? x->body.len : max;
+    size_t n = MIN(x->body.len, max);
     memcpy(out, x->body.data, n);
     buf_consume(&x->body, n);
     return (ssize_t)n;
@@ -138,23 +146,44 @@ static void free_io_response(void *response)
 }
 
 /* The MHD response borrows the body from call.response, which lives until exchange_completed. */
+static struct MHD_Response *create_with_body(struct exchange *x)
+{
+    struct http_response *r = x->call.response;
+    if (x->call.stream != NULL)
+        return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, x, NULL);
+    if (r->static_body != NULL)
+        return MHD_create_response_from_buffer(r->static_len, (void *)(uintptr_t)r->static_body,
+                                               MHD_RESPMEM_PERSISTENT);
+    return MHD_create_response_from_buffer(r->body.len, r->body.data, MHD_RESPMEM_PERSISTENT);
+}
+
+/* Returns false if out of memory. */
+static bool add_headers(const struct exchange *x, struct MHD_Response *out)
+{
+    const struct http_response *r = x->call.response;
+    if (r->type != NULL) {
+        if (MHD_add_response_header(out, "Content-Type", r->type) != MHD_YES)
+            return false;
+    }
+    /* libmicrohttpd would send a final chunk even in response to HEAD. With this flag, it closes the connection. */
+    if (x->call.stream != NULL && strcmp(x->request.method_name, "HEAD") == 0) {
+        if (MHD_set_response_options(out, MHD_RF_HTTP_VERSION_1_0_ONLY, MHD_RO_END) != MHD_YES)
+            return false;
+    }
+    for (size_t i = 0; i < r->n_headers; i++)
+        if (MHD_add_response_header(out, r->headers[i].name, r->headers[i].value) != MHD_YES)
+            return false;
+    return true;
+}
+
+/* Creates the MHD response, which call.response then owns and shares. Returns NULL if out of memory. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
-    void *bytes = r->static_body != NULL ? (void *)(uintptr_t)r->static_body : r->body.data;
-    size_t len = r->static_body != NULL ? r->static_len : r->body.len;
-    struct MHD_Response *out =
-        x->call.stream != NULL ? MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, x, NULL)
-                               : MHD_create_response_from_buffer(len, bytes, MHD_RESPMEM_PERSISTENT);
+    struct MHD_Response *out = create_with_body(x);
     if (out == NULL)
         return NULL;
-    bool is_ok = r->type == NULL || MHD_add_response_header(out, "Content-Type", r->type) == MHD_YES;
-    /* libmicrohttpd would send a final chunk even in response to HEAD. With this flag, it closes the connection. */
-    if (is_ok && x->call.stream != NULL && strcmp(x->request.method_name, "HEAD") == 0)
-        is_ok = MHD_set_response_options(out, MHD_RF_HTTP_VERSION_1_0_ONLY, MHD_RO_END) == MHD_YES;
-    for (size_t i = 0; is_ok && i < r->n_headers; i++)
-        is_ok = MHD_add_response_header(out, r->headers[i].name, r->headers[i].value) == MHD_YES;
-    if (!is_ok) {
+    if (!add_headers(x, out)) {
         MHD_destroy_response(out);
         return NULL;
     }
@@ -167,19 +196,27 @@ static struct MHD_Response *make_response(struct exchange *x)
     return out;
 }
 
+/* Returns true if a large response would add to an excess of buffered ones. `r` may be NULL. */
+static bool exceeds_response_memory(const struct httpd *h, const struct http_response *r)
+{
+    bool is_uncounted = r != NULL && r->total_bytes == NULL;
+    return is_uncounted && r->body.len > RESPONSE_SMALL && h->response_bytes > RESPONSES_MAX;
+}
+
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
     if (x->was_suspended)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    if (r != NULL && r->total_bytes == NULL && r->body.len > RESPONSE_SMALL &&
-        x->httpd->response_bytes > RESPONSES_MAX) {
+    if (exceeds_response_memory(x->httpd, r)) {
         (void)http_fail(&x->call, 503, "too many large responses are waiting for slow clients; try again later");
         r = x->call.response;
     }
     if (r == NULL || r->body.failed)
         return MHD_NO; /* out of memory; close the connection */
-    struct MHD_Response *response = r->io_response != NULL ? r->io_response : make_response(x);
+    struct MHD_Response *response = r->io_response;
+    if (response == NULL)
+        response = make_response(x);
     if (response == NULL)
         return MHD_NO;
     x->httpd->counts.by_class[r->status / 100 % 6]++;
@@ -196,7 +233,9 @@ static enum MHD_Result send_response(struct exchange *x)
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
-    struct exchange *x = info->socket_context != NULL ? calloc(1, sizeof(*x)) : NULL;
+    if (info->socket_context == NULL)
+        return NULL;
+    struct exchange *x = calloc(1, sizeof(*x));
     if (x == NULL)
         return NULL;
     x->httpd = httpd;
@@ -238,15 +277,19 @@ struct header_counts { /* occurrences of headers that must be unique in a reques
 static enum MHD_Result count_header(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
 {
     struct header_counts *n = arg;
-    n->length += strcasecmp(name, "Content-Length") == 0 || strcasecmp(name, "Transfer-Encoding") == 0;
-    n->host += strcasecmp(name, "Host") == 0;
+    if (strcasecmp(name, "Content-Length") == 0 || strcasecmp(name, "Transfer-Encoding") == 0)
+        n->length++;
+    else if (strcasecmp(name, "Host") == 0)
+        n->host++;
     return MHD_YES;
 }
 
 static void read_headers(struct exchange *x, const char *method)
 {
-    const char *bearer = header(x, "Authorization"), *length = header(x, "Content-Length");
-    const char *site = header(x, "Sec-Fetch-Site"), *agent = header(x, "User-Agent");
+    const char *bearer = header(x, "Authorization");
+    const char *length = header(x, "Content-Length");
+    const char *site = header(x, "Sec-Fetch-Site");
+    const char *agent = header(x, "User-Agent");
     struct http_request *r = &x->request;
     r->method = method_of(method);
     r->method_name = method;
@@ -275,8 +318,11 @@ static void read_headers(struct exchange *x, const char *method)
 static void append_body(struct exchange *x, const char *data, size_t len)
 {
     struct httpd *h = x->httpd;
-    x->is_too_large |= x->body.len + len > BODY_MAX;
-    x->is_over_capacity |= x->body.len + len > BODY_SMALL && h->request_bytes + len > BODIES_MAX;
+    size_t body_len = x->body.len + len;
+    if (body_len > BODY_MAX)
+        x->is_too_large = true;
+    if (body_len > BODY_SMALL && h->request_bytes + len > BODIES_MAX)
+        x->is_over_capacity = true;
     if (x->is_too_large || x->is_over_capacity)
         return;
     buf_append(&x->body, data, len);
@@ -337,14 +383,19 @@ void exchange_defer(struct exchange *x, bool is_timed_out)
 {
     cancel_waits(x);
     x->call.is_timed_out = is_timed_out;
-    slices_defer(x->has_begun ? x->httpd->output : x->httpd->requests, &x->turn, on_turn, x->peer->admission.source);
+    struct slices *queue = x->has_begun ? x->httpd->output : x->httpd->requests;
+    slices_defer(queue, &x->turn, on_turn, x->peer->admission.source);
 }
 
 /* Heartbeats keep instances alive, so they do not wait behind other requests. */
 static bool may_begin(struct exchange *x)
 {
-    bool is_urgent = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= BODY_SMALL;
-    return !x->httpd->is_paused && (is_urgent || slices_admit(x->httpd->requests));
+    bool is_heartbeat = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= BODY_SMALL;
+    if (x->httpd->is_paused)
+        return false;
+    if (is_heartbeat)
+        return true;
+    return slices_admit(x->httpd->requests);
 }
 
 /* Sets an error response and returns true if the headers or the body size are unacceptable. Duplicate length or Host
@@ -364,7 +415,8 @@ static bool reject_early(struct exchange *x)
  * fetches the response first only if the connection has its own timeout, so set one until then. */
 static void suspend_until_done(struct exchange *x)
 {
-    x->is_suspended = x->was_suspended = true;
+    x->is_suspended = true;
+    x->was_suspended = true;
     (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, SUSPEND_TIMEOUT_S);
     MHD_suspend_connection(x->connection); /* last, because version 1.0 ignores the option while suspended */
 }
@@ -403,10 +455,13 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
     return MHD_YES;
 }
 
-/* An incomplete list ends without the final chunk, so that the client sees an error (RFC 9112, 8). */
+/* Ends the exchange with the response that it has. An incomplete list ends without the final chunk, so that the client
+ * sees an error (RFC 9112, 8). */
 static void interrupt(struct exchange *x)
 {
-    x->is_truncated |= x->call.stream != NULL && !x->call.stream->is_endless && !x->has_stream_ended;
+    bool is_list = x->call.stream != NULL && !x->call.stream->is_endless;
+    if (is_list && !x->has_stream_ended)
+        x->is_truncated = true;
     x->has_stream_ended = true;
     cancel_waits(x);
     finish(x);
@@ -415,12 +470,16 @@ static void interrupt(struct exchange *x)
 void exchange_reauthorize(struct exchange *x)
 {
     bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
-    if (!is_sent && !peer_verify(x->peer))
+    if (is_sent)
+        return;
+    if (!peer_verify(x->peer))
         peer_close(x->peer);
-    if (is_sent || x->call.route == NULL)
+    if (x->call.route == NULL)
         return;
     bool has_same_rights = access_reload(&x->call.access, x->httpd->server.tokens);
-    if (http_call_authorize(&x->call) && (has_same_rights || x->call.stream == NULL))
+    bool is_allowed = http_call_authorize(&x->call);
+    bool is_stream_outdated = x->call.stream != NULL && !has_same_rights;
+    if (is_allowed && !is_stream_outdated)
         return;
     if (x->id != 0)
         return; /* a submitted event completes and reports its result; later steps check permissions again */
@@ -429,19 +488,28 @@ void exchange_reauthorize(struct exchange *x)
 
 void exchange_drop(struct exchange *x)
 {
-    http_response_unref(x->is_done ? NULL : x->call.response);
-    x->call.response = x->is_done ? x->call.response : NULL;
+    if (!x->is_done) {
+        http_response_unref(x->call.response);
+        x->call.response = NULL;
+    }
     interrupt(x);
 }
 
 void exchange_finish(struct exchange *x)
 {
+    if (x->call.stream != NULL) {
+        if (x->call.stream->is_endless)
+            exchange_drop(x);
+        return;
+    }
     bool is_waiting = !list_is_empty(&x->waiter.link) || !list_is_empty(&x->queue_link) || x->turn.slices != NULL;
-    if (x->call.stream != NULL ? x->call.stream->is_endless : is_waiting && !x->has_begun) {
-        exchange_drop(x);
-    } else if (x->call.stream == NULL && is_waiting) {
+    if (!is_waiting)
+        return;
+    if (x->has_begun) {
         cancel_waits(x);
         exchange_run(x, NULL, true);
+    } else {
+        exchange_drop(x);
     }
 }
 
@@ -454,7 +522,8 @@ void exchange_completed(void *httpd, struct MHD_Connection *connection, void **e
         return;
     cancel_waits(x);
     list_remove(&x->link);
-    h->counts.streams -= x->is_streaming;
+    if (x->is_streaming)
+        h->counts.streams--;
     h->request_bytes -= x->body_bytes;
     x->peer->exchange = NULL;
     peer_arm_timeout(x->peer);

@@ -32,6 +32,12 @@
 static const char too_many[] = REFUSAL("429 Too Many Requests", "too many connections\n", "21");
 static const char no_descriptor[] = REFUSAL("503 Service Unavailable", "no more file descriptors\n", "25");
 
+/* Returns true if a complete request has arrived and has not been answered yet. */
+static bool has_request(const struct http_connection *p)
+{
+    return p->exchange != NULL && p->exchange->is_received;
+}
+
 /* ── accepting ── */
 
 void peer_refused(void *httpd, int fd, int daemon)
@@ -51,13 +57,14 @@ void peer_close(struct http_connection *p)
     (void)shutdown(p->fd, SHUT_RDWR);
     if (handshake_cancel(&p->handshake))
         MHD_resume_connection(p->connection);
-    p->is_closed = p->httpd->must_run = true;
+    p->is_closed = true;
+    p->httpd->must_run = true;
 }
 
 static void on_evicted(struct admission_entry *entry)
 {
     struct http_connection *p = CONTAINER_OF(entry, struct http_connection, admission);
-    if (p->tls == NULL && (p->exchange == NULL || !p->exchange->is_received))
+    if (p->tls == NULL && !has_request(p))
         (void)!send(p->fd, too_many, strlen(too_many), MSG_NOSIGNAL | MSG_DONTWAIT);
     p->httpd->counts.refused++;
     peer_close(p);
@@ -128,12 +135,14 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
 
 void peers_expire(struct httpd *h)
 {
-    /* During shutdown, look far enough ahead to expire every deadline. */
-    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? IDLE_MS + HUNG_UP_MS : 0);
+    uint64_t until_ms = h->server.time->now_ms;
     struct wheel_entry *e;
+    if (h->is_finishing) /* Look far enough ahead to expire every deadline. */
+        until_ms += IDLE_MS + HUNG_UP_MS;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);
-        h->counts.timed_out += p->exchange != NULL && !p->is_hung_up; /* excludes idle and disconnected clients */
+        if (p->exchange != NULL && !p->is_hung_up) /* excludes idle and disconnected clients */
+            h->counts.timed_out++;
         peer_close(p);
     }
 }
@@ -148,7 +157,7 @@ static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
     for (int i = 0; i < n; i++) {
         struct http_connection *p = ready[i].data.ptr;
         p->is_hung_up = true;
-        if (p->exchange == NULL || !p->exchange->is_received)
+        if (!has_request(p))
             peer_arm_timeout(p);
         if (p->exchange != NULL && !list_is_empty(&p->exchange->waiter.link))
             exchange_defer(p->exchange, true);
@@ -160,7 +169,9 @@ int peers_init(struct httpd *h)
     wheel_init(&h->deadlines, h->server.time->now_ms);
     list_init(&h->handshaking);
     h->hangups = epoll_create1(EPOLL_CLOEXEC);
-    if (h->hangups < 0 || admission_init(&h->admission, on_evicted) != 0)
+    if (h->hangups < 0)
+        return ERR_NOMEM;
+    if (admission_init(&h->admission, on_evicted) != 0)
         return ERR_NOMEM;
     ev_io_init(&h->on_hangup, on_hangup, h->hangups, EV_READ);
     ev_io_start(h->loop, &h->on_hangup);

@@ -13,32 +13,48 @@
 
 #define READS_PER_STEP 32 /* GnuTLS reads twice per record */
 
+/* Returns a GnuTLS result, which is negative for an error. */
+static int load_credentials(struct httpd_tls *t, const struct config_http *c)
+{
+    int rc = gnutls_certificate_allocate_credentials(&t->credentials);
+    if (rc < 0)
+        return rc;
+    rc = gnutls_certificate_set_x509_key_file(t->credentials, c->tls_cert, c->tls_key, GNUTLS_X509_FMT_PEM);
+    if (rc < 0 || c->tls_client_ca == NULL)
+        return rc;
+    return gnutls_certificate_set_x509_trust_file(t->credentials, c->tls_client_ca, GNUTLS_X509_FMT_PEM);
+}
+
 int httpd_tls_load(const struct config *config, struct httpd_tls **out, struct err *e)
 {
     const struct config_http *c = http_config(config);
-    const char *ca = c->tls_client_ca;
-    struct httpd_tls *t = *out = calloc(1, sizeof(*t));
+    struct tls_files paths = {.ca = c->tls_client_ca, .cert = c->tls_cert, .key = c->tls_key};
+    struct httpd_tls *t = calloc(1, sizeof(*t));
+    *out = t; /* The caller releases it after an error too. */
     if (t == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    *t = (struct httpd_tls){.refs = 1, .requires_client_cert = ca != NULL};
+    *t = (struct httpd_tls){.refs = 1, .requires_client_cert = c->tls_client_ca != NULL};
     int rc = secret_check(c->tls_key, "tls_key", e);
-    if (rc == 0) /* Any CA file avoids parsing the system trust store. */
-        rc = tls_new(&(struct tls_files){.ca = ca != NULL ? ca : c->tls_cert, .cert = c->tls_cert, .key = c->tls_key},
-                     &t->parsed, e);
     if (rc != 0)
         return rc;
-    rc = gnutls_certificate_allocate_credentials(&t->credentials);
-    if (rc >= 0)
-        rc = gnutls_certificate_set_x509_key_file(t->credentials, c->tls_cert, c->tls_key, GNUTLS_X509_FMT_PEM);
-    if (rc >= 0 && ca != NULL)
-        rc = gnutls_certificate_set_x509_trust_file(t->credentials, ca, GNUTLS_X509_FMT_PEM);
-    return rc >= 0 ? 0 : err_set(e, ERR_BADARG, "cannot load the TLS files of [http]: %s", gnutls_strerror(rc));
+    if (paths.ca == NULL)
+        paths.ca = paths.cert; /* Any CA file avoids parsing the system trust store. */
+    rc = tls_new(&paths, &t->parsed, e);
+    if (rc != 0)
+        return rc;
+    rc = load_credentials(t, c);
+    if (rc < 0)
+        return err_set(e, ERR_BADARG, "cannot load the TLS files of [http]: %s", gnutls_strerror(rc));
+    return 0;
 }
 
 void httpd_tls_unref(void *tls)
 {
     struct httpd_tls *t = tls;
-    if (t == NULL || --t->refs > 0)
+    if (t == NULL)
+        return;
+    t->refs--;
+    if (t->refs > 0)
         return;
     if (t->credentials != NULL)
         gnutls_certificate_free_credentials(t->credentials);
@@ -65,6 +81,8 @@ bool peer_is_tls(struct MHD_Connection *connection)
     return session_of(connection) != NULL;
 }
 
+/* GnuTLS's read function. Until the first request, it reads only during the connection's turn; otherwise it suspends
+ * the connection, queues it for a turn and fails with EAGAIN. */
 static ssize_t pull(void *arg, void *to, size_t cap)
 {
     struct http_connection *p = arg;
@@ -122,8 +140,10 @@ bool peer_verify(struct http_connection *p)
         return true;
     gnutls_session_t session = session_of(p->connection);
     /* The current CAs apply, also to a connection from before a reload. */
-    if (gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, h->tls->credentials) == 0 &&
-        gnutls_certificate_verify_peers2(session, &status) == 0 && status == 0)
+    int rc = gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, h->tls->credentials);
+    if (rc == 0)
+        rc = gnutls_certificate_verify_peers2(session, &status);
+    if (rc == 0 && status == 0)
         p->verified_generation = h->tls_generation;
     (void)gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, p->tls->credentials);
     return p->verified_generation == h->tls_generation;
