@@ -42,14 +42,21 @@ struct getopt_table {
     int n;
 };
 
-static void add_rows(struct getopt_table *t, const struct arg_row *row)
+/* Adds an option table, which may be NULL. */
+static void add_rows(struct getopt_table *t, const struct arg_row *rows)
 {
-    for (; row != NULL && row->key != 0; row++, t->n++) {
+    for (const struct arg_row *row = rows; row != NULL && row->key != 0; row++) {
+        bool takes_value = row->value != NULL;
         must(t->n < OPTIONS_MAX);
         t->rows[t->n] = row;
-        t->options[t->n] = (struct option){row->name, row->value != NULL ? required_argument : no_argument, NULL,
-                                           row->letter != 0 ? row->letter : LONG_ONLY + t->n};
-        strcat(t->letters, (char[]){row->letter, row->value != NULL ? ':' : '\0', '\0'});
+        t->options[t->n] = (struct option){
+            .name = row->name, .has_arg = takes_value ? required_argument : no_argument, .val = LONG_ONLY + t->n};
+        if (row->letter != 0) {
+            const char spelling[] = {row->letter, takes_value ? ':' : '\0', '\0'};
+            t->options[t->n].val = row->letter;
+            strcat(t->letters, spelling);
+        }
+        t->n++;
     }
 }
 
@@ -69,9 +76,12 @@ static const struct arg_row *fail_unknown(struct args *a, const char *word)
     return NULL;
 }
 
-static const struct arg_row *fail_value(struct args *a, const struct arg_row *row, const char *reason)
+static const struct arg_row *fail_value(struct args *a, const struct arg_row *row)
 {
-    fprintf(stderr, "rollcall: --%s %s%s\n", row->name, reason, row->value != NULL ? row->value : "");
+    if (row->value != NULL)
+        fprintf(stderr, "rollcall: --%s requires a value: %s\n", row->name, row->value);
+    else
+        fprintf(stderr, "rollcall: --%s takes no value\n", row->name);
     a->failed = true;
     return NULL;
 }
@@ -80,22 +90,32 @@ static const struct arg_row *fail_value(struct args *a, const struct arg_row *ro
  * change the meaning of an existing command line. */
 static bool is_exact(const struct arg_row *row, const char *word)
 {
-    return word[1] == '-' ? strcspn(word + 2, "=") == strlen(row->name) : row->value != NULL || word[2] == '\0';
+    bool is_long = word[1] == '-';
+    if (is_long)
+        return strcspn(word + 2, "=") == strlen(row->name);
+    return row->value != NULL || word[2] == '\0'; /* Only a value may follow the letter. */
 }
 
 /* `code` is the result of getopt_long for `word`. */
+static const struct arg_row *find_row(const struct getopt_table *t, int code)
+{
+    for (int i = 0; i < t->n; i++)
+        if (t->options[i].val == code)
+            return t->rows[i];
+    return NULL;
+}
+
+/* Returns the option for `code`, the result of getopt_long for `word`, or NULL after printing an error. */
 static const struct arg_row *check_option(struct args *a, const struct getopt_table *t, int code, const char *word)
 {
     bool is_error = code == '?' || code == ':';
-    int i = 0;
-    while (i < t->n && t->options[i].val != (is_error ? optopt : code))
-        i++;
-    if (i == t->n || !is_exact(t->rows[i], word))
+    const struct arg_row *row = find_row(t, is_error ? optopt : code);
+    if (row == NULL || !is_exact(row, word))
         return fail_unknown(a, word);
     if (is_error)
-        return fail_value(a, t->rows[i], code == ':' ? "requires a value: " : "takes no value");
+        return fail_value(a, row);
     a->value = optarg;
-    return t->rows[i];
+    return row;
 }
 
 const struct arg_row *args_next(struct args *a)
@@ -105,8 +125,10 @@ const struct arg_row *args_next(struct args *a)
     add_rows(&t, args_global);
     while (a->at < a->argc && !a->failed && a->dashes < 0) {
         /* getopt_long is restarted for each word, so that all state stays in `a`. */
-        char *word = a->argv[a->at], *next = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
-        char program[] = "rollcall", *argv[] = {program, word, next, NULL};
+        char program[] = "rollcall";
+        char *word = a->argv[a->at];
+        char *next = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
+        char *argv[] = {program, word, next, NULL};
         optind = 0;
         int code = getopt_long(next != NULL ? 3 : 2, argv, t.letters, t.options, NULL);
         if (code == OPERAND && a->stops_at_operand)
@@ -114,7 +136,7 @@ const struct arg_row *args_next(struct args *a)
         a->at += optind - 1;
         if (code == OPERAND)
             a->operands[a->n_operands++] = word;
-        else if (code == -1)
+        else if (code == -1) /* "--" */
             a->dashes = a->n_operands;
         else
             return check_option(a, &t, code, word);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "base/rng.h"
 
 #define BACKOFF_MIN_MS 100
@@ -25,7 +26,10 @@ static inline struct backoff backoff_new(void) /* Seeds the jitter from the time
 /* Returns the delay before the next attempt. Call it once per failure. */
 static inline uint32_t backoff_next_ms(struct backoff *b)
 {
-    b->ms = b->ms == 0 ? BACKOFF_MIN_MS : 2 * b->ms < BACKOFF_MAX_MS ? 2 * b->ms : BACKOFF_MAX_MS;
+    if (b->ms == 0)
+        b->ms = BACKOFF_MIN_MS;
+    else
+        b->ms = MIN(2 * b->ms, BACKOFF_MAX_MS);
     return b->ms / 2 + rng_below(&b->rng, b->ms);
 }
 

@@ -36,29 +36,45 @@ static _Noreturn void exec_child(char **argv, int report_fd, pid_t parent)
     _exit(n > 0 ? STATUS_NOT_RUN : STATUS_NOT_FOUND);
 }
 
+/* Waits until the child has called exec. Returns 0, or the errno with which exec failed. */
+static int read_exec_error(int report_fd)
+{
+    int error = 0;
+    ssize_t n;
+    do
+        n = read(report_fd, &error, sizeof(error));
+    while (n < 0 && errno == EINTR);
+    return n > 0 ? error : 0;
+}
+
+static int fail_start(const char *program, int error)
+{
+    int status = error == ENOENT ? STATUS_NOT_FOUND : STATUS_NOT_RUN;
+    return cli_fail(status, "cannot start %s: %s", program, strerror(error));
+}
+
 int child_start(struct child *c, char **argv)
 {
-    int report[2], failure = 0;
+    int report[2];
     *c = (struct child){.pid = -1};
     if (pipe2(report, O_CLOEXEC) != 0)
-        return cli_fail(STATUS_NOT_RUN, "cannot start %s: %s", argv[0], strerror(errno));
-    pid_t parent = getpid(), pid = fork();
+        return fail_start(argv[0], errno);
+    pid_t parent = getpid();
+    pid_t pid = fork();
     if (pid == 0)
         exec_child(argv, report[1], parent);
-    failure = pid < 0 ? errno : 0;
+    int error = pid < 0 ? errno : 0;
     close(report[1]);
-    ssize_t n = 0;
-    while (pid > 0 && (n = read(report[0], &failure, sizeof(failure))) < 0 && errno == EINTR)
-        continue;
+    if (pid > 0)
+        error = read_exec_error(report[0]);
     close(report[0]);
-    if (pid < 0 || n > 0) {
-        if (pid > 0)
-            (void)waitpid(pid, NULL, 0);
-        return cli_fail(failure == ENOENT ? STATUS_NOT_FOUND : STATUS_NOT_RUN, "cannot start %s: %s", argv[0],
-                        strerror(failure));
+    if (error == 0) {
+        c->pid = pid;
+        return CLI_OK;
     }
-    c->pid = pid;
-    return CLI_OK;
+    if (pid > 0)
+        (void)waitpid(pid, NULL, 0);
+    return fail_start(argv[0], error);
 }
 
 void child_signal(const struct child *c, int signo)
@@ -70,10 +86,14 @@ void child_signal(const struct child *c, int signo)
 void child_poll(struct child *c)
 {
     int status;
-    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) { /* PID 1 also inherits orphans. */
+    pid_t pid;
+    while ((pid = waitpid(-1, &status, WNOHANG)) > 0) { /* PID 1 also inherits orphans. */
         if (pid != c->pid)
             continue;
         c->has_exited = true;
-        c->status = WIFSIGNALED(status) ? STATUS_SIGNALLED + WTERMSIG(status) : WEXITSTATUS(status);
+        if (WIFSIGNALED(status))
+            c->status = STATUS_SIGNALLED + WTERMSIG(status);
+        else
+            c->status = WEXITSTATUS(status);
     }
 }

@@ -40,10 +40,11 @@ int cli_usage(const struct cli *cli, const char *fmt, ...)
 
 int cli_fail_err(const struct err *e)
 {
-    int status = e->code == ERR_BADARG                                 ? CLI_USAGE
-                 : e->code == ERR_NOAUTH || e->code == ERR_UNAVAILABLE ? CLI_REFUSED
-                                                                       : CLI_UNREACHABLE;
-    return cli_fail(status, "%s", e->text);
+    if (e->code == ERR_BADARG)
+        return cli_fail(CLI_USAGE, "%s", e->text);
+    if (e->code == ERR_NOAUTH || e->code == ERR_UNAVAILABLE)
+        return cli_fail(CLI_REFUSED, "%s", e->text);
+    return cli_fail(CLI_UNREACHABLE, "%s", e->text);
 }
 
 /* ── help ── */
@@ -52,8 +53,10 @@ static void print_options(const struct arg_row *rows)
 {
     for (; rows != NULL && rows->key != 0; rows++) {
         char name[64];
-        snprintf(name, sizeof(name), "--%s%s%s", rows->name, rows->value != NULL ? " " : "",
-                 rows->value != NULL ? rows->value : "");
+        if (rows->value != NULL)
+            snprintf(name, sizeof(name), "--%s %s", rows->name, rows->value);
+        else
+            snprintf(name, sizeof(name), "--%s", rows->name);
         if (rows->letter != 0)
             printf("  -%c, %-27s %s\n", rows->letter, name, rows->help);
         else
@@ -106,7 +109,8 @@ const struct cli_command *cli_find_command(const char *name)
 static bool timeout_set(struct cli *cli, const char *value)
 {
     uint64_t ms;
-    if (duration_parse(value, &ms) != 0 || ms == 0 || ms > TIMEOUT_MAX_MS) {
+    int rc = duration_parse(value, &ms);
+    if (rc != 0 || ms == 0 || ms > TIMEOUT_MAX_MS) {
         (void)cli_fail(CLI_USAGE, "invalid --timeout \"%s\": expected a duration such as 500ms or 5s, at most 1h",
                        value);
         return false;
@@ -115,13 +119,20 @@ static bool timeout_set(struct cli *cli, const char *value)
     return true;
 }
 
+static _Noreturn void exit_after_output(void)
+{
+    if (fflush(stdout) != 0)
+        exit(CLI_REFUSED);
+    exit(CLI_OK);
+}
+
 static _Noreturn void print_help(const struct cli *cli)
 {
     if (cli->command != NULL)
         cli_print_command(cli->command);
     else
         cli_print_overview();
-    exit(fflush(stdout) == 0 ? CLI_OK : CLI_REFUSED);
+    exit_after_output();
 }
 
 const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
@@ -151,7 +162,7 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
             print_help(cli);
         case ARGS_VERSION:
             printf("rollcall %s\n", PACKAGE_VERSION);
-            exit(fflush(stdout) == 0 ? CLI_OK : CLI_REFUSED);
+            exit_after_output();
         default:
             return row;
         }
@@ -159,22 +170,37 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
     return NULL;
 }
 
-/* Describes the required operand at `index` (from 0) of a usage string. Bracketed parts are optional and skipped. */
+/* Returns the required word at `index` (from 0) of a usage string, or "". Bracketed parts are optional and skipped. */
+static const char *required_word(const char *usage, int index)
+{
+    int depth = 0;
+    int n_words = 0;
+    for (const char *at = usage; *at != '\0'; at++) {
+        if (*at == '[')
+            depth++;
+        else if (*at == ']')
+            depth--;
+        bool starts_word = at == usage || at[-1] == ' ';
+        if (depth > 0 || !starts_word)
+            continue;
+        if (n_words == index)
+            return at;
+        n_words++;
+    }
+    return "";
+}
+
+/* Describes a missing operand for an error message. */
 static const char *operand_description(const char *usage, int index)
 {
     static const struct {
         const char *prefix, *description;
     } operands[] = {{"SERVICE", "service name"}, {"ID", "instance ID"},        {"ADDRESS", "address"}, {"PORT", "port"},
                     {"FILE", "file name"},       {"passing|", "health status"}};
-    int depth = 0;
-    for (const char *at = usage; *at != '\0'; at++) {
-        depth += (*at == '[') - (*at == ']');
-        if (depth > 0 || (at > usage && at[-1] != ' ') || index-- != 0)
-            continue;
-        for (size_t i = 0; i < sizeof(operands) / sizeof(operands[0]); i++)
-            if (strncmp(at, operands[i].prefix, strlen(operands[i].prefix)) == 0)
-                return operands[i].description;
-    }
+    const char *word = required_word(usage, index);
+    for (size_t i = 0; i < sizeof(operands) / sizeof(operands[0]); i++)
+        if (strncmp(word, operands[i].prefix, strlen(operands[i].prefix)) == 0)
+            return operands[i].description;
     return "argument";
 }
 
@@ -193,16 +219,17 @@ int cli_check_operands(struct cli *cli, struct args *a, int min, int max)
 
 /* ── requests ── */
 
+/* Returns CLI_OK unless the reply is an error, which is then printed with a hint and freed. */
 static int check_reply(const char *request, struct reply *r)
 {
     if (r->type != REPLY_ERROR)
         return CLI_OK;
     int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
-    if (strncmp(r->text, "NOAUTH", 6) == 0)
+    if (reply_is_error(r, "NOAUTH"))
         fputs("rollcall: specify a credential with --token-file, --password-file or ROLLCALL_TOKEN_FILE\n", stderr);
     else if (reply_is_error(r, "NOLEASE no service"))
         fputs("rollcall: run `rollcall ls` to list the services\n", stderr);
-    else if (strncmp(r->text, "NOLEASE", 7) == 0)
+    else if (reply_is_error(r, "NOLEASE"))
         fputs("rollcall: run `rollcall ls SERVICE` to list the registered instance IDs\n", stderr);
     reply_fini(r);
     return status;
@@ -211,39 +238,53 @@ static int check_reply(const char *request, struct reply *r)
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out)
 {
     struct err e = {.code = 0};
-    return client_call(c, argv, n, out, &e) != 0 ? cli_fail_err(&e) : check_reply(argv[0], out);
+    if (client_call(c, argv, n, out, &e) != 0)
+        return cli_fail_err(&e);
+    return check_reply(argv[0], out);
 }
 
 int cli_expect(struct reply *r, enum reply_type type, size_t n)
 {
-    if (r->type == type && (type != REPLY_LIST || r->n >= n))
+    bool is_too_short = r->type == REPLY_LIST && r->n < n;
+    if (r->type == type && !is_too_short)
         return CLI_OK;
     reply_fini(r);
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
-/* Fails over to the next server after an I/O error or an UNAVAILABLE reply, since other cluster nodes may work. */
+/* Sends a request, and fails over after an I/O error or an UNAVAILABLE reply, since other cluster nodes may work.
+ * Returns 0 or an error of the client. */
+static int call_with_failover(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
+{
+    for (size_t servers_left = client_server_count(c);; servers_left--) {
+        int rc = client_open(c, e);
+        if (rc != 0)
+            return rc;
+        rc = client_call(c, argv, n, out, e);
+        if (servers_left == 1)
+            return rc;
+        if (rc == ERR_IO)
+            continue; /* client_call has moved to the next server. */
+        if (rc != 0 || !reply_is_unavailable(out))
+            return rc;
+        reply_fini(out);
+        client_failover(c);
+    }
+}
+
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
 {
     struct client c;
     struct err e = {.code = 0};
     client_init(&c, &cli->client);
-    for (size_t left = client_server_count(&c); left > 0; left--) {
-        if (client_open(&c, &e) != 0)
-            return cli_fail_err(&e);
-        int rc = client_call(&c, argv, n, out, &e);
-        if (left > 1 && rc == 0 && reply_is_unavailable(out)) {
-            reply_fini(out);
-            client_failover(&c);
-        } else if (rc == 0) {
-            break;
-        } else if (left == 1 || rc != ERR_IO) {
-            return cli_fail_err(&e);
-        }
-    }
+    int rc = call_with_failover(&c, argv, n, out, &e);
     client_close(&c);
+    if (rc != 0)
+        return cli_fail_err(&e);
     int status = check_reply(argv[0], out);
-    return status == CLI_OK ? cli_expect(out, type, 0) : status;
+    if (status != CLI_OK)
+        return status;
+    return cli_expect(out, type, 0);
 }
 
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
@@ -252,7 +293,10 @@ void cli_fetch_optional(const struct cli *cli, const char *command, const char *
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0 || client_call(&c, argv, 1 + (service != NULL), out, &e) != 0)
+    int rc = client_open(&c, &e);
+    if (rc == 0)
+        rc = client_call(&c, argv, service != NULL ? 2 : 1, out, &e);
+    if (rc != 0)
         *out = (struct reply){.type = REPLY_NULL};
     client_close(&c);
 }
@@ -263,5 +307,7 @@ int cli_print(struct buf *out)
 {
     bool is_written = screen_print(out);
     buf_fini(out);
-    return is_written ? CLI_OK : cli_fail(CLI_REFUSED, "cannot write the output");
+    if (!is_written)
+        return cli_fail(CLI_REFUSED, "cannot write the output");
+    return CLI_OK;
 }

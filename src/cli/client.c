@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "net/tls.h"
 #include "protocol/version.h"
 
@@ -38,17 +39,26 @@ static void wait_interrupt(struct client_wait *w)
 {
     uint64_t soon = clock_mono_ms() + CLIENT_INTERRUPT_MS;
     w->interrupt_fd = -1;
-    w->deadline_ms = soon < w->deadline_ms ? soon : w->deadline_ms;
+    w->deadline_ms = MIN(w->deadline_ms, soon);
 }
 
+/* Returns the timeout for poll: the time until the deadline, or -1 for none. */
+static int poll_timeout_ms(const struct client_wait *w)
+{
+    uint64_t now_ms = clock_mono_ms();
+    if (w->deadline_ms <= now_ms)
+        return 0;
+    uint64_t left_ms = w->deadline_ms - now_ms;
+    return left_ms > INT32_MAX ? -1 : (int)left_ms;
+}
+
+/* Waits until `fd` is ready. Returns 0, or ERR_IO at the deadline. */
 static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
 {
     for (;;) {
-        uint64_t now = clock_mono_ms();
-        uint64_t left = w->deadline_ms == UINT64_MAX ? UINT64_MAX : w->deadline_ms > now ? w->deadline_ms - now : 0;
-        struct pollfd p[] = {{.fd = fd, .events = events}, {.fd = w->interrupt_fd, .events = POLLIN}};
-        int n = poll(p, 2, left > INT32_MAX ? -1 : (int)left);
-        if (n > 0 && p[0].revents != 0)
+        struct pollfd fds[] = {{.fd = fd, .events = events}, {.fd = w->interrupt_fd, .events = POLLIN}};
+        int n = poll(fds, 2, poll_timeout_ms(w));
+        if (n > 0 && fds[0].revents != 0)
             return 0;
         if (n > 0)
             wait_interrupt(w);
@@ -61,21 +71,33 @@ static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
 
 enum transfer { TRANSFER_READ, TRANSFER_WRITE, TRANSFER_HANDSHAKE };
 
-/* Waits until the operation makes progress. OpenSSL may raise SIGPIPE, which must still end `rollcall ls | head`. */
+/* Returns a positive number after progress, 0 if the operation would block, ERR_MORE at EOF, or another error. */
+static ssize_t try_transfer(struct client *c, enum transfer what, void *data, size_t len, struct err *e)
+{
+    if (what == TRANSFER_READ)
+        return transport_read(c->fd, c->tls, data, len, e);
+    if (what == TRANSFER_WRITE)
+        return transport_write(c->fd, c->tls, data, len, e);
+    return tls_handshake(c->tls, e);
+}
+
+/* Waits until the operation makes progress, and returns the number of bytes or an error. EOF is 0 for a read and ERR_IO
+ * otherwise. OpenSSL may raise SIGPIPE, which is ignored only here, because it must still end `rollcall ls | head`. */
 static ssize_t transfer(struct client *c, enum transfer what, void *data, size_t len, struct err *e)
 {
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
     ssize_t n = 0;
     while (n == 0) {
-        n = what == TRANSFER_READ    ? transport_read(c->fd, c->tls, data, len, e)
-            : what == TRANSFER_WRITE ? transport_write(c->fd, c->tls, data, len, e)
-                                     : tls_handshake(c->tls, e);
+        n = try_transfer(c, what, data, len, e);
+        if (n != 0)
+            break;
         bool wants_write = c->tls != NULL ? tls_wants_write(c->tls) : what == TRANSFER_WRITE;
-        if (n == 0)
-            n = wait_for(&c->wait, c->fd, wants_write ? POLLOUT : POLLIN, e);
+        n = wait_for(&c->wait, c->fd, wants_write ? POLLOUT : POLLIN, e);
     }
     signal(SIGPIPE, on_pipe);
-    return n != ERR_MORE ? n : what == TRANSFER_READ ? 0 : ERR_IO;
+    if (n != ERR_MORE)
+        return n;
+    return what == TRANSFER_READ ? 0 : ERR_IO;
 }
 
 static int source_read(void *arg, void *to, size_t cap, struct err *e)
@@ -85,30 +107,41 @@ static int source_read(void *arg, void *to, size_t cap, struct err *e)
 
 static int send_all(struct client *c, const struct buf *b, struct err *e)
 {
-    ssize_t n = 0;
-    for (size_t at = 0; n >= 0 && at < b->len; at += (size_t)n)
-        n = transfer(c, TRANSFER_WRITE, b->data + at, b->len - at, e);
-    return n < 0 ? (int)n : 0;
+    for (size_t sent = 0; sent < b->len;) {
+        ssize_t n = transfer(c, TRANSFER_WRITE, b->data + sent, b->len - sent, e);
+        if (n < 0)
+            return (int)n;
+        sent += (size_t)n;
+    }
+    return 0;
 }
 
 /* ── connecting ── */
 
+static int connect_socket(int fd, const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
+{
+    int failure = 0;
+    socklen_t size = sizeof(failure);
+    if (connect(fd, address, len) == 0)
+        return 0;
+    if (errno != EINPROGRESS && errno != EINTR)
+        return err_set(e, ERR_IO, "%s", strerror(errno));
+    int rc = wait_for(w, fd, POLLOUT, e);
+    if (rc != 0)
+        return rc;
+    (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &failure, &size);
+    if (failure != 0)
+        return err_set(e, ERR_IO, "%s", strerror(failure));
+    return 0;
+}
+
+/* This and the following connect_ functions return a connected descriptor, or a negative error code. */
 static int connect_to(const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
 {
     int fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return err_set(e, ERR_IO, "%s", strerror(errno));
-    int rc = 0;
-    if (connect(fd, address, len) != 0) {
-        if (errno == EINPROGRESS || errno == EINTR)
-            rc = wait_for(w, fd, POLLOUT, e);
-        else
-            rc = err_set(e, ERR_IO, "%s", strerror(errno));
-        int failure = 0;
-        socklen_t size = sizeof(failure);
-        if (rc == 0 && getsockopt(fd, SOL_SOCKET, SO_ERROR, &failure, &size) == 0 && failure != 0)
-            rc = err_set(e, ERR_IO, "%s", strerror(failure));
-    }
+    int rc = connect_socket(fd, address, len, w, e);
     if (rc == 0)
         return fd;
     close(fd);
@@ -117,19 +150,21 @@ static int connect_to(const struct sockaddr *address, socklen_t len, struct clie
 
 static int connect_host(const char *host, const char *port, struct client_wait *w, struct err *e)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *found;
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
+    const int one = 1;
+    struct addrinfo *found;
     int failure = getaddrinfo(host, port, &hints, &found);
+    if (failure == EAI_SERVICE)
+        return err_set(e, ERR_BADARG, "the port must be a number up to 65535");
     if (failure != 0)
-        return err_set(e, failure == EAI_SERVICE ? ERR_BADARG : ERR_IO, "%s",
-                       failure == EAI_SERVICE ? "the port must be a number up to 65535" : gai_strerror(failure));
-    int rc = ERR_IO;
-    for (struct addrinfo *at = found; at != NULL && rc < 0; at = at->ai_next)
-        rc = connect_to(at->ai_addr, at->ai_addrlen, w, e);
+        return err_set(e, ERR_IO, "%s", gai_strerror(failure));
+    int fd = ERR_IO;
+    for (struct addrinfo *at = found; at != NULL && fd < 0; at = at->ai_next)
+        fd = connect_to(at->ai_addr, at->ai_addrlen, w, e);
     freeaddrinfo(found);
-    int one = 1;
-    if (rc >= 0)
-        (void)setsockopt(rc, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    return rc;
+    if (fd >= 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
+    return fd;
 }
 
 int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e)
@@ -152,7 +187,8 @@ static size_t count_servers(const char *list)
 {
     size_t n = 1;
     for (; *list != '\0'; list++)
-        n += *list == ',';
+        if (*list == ',')
+            n++;
     return n;
 }
 
@@ -162,37 +198,50 @@ static void server_at(const char *list, size_t number, char out[SERVER_MAX])
     for (; number > 0; number--)
         list = strchr(list, ',') + 1;
     size_t len = strcspn(list, ",");
-    len = len < SERVER_MAX ? len : 0;
+    if (len >= SERVER_MAX)
+        len = 0;
     memcpy(out, list, len);
     out[len] = '\0';
 }
 
-/* Accepts "unix:/path", "/path", "host:port", "[v6]:port", or a host or IPv6 address without a port. Sets `host`
- * unless the server is a Unix socket. */
-static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
+/* Splits "host:port", "[v6]:port", or a host or IPv6 address without a port. Returns the port, or NULL if invalid. */
+static const char *split_server(const char *server, char host[NI_MAXHOST])
 {
-    if (strncmp(server, "unix:", 5) == 0)
-        return connect_unix(server + 5, w, e);
-    if (server[0] == '/')
-        return connect_unix(server, w, e);
-    const char *port = CLIENT_DEFAULT_PORT, *begin = server, *end = server + strlen(server);
-    const char *colon = strrchr(server, ':');
+    const char *port = CLIENT_DEFAULT_PORT;
+    const char *end = server + strlen(server);
+    const char *colon = strchr(server, ':');
     if (server[0] == '[') {
-        const char *close = strchr(server, ']');
-        if (close == NULL || (close[1] != '\0' && close[1] != ':'))
-            return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
-        begin = server + 1;
-        end = close;
-        port = close[1] == ':' ? close + 2 : port;
-    } else if (colon != NULL && strchr(server, ':') == colon) {
+        server++;
+        end = strchr(server, ']');
+        if (end == NULL)
+            return NULL;
+        if (end[1] == ':')
+            port = end + 2;
+        else if (end[1] != '\0')
+            return NULL;
+    } else if (colon != NULL && colon == strrchr(server, ':')) { /* An IPv6 address has several colons. */
         end = colon;
         port = colon + 1;
     }
-    size_t len = (size_t)(end - begin);
+    size_t len = (size_t)(end - server);
     if (len == 0 || len >= NI_MAXHOST)
-        return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
-    memcpy(host, begin, len);
+        return NULL;
+    memcpy(host, server, len);
     host[len] = '\0';
+    return port;
+}
+
+/* Accepts "unix:/path", "/path", or a TCP address. Sets `host` unless the server is a Unix socket. */
+static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
+{
+    static const char unix_prefix[] = "unix:";
+    if (strncmp(server, unix_prefix, strlen(unix_prefix)) == 0)
+        return connect_unix(server + strlen(unix_prefix), w, e);
+    if (server[0] == '/')
+        return connect_unix(server, w, e);
+    const char *port = split_server(server, host);
+    if (port == NULL)
+        return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
     return connect_host(host, port, w, e);
 }
 
@@ -232,14 +281,12 @@ void client_failover(struct client *c)
 static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e)
 {
     FILE *file = fopen(path, "re");
-    if (file == NULL || fgets(out, PASSWORD_MAX, file) == NULL) {
-        int rc = err_set(e, ERR_BADARG, "cannot read the password file %s: %s", path,
-                         file == NULL ? strerror(errno) : "the file is empty");
-        if (file != NULL)
-            fclose(file);
-        return rc;
-    }
+    if (file == NULL)
+        return err_set(e, ERR_BADARG, "cannot read the password file %s: %s", path, strerror(errno));
+    bool has_line = fgets(out, PASSWORD_MAX, file) != NULL;
     fclose(file);
+    if (!has_line)
+        return err_set(e, ERR_BADARG, "cannot read the password file %s: the file is empty", path);
     out[strcspn(out, "\r\n")] = '\0';
     return 0;
 }
@@ -259,33 +306,47 @@ static int authenticate(struct client *c, struct err *e)
     return rc;
 }
 
-static int connect_one(struct client *c, const char *server, struct tls *tls, struct err *e)
+static int start_tls(struct client *c, struct tls *tls, const char *host, struct err *e)
+{
+    if (tls_open(tls, c->fd, host, &c->tls) != 0)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    ssize_t n = transfer(c, TRANSFER_HANDSHAKE, NULL, 0, e);
+    return n < 0 ? (int)n : 0;
+}
+
+/* Connects the client to one server. Uses TLS unless `tls` is NULL or the server is a Unix socket. */
+static int open_one(struct client *c, const char *server, struct tls *tls, struct err *e)
 {
     char host[NI_MAXHOST] = "";
-    int rc = c->fd = connect_server(server, host, &c->wait, e);
-    if (rc >= 0 && tls != NULL && host[0] != '\0')
-        rc = tls_open(tls, c->fd, host, &c->tls) == 0 ? (int)transfer(c, TRANSFER_HANDSHAKE, NULL, 0, e)
-                                                      : err_set(e, ERR_NOMEM, "out of memory");
-    if (rc < 0)
+    int fd = connect_server(server, host, &c->wait, e);
+    if (fd < 0)
+        return fd;
+    c->fd = fd;
+    if (tls == NULL || host[0] == '\0')
+        return 0;
+    int rc = start_tls(c, tls, host, e);
+    if (rc != 0)
         client_close(c);
-    return rc < 0 ? rc : c->fd;
+    return rc;
 }
 
 /* Tries the servers in order, dividing the timeout equally among them. */
-static int connect_any(struct client *c, struct tls *tls, struct err *e)
+static int open_any(struct client *c, struct tls *tls, struct err *e)
 {
     char server[SERVER_MAX];
     size_t n = client_server_count(c);
-    int fd = ERR_IO;
-    for (size_t i = 0; i < n && fd < 0 && fd != ERR_BADARG; i++) {
+    int rc = ERR_IO;
+    for (size_t i = 0; i < n; i++) {
         if (i > 0)
             c->server_index = (c->server_index + 1) % n;
         server_at(c->options->server, c->server_index, server);
         c->wait = wait_begin(c->options);
         c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / n;
-        fd = connect_one(c, server, tls, e);
+        rc = open_one(c, server, tls, e);
+        if (rc == 0 || rc == ERR_BADARG)
+            break;
     }
-    return fd;
+    return rc;
 }
 
 /* Interprets the reply to HELLO. A server that refuses the connection sends its reason in place of that reply. */
@@ -336,12 +397,12 @@ int client_open_transport(struct client *c, struct err *e)
         if (tls_new(&files, &tls, &cause) != 0)
             return err_set(e, ERR_BADARG, "cannot read the CA file %s", cause.text);
     }
-    int fd = connect_any(c, tls, &cause);
+    int rc = open_any(c, tls, &cause);
     tls_free(tls);
-    if (fd == ERR_BADARG)
-        return err_set(e, fd, "invalid server address \"%s\": %s", c->options->server, cause.text);
-    if (fd < 0)
-        return err_set(e, fd, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
+    if (rc == ERR_BADARG)
+        return err_set(e, rc, "invalid server address \"%s\": %s", c->options->server, cause.text);
+    if (rc != 0)
+        return err_set(e, rc, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
     reply_source_init(&c->source, source_read, c);
     return 0;
 }
@@ -367,17 +428,23 @@ int client_open(struct client *c, struct err *e)
 /* Returns a hint if the user may have given the server's DNS or HTTP port, which accept connections too. */
 static const char *port_hint(const struct client *c, const char *server)
 {
-    const char *colon = strrchr(server, ':');
-    bool has_port = colon != NULL && strchr(server, '/') == NULL && (strchr(server, ':') == colon || colon[-1] == ']');
-    bool is_default = !has_port || strcmp(colon + 1, CLIENT_DEFAULT_PORT) == 0;
+    char host[NI_MAXHOST];
     bool has_received = c->source.end > 0;
-    return is_default || has_received ? ""
-                                      : "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
+    bool is_unix = strchr(server, '/') != NULL;
+    if (has_received || is_unix)
+        return "";
+    const char *port = split_server(server, host);
+    if (port == NULL || strcmp(port, CLIENT_DEFAULT_PORT) == 0)
+        return "";
+    return "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
 }
 
-static int call_failed(struct client *c, int rc, const struct err *cause, struct err *e)
+/* Returns `rc`. If it is an error, moves to the next server and sets `e` to the cause with the server's address. */
+static int finish_io(struct client *c, int rc, const struct err *cause, struct err *e)
 {
     char server[SERVER_MAX];
+    if (rc == 0)
+        return 0;
     server_at(c->options->server, c->server_index, server);
     client_failover(c);
     return err_set(e, rc, "rollcalld at %s: %s%s", server, cause->text, port_hint(c, server));
@@ -394,8 +461,12 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
 {
     struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
-    int rc = requests->failed ? err_set(&cause, ERR_NOMEM, "out of memory") : send_all(c, requests, &cause);
-    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
+    int rc;
+    if (requests->failed)
+        rc = err_set(&cause, ERR_NOMEM, "out of memory");
+    else
+        rc = send_all(c, requests, &cause);
+    return finish_io(c, rc, &cause, e);
 }
 
 int client_receive(struct client *c, struct reply *out, struct err *e)
@@ -403,7 +474,7 @@ int client_receive(struct client *c, struct reply *out, struct err *e)
     struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
     int rc = reply_read(&c->source, out, &cause);
-    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
+    return finish_io(c, rc, &cause, e);
 }
 
 int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e)
@@ -411,7 +482,7 @@ int client_receive_head(struct client *c, struct reply *out, size_t *n, struct e
     struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
     int rc = reply_read_head(&c->source, out, n, &cause);
-    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
+    return finish_io(c, rc, &cause, e);
 }
 
 int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
@@ -421,7 +492,9 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
     client_encode(&request, argv, n);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
-    return rc == 0 ? client_receive(c, out, e) : rc;
+    if (rc != 0)
+        return rc;
+    return client_receive(c, out, e);
 }
 
 int client_next(struct client *c, struct reply *out, struct err *e)
@@ -429,7 +502,7 @@ int client_next(struct client *c, struct reply *out, struct err *e)
     struct err cause = {.code = 0};
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
     int rc = reply_read(&c->source, out, &cause);
-    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
+    return finish_io(c, rc, &cause, e);
 }
 
 static void address_of(const struct client *c, int (*get)(int fd, struct sockaddr *to, socklen_t *len),
@@ -438,7 +511,9 @@ static void address_of(const struct client *c, int (*get)(int fd, struct sockadd
     struct sockaddr_storage a;
     socklen_t len = sizeof(a);
     strcpy(out, "127.0.0.1");
-    if (c->fd < 0 || get(c->fd, (struct sockaddr *)&a, &len) != 0)
+    if (c->fd < 0)
+        return;
+    if (get(c->fd, (struct sockaddr *)&a, &len) != 0)
         return;
     if (a.ss_family == AF_INET)
         (void)inet_ntop(AF_INET, &((const struct sockaddr_in *)(const void *)&a)->sin_addr, out, CLIENT_ADDRESS_MAX);
@@ -458,8 +533,12 @@ void client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 
 size_t client_list_request(const char *service, const char *argv[3])
 {
-    argv[0] = "LIST";
-    argv[1] = service;
-    argv[2] = "CONSISTENT"; /* Without this, the server would read the service name "consistent" as the keyword. */
-    return service == NULL ? 1 : strcasecmp(service, argv[2]) == 0 ? 3 : 2;
+    size_t n = 0;
+    argv[n++] = "LIST";
+    if (service == NULL)
+        return n;
+    argv[n++] = service;
+    if (strcasecmp(service, "CONSISTENT") == 0) /* The server would otherwise read the name as the keyword. */
+        argv[n++] = "CONSISTENT";
+    return n;
 }

@@ -40,7 +40,9 @@ static int schedule_retry(struct keepalive *k, const char *reason)
     snprintf(k->reason, sizeof(k->reason), "%s", reason);
     k->is_registered = false;
     uint64_t pause_ms = backoff_next_ms(&k->backoff);
-    k->next_ms = clock_mono_ms() + (k->renew_ms > 0 && pause_ms > k->renew_ms ? k->renew_ms : pause_ms);
+    if (k->renew_ms > 0)
+        pause_ms = clock_earlier(pause_ms, k->renew_ms);
+    k->next_ms = clock_mono_ms() + pause_ms;
     return CLI_OK;
 }
 
@@ -52,14 +54,20 @@ static int handle_failure(struct keepalive *k, const struct err *e)
     return cli_fail_err(e);
 }
 
+/* Handles and frees an error reply to REGISTER. Returns CLI_OK if the registration will be retried. */
 static int handle_error(struct keepalive *k, struct reply *r)
 {
-    bool is_transient = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
-    if (!is_transient || (reply_is_unavailable(r) && client_server_count(&k->client) > 1))
+    bool is_unavailable = reply_is_unavailable(r);
+    bool is_transient = is_unavailable || reply_is_error(r, "LIMIT");
+    bool is_invalid = !k->was_registered && reply_is_error(r, "BADARG");
+    bool has_other_nodes = client_server_count(&k->client) > 1;
+    int status;
+    if (!is_transient || (is_unavailable && has_other_nodes))
         client_failover(&k->client);
-    bool is_invalid = !k->was_registered && strncmp(r->text, "BADARG", 6) == 0;
-    int status = is_transient || (k->never_fails && !is_invalid) ? schedule_retry(k, r->text)
-                                                                 : cli_fail(CLI_REFUSED, "%s", r->text);
+    if (is_transient || (k->never_fails && !is_invalid))
+        status = schedule_retry(k, r->text);
+    else
+        status = cli_fail(CLI_REFUSED, "%s", r->text);
     reply_fini(r);
     return status;
 }
@@ -100,6 +108,7 @@ static uint64_t renew_interval_ms(const struct registration *r, uint64_t lease_s
     return clock_earlier(interval_ms, timeout_s * 1000 / 4);
 }
 
+/* Applies the reply to REGISTER: the instance ID, the lease in seconds and the revision. */
 static void on_registered(struct keepalive *k, struct reply *r)
 {
     bool is_new = !k->is_registered;
@@ -113,7 +122,8 @@ static void on_registered(struct keepalive *k, struct reply *r)
         k->options.timeout_ms = (uint32_t)k->renew_ms;
     if (is_new)
         print_registered(k, r->items[1].number, r->items[2].number);
-    k->was_registered = k->never_fails = true;
+    k->was_registered = true;
+    k->never_fails = true;
 }
 
 static int call_register(struct keepalive *k)
@@ -121,8 +131,10 @@ static int call_register(struct keepalive *k)
     const char *argv[CLIENT_ARGS_MAX + 4];
     struct reply r;
     struct err e = {.code = 0};
-    if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
-        return handle_failure(k, &e);
+    if (k->client.fd < 0) {
+        if (client_open(&k->client, &e) != 0)
+            return handle_failure(k, &e);
+    }
     if (k->local_address != NULL && !k->was_registered)
         client_local_address(&k->client, k->local_address);
     if (client_call(&k->client, argv, registration_argv(k->registration, argv), &r, &e) != 0)
@@ -163,21 +175,29 @@ int keepalive_step(struct keepalive *k)
 {
     if (clock_mono_ms() < k->next_ms)
         return CLI_OK;
-    return k->is_registered && k->client.fd >= 0 && k->has_lease ? call_renew(k) : call_register(k);
+    bool can_renew = k->is_registered && k->has_lease && k->client.fd >= 0;
+    if (can_renew)
+        return call_renew(k);
+    return call_register(k);
 }
 
-/* Sends DRAIN or DEREGISTER. The token may have been revoked, or the connection closed, since the last renewal. */
+/* Sends DRAIN or DEREGISTER. The token may have been revoked, or the connection closed, since the last renewal, so a
+ * failure on the open connection is retried on a new one. */
 static int call_at_exit(struct keepalive *k, const char *const argv[3], struct reply *r)
 {
     struct err e = {.code = 0};
-    if (k->client.fd >= 0 && client_call(&k->client, argv, 3, r, &e) == 0) {
-        if (r->type != REPLY_ERROR)
+    if (k->client.fd >= 0) {
+        int rc = client_call(&k->client, argv, 3, r, &e);
+        if (rc == 0 && r->type != REPLY_ERROR)
             return CLI_OK;
-        reply_fini(r);
-    } else if (e.code != 0 && clock_mono_ms() >= k->client.wait.deadline_ms) {
-        return cli_fail_err(&e); /* A second timeout would only delay the exit. */
+        if (rc == 0)
+            reply_fini(r);
+        else if (clock_mono_ms() >= k->client.wait.deadline_ms)
+            return cli_fail_err(&e); /* A second timeout would only delay the exit. */
     }
-    return client_open(&k->client, &e) == 0 ? cli_call(&k->client, argv, 3, r) : cli_fail_err(&e);
+    if (client_open(&k->client, &e) != 0)
+        return cli_fail_err(&e);
+    return cli_call(&k->client, argv, 3, r);
 }
 
 void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
@@ -185,7 +205,9 @@ void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
     struct reply r;
     const char *const argv[] = {"DRAIN", k->registration->service, k->id};
     *safe_ms = 0;
-    if (!k->was_registered || call_at_exit(k, argv, &r) != CLI_OK)
+    if (!k->was_registered)
+        return;
+    if (call_at_exit(k, argv, &r) != CLI_OK)
         return;
     if (r.type == REPLY_NUMBER && r.number > 0)
         *safe_ms = clock_mono_ms() + (uint64_t)r.number * 1000;

@@ -42,21 +42,27 @@ static int run(struct cli *cli, int argc, char **argv)
     return cli->command->run(cli, &rest);
 }
 
+/* Returns an environment variable, or `fallback` if it is unset or empty. */
+static const char *getenv_or(const char *name, const char *fallback)
+{
+    const char *value = getenv(name);
+    if (value == NULL || value[0] == '\0')
+        return fallback;
+    return value;
+}
+
 int main(int argc, char **argv)
 {
-    const char *tls_ca = getenv("ROLLCALL_TLS_CA");
-    const char *server = getenv("ROLLCALL_SERVER"), *password_file = getenv("ROLLCALL_TOKEN_FILE");
-    if (password_file == NULL || password_file[0] == '\0')
-        password_file = getenv("ROLLCALL_PASSWORD_FILE");
     struct cli cli = {
-        .client.server = server != NULL && server[0] != '\0' ? server : CLIENT_DEFAULT_SERVER,
-        .client.password_file = password_file != NULL && password_file[0] != '\0' ? password_file : NULL,
-        .client.tls_ca = tls_ca != NULL && tls_ca[0] != '\0' ? tls_ca : NULL,
+        .client.server = getenv_or("ROLLCALL_SERVER", CLIENT_DEFAULT_SERVER),
+        .client.password_file = getenv_or("ROLLCALL_TOKEN_FILE", getenv_or("ROLLCALL_PASSWORD_FILE", NULL)),
+        .client.tls_ca = getenv_or("ROLLCALL_TLS_CA", NULL),
         .client.timeout_ms = CLI_TIMEOUT_MS,
         .client.interrupt_fd = -1,
     };
     int status = run(&cli, argc, argv);
-    if (fflush(stdout) != 0 && status == CLI_OK)
+    bool is_flushed = fflush(stdout) == 0;
+    if (!is_flushed && status == CLI_OK)
         status = cli_fail(CLI_REFUSED, "cannot write the output");
     return status;
 }

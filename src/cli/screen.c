@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/minmax.h"
 #include "base/text/utf8.h"
 
 #define GREEN  "\x1b[32m"
@@ -16,13 +17,18 @@
 #define CYAN   "\x1b[36m"
 
 #define SCREEN_ADDRESS_MAX 64
+#define COLUMN_GAP         2
 #define PROGRESS_MIN       5000
 
 bool screen_has_color(void)
 {
-    const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
-    return isatty(STDOUT_FILENO) == 1 && (no_color == NULL || no_color[0] == '\0') &&
-           (term == NULL || strcmp(term, "dumb") != 0);
+    const char *no_color = getenv("NO_COLOR");
+    const char *term = getenv("TERM");
+    if (no_color != NULL && no_color[0] != '\0')
+        return false;
+    if (term != NULL && strcmp(term, "dumb") == 0)
+        return false;
+    return isatty(STDOUT_FILENO) == 1;
 }
 
 const char *screen_color(const char *word)
@@ -41,33 +47,46 @@ const char *screen_color(const char *word)
     return "";
 }
 
+/* Returns true for a C0 or C1 control character or DEL. `len` is the length of the character in UTF-8. */
+static bool is_control(const uint8_t *character, size_t len)
+{
+    if (len == 2)
+        return character[0] == 0xc2 && character[1] < 0xa0;
+    return character[0] < ' ' || character[0] == 0x7f;
+}
+
 void screen_text(struct buf *out, const char *text)
 {
-    for (const char *at = text, *end = text + strlen(text); at < end;) {
-        size_t len = utf8_char_len((const uint8_t *)at, (size_t)(end - at));
-        bool is_control = (unsigned char)*at < ' ' || *at == 0x7f ||
-                          (len == 2 && (unsigned char)at[0] == 0xc2 && (unsigned char)at[1] < 0xa0); /* C1 controls */
-        if (len == 0 || is_control)
+    const uint8_t *at = (const uint8_t *)text;
+    const uint8_t *end = at + strlen(text);
+    while (at < end) {
+        size_t len = utf8_char_len(at, (size_t)(end - at));
+        if (len == 0 || is_control(at, len))
             buf_putc(out, '?');
         else
             buf_append(out, at, len);
-        at += len == 0 ? 1 : len;
+        at += MAX(len, 1);
     }
 }
 
 void screen_endpoint(struct buf *out, const char *address, int64_t port)
 {
     char host[SCREEN_ADDRESS_MAX];
-    for (const char *at = address, *end;; at = end + 1) {
-        end = at + strcspn(at, ",");
-        snprintf(host, sizeof(host), "%.*s", (int)(end - at), at);
-        bool is_v6 = strchr(host, ':') != NULL;
-        buf_puts(out, is_v6 ? "[" : "");
-        screen_text(out, host);
-        buf_printf(out, is_v6 ? "]:%" PRId64 : ":%" PRId64, port);
-        if (*end == '\0')
+    for (;;) {
+        size_t len = strcspn(address, ",");
+        snprintf(host, sizeof(host), "%.*s", (int)len, address);
+        if (strchr(host, ':') != NULL) {
+            buf_putc(out, '[');
+            screen_text(out, host);
+            buf_putc(out, ']');
+        } else {
+            screen_text(out, host);
+        }
+        buf_printf(out, ":%" PRId64, port);
+        if (address[len] == '\0')
             return;
         buf_putc(out, ',');
+        address += len + 1;
     }
 }
 
@@ -92,8 +111,11 @@ void screen_time(struct buf *out, int64_t wall_us, bool has_date)
 static size_t width_of(const char *text)
 {
     size_t width = 0;
-    for (; *text != '\0'; text++)
-        width += ((unsigned char)*text & 0xc0) != 0x80;
+    for (; *text != '\0'; text++) {
+        bool is_continuation = ((unsigned char)*text & 0xc0) == 0x80;
+        if (!is_continuation)
+            width++;
+    }
     return width;
 }
 
@@ -113,9 +135,10 @@ void screen_cell(struct screen_table *t, const char *text)
 {
     struct buf clean;
     char **grown = array_reserve(t->cells, sizeof(*grown), t->n_cells, &t->cap, 64);
-    t->failed |= grown == NULL;
-    if (grown == NULL)
+    if (grown == NULL) {
+        t->failed = true;
         return;
+    }
     t->cells = grown;
     buf_init(&clean, 0);
     screen_text(&clean, text);
@@ -143,24 +166,29 @@ static void write_cell(const struct screen_table *t, const char *cell, size_t pa
     buf_printf(out, "%*s", (int)padding, "");
 }
 
+/* Writes the row that starts at cell `first`. Empty cells at its end are omitted, so that no line ends with spaces. */
+static void write_row(const struct screen_table *t, size_t first, const size_t *widths, struct buf *out)
+{
+    char *const *cells = &t->cells[first];
+    size_t n = MIN(t->n_columns, t->n_cells - first);
+    while (n > 1 && cells[n - 1][0] == '\0')
+        n--;
+    for (size_t column = 0; column + 1 < n; column++)
+        write_cell(t, cells[column], widths[column] - width_of(cells[column]) + COLUMN_GAP, out);
+    write_cell(t, cells[n - 1], 0, out);
+    buf_putc(out, '\n');
+}
+
 void screen_table_write(const struct screen_table *t, struct buf *out)
 {
     size_t widths[SCREEN_COLUMNS_MAX] = {0};
     for (size_t i = 0; i < t->n_cells; i++) {
-        size_t width = width_of(t->cells[i]), *column = &widths[i % t->n_columns];
-        *column = width > *column ? width : *column;
+        size_t column = i % t->n_columns;
+        size_t width = width_of(t->cells[i]);
+        widths[column] = MAX(widths[column], width);
     }
-    for (size_t i = 0; i < t->n_cells; i++) {
-        size_t last = i - i % t->n_columns + t->n_columns - 1; /* find the row's last nonempty cell */
-        while (last > i && (last >= t->n_cells || t->cells[last][0] == '\0'))
-            last--;
-        bool is_last = last == i;
-        write_cell(t, t->cells[i], is_last ? 0 : widths[i % t->n_columns] - width_of(t->cells[i]) + 2, out);
-        if (is_last) {
-            buf_putc(out, '\n');
-            i += t->n_columns - 1 - i % t->n_columns;
-        }
-    }
+    for (size_t first = 0; first < t->n_cells; first += t->n_columns)
+        write_row(t, first, widths, out);
 }
 
 void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color)
@@ -190,7 +218,13 @@ void screen_progress(size_t n, size_t total)
 
 bool screen_print_to(FILE *to, const struct buf *text)
 {
-    return !text->failed && (text->len == 0 || fwrite(text->data, 1, text->len, to) == text->len) && fflush(to) == 0;
+    if (text->failed)
+        return false;
+    if (text->len > 0) {
+        if (fwrite(text->data, 1, text->len, to) != text->len)
+            return false;
+    }
+    return fflush(to) == 0;
 }
 
 bool screen_print(const struct buf *text)

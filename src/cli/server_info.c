@@ -7,14 +7,18 @@
 
 void server_info_field(const char *info, const char *name, char *out, size_t cap)
 {
-    size_t len = strlen(name);
+    size_t name_len = strlen(name);
+    const char *line = info;
     out[0] = '\0';
-    for (const char *at = info; at != NULL && *at != '\0'; at = strchr(at, '\n')) {
-        at += *at == '\n';
-        if (strncmp(at, name, len) == 0 && at[len] == ':') {
-            snprintf(out, cap, "%.*s", (int)strcspn(at + len + 1, "\r\n"), at + len + 1);
+    while (line != NULL) {
+        if (strncmp(line, name, name_len) == 0 && line[name_len] == ':') {
+            const char *value = line + name_len + 1;
+            snprintf(out, cap, "%.*s", (int)strcspn(value, "\r\n"), value);
             return;
         }
+        line = strchr(line, '\n');
+        if (line != NULL)
+            line++;
     }
 }
 
@@ -30,7 +34,7 @@ int server_info_read(struct client *c, struct server_info *out, struct err *e)
         server_info_field(r.text, "instances", number, sizeof(number));
         out->instances = strtoull(number, NULL, 10);
     } else if (r.type == REPLY_ERROR) {
-        rc = err_set(e, strncmp(r.text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
+        rc = err_set(e, reply_is_error(&r, "NOAUTH") ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
     } else {
         rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: expected a string");
     }

@@ -16,7 +16,9 @@ enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };
 static int handle_frame(struct stream *s, const struct reply *frame)
 {
     const struct reply *items = frame->items;
-    if (frame->n <= FRAME_NUMBER || items[FRAME_TYPE].type != REPLY_TEXT || items[FRAME_NUMBER].type != REPLY_NUMBER)
+    if (frame->n <= FRAME_NUMBER)
+        return CLI_OK;
+    if (items[FRAME_TYPE].type != REPLY_TEXT || items[FRAME_NUMBER].type != REPLY_NUMBER)
         return CLI_OK;
     /* The revisions within a snapshot are unordered. The "live" frame that follows has the one to resume from. */
     if (strcmp(items[FRAME_TYPE].text, "snapshot") != 0)

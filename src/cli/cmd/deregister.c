@@ -23,9 +23,10 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
+    bool is_removed = r.number != 0;
     if (cli->is_json)
-        printf("{\"removed\":%s}\n", r.number != 0 ? "true" : "false");
-    else if (r.number != 0)
+        printf("{\"removed\":%s}\n", is_removed ? "true" : "false");
+    else if (is_removed)
         printf("deregistered\n");
     else
         printf("instance %s of service %s was not registered\n", a->operands[1], a->operands[0]);

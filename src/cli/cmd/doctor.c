@@ -88,27 +88,38 @@ static int prepare_resolv_conf(struct doctor *d)
     return CLI_OK;
 }
 
-static int print_snippet(struct doctor *d, const char *name)
+static int check_snippet_name(const struct cli *cli, const char *name)
 {
-    bool is_sole_server = strcmp(name, "resolv") == 0 || strcmp(name, "networkmanager") == 0;
     struct buf text;
-    struct err e = {.code = 0};
-    buf_init(&text, 0);
     int status = CLI_OK;
+    buf_init(&text, 0);
     if (!snippet_find(name, &text)) {
         snippet_names(&text);
-        status = cli_usage(d->cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
-    } else if (doctor_find_server(d, &e) != 0) {
-        status = cli_fail_err(&e);
-    } else if (d->address[0] == '\0') {
-        status =
-            cli_fail(CLI_REFUSED, "rollcalld listens for DNS only on loopback addresses; add another to [dns] listen");
-    } else if (!is_sole_server || (status = prepare_resolv_conf(d)) == CLI_OK) {
-        doctor_advise(d, name);
-        status = cli_print(&d->advice);
+        status = cli_usage(cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
     }
     buf_fini(&text);
     return status;
+}
+
+static int print_snippet(struct doctor *d, const char *name)
+{
+    struct err e = {.code = 0};
+    int status = check_snippet_name(d->cli, name);
+    if (status != CLI_OK)
+        return status;
+    if (doctor_find_server(d, &e) != 0)
+        return cli_fail_err(&e);
+    if (d->address[0] == '\0')
+        return cli_fail(CLI_REFUSED,
+                        "rollcalld listens for DNS only on loopback addresses; add another to [dns] listen");
+    bool is_sole_server = strcmp(name, "resolv") == 0 || strcmp(name, "networkmanager") == 0;
+    if (is_sole_server) {
+        status = prepare_resolv_conf(d);
+        if (status != CLI_OK)
+            return status;
+    }
+    doctor_advise(d, name);
+    return cli_print(&d->advice);
 }
 
 /* Validates a domain name and copies it to `out` without the optional trailing dot. */
@@ -121,8 +132,29 @@ static int parse_name(const struct cli *cli, const char *text, char out[DOCTOR_N
         return cli_usage(cli, "%s", e.text);
     if (name.len == 1 || len >= DOCTOR_NAME_MAX)
         return cli_usage(cli, "invalid name \"%s\": expected a name such as web or web.service.local", text);
-    snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)(len - (text[len - 1] == '.')), text);
+    if (text[len - 1] == '.')
+        len--;
+    snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)len, text);
     return CLI_OK;
+}
+
+/* Parses the options and the optional NAME operand, which is copied to `requested`. */
+static int read_option(struct doctor *d, int key, const char *value, const char **snippet)
+{
+    switch (key) {
+    case KEY_ROOT:
+        d->root = value;
+        return CLI_OK;
+    case KEY_SNIPPET:
+        *snippet = value;
+        return CLI_OK;
+    case KEY_DOMAIN:
+        return parse_name(d->cli, value, d->domain);
+    default:
+        if (!doctor_split_address(value, strlen(value), d->address, d->port))
+            return cli_usage(d->cli, "invalid --dns \"%s\": expected an IP address with an optional port", value);
+        return CLI_OK;
+    }
 }
 
 /* Parses the options and the optional NAME operand, which is copied to `requested`. */
@@ -130,24 +162,17 @@ static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, 
                              const char **snippet)
 {
     const struct arg_row *row;
-    int status = CLI_OK;
-    while (status == CLI_OK && (row = cli_next_option(cli, a)) != NULL)
-        if (row->key == KEY_ROOT)
-            d->root = a->value;
-        else if (row->key == KEY_SNIPPET)
-            *snippet = a->value;
-        else if (row->key == KEY_DOMAIN)
-            status = parse_name(cli, a->value, d->domain);
-        else if (!doctor_split_address(a->value, strlen(a->value), d->address, d->port))
-            status = cli_usage(cli, "invalid --dns \"%s\": expected an IP address with an optional port", a->value);
-    if (status == CLI_OK)
-        status = cli_check_operands(cli, a, 0, 1);
-    if (status == CLI_OK && d->root[0] != '\0' && access(d->root, X_OK) != 0)
-        status = cli_usage(cli, "cannot access --root %s: %s", d->root, strerror(errno));
-    if (status == CLI_OK && a->n_operands > 0)
-        status = parse_name(cli, a->operands[0], requested);
-    d->requested_name = a->n_operands > 0 ? requested : NULL;
-    return status;
+    while ((row = cli_next_option(cli, a)) != NULL)
+        if (read_option(d, row->key, a->value, snippet) != CLI_OK)
+            return CLI_USAGE;
+    if (cli_check_operands(cli, a, 0, 1) != CLI_OK)
+        return CLI_USAGE;
+    if (d->root[0] != '\0' && access(d->root, X_OK) != 0)
+        return cli_usage(cli, "cannot access --root %s: %s", d->root, strerror(errno));
+    if (a->n_operands == 0)
+        return CLI_OK;
+    d->requested_name = requested;
+    return parse_name(cli, a->operands[0], requested);
 }
 
 int cli_cmd_doctor(struct cli *cli, struct args *a)
@@ -160,7 +185,10 @@ int cli_cmd_doctor(struct cli *cli, struct args *a)
         return status;
     buf_init(&d.info, 0);
     buf_init(&d.advice, 0);
-    status = snippet != NULL ? print_snippet(&d, snippet) : run_checks(&d);
+    if (snippet != NULL)
+        status = print_snippet(&d, snippet);
+    else
+        status = run_checks(&d);
     buf_fini(&d.info);
     buf_fini(&d.advice);
     return status;

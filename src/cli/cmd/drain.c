@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "cli/cmd/table.h"
 #include "spec/spec.h"
 
@@ -16,56 +17,97 @@ const struct arg_row drain_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+struct drain_request {
+    const char *host; /* NULL to drain the instance that the operands name */
+    const char *reason;
+    bool is_off, should_wait;
+};
+
 static void sleep_until(uint64_t deadline_ms)
 {
-    for (uint64_t now; (now = clock_mono_ms()) < deadline_ms;) {
-        uint64_t left = deadline_ms - now;
-        struct timespec t = {.tv_sec = (time_t)(left / 1000), .tv_nsec = (long)(left % 1000) * 1000000};
+    for (uint64_t now_ms = clock_mono_ms(); now_ms < deadline_ms; now_ms = clock_mono_ms()) {
+        uint64_t left_ms = deadline_ms - now_ms;
+        struct timespec t = {.tv_sec = (time_t)(left_ms / 1000), .tv_nsec = (long)(left_ms % 1000) * 1000000};
         (void)nanosleep(&t, NULL);
     }
 }
 
-int cli_cmd_drain(struct cli *cli, struct args *a)
+static int parse_options(struct cli *cli, struct args *a, struct drain_request *request)
 {
-    bool is_off = false, should_wait = false;
-    const struct arg_row *row;
-    const char *host = NULL, *reason = NULL;
-    struct reply r;
-    while ((row = cli_next_option(cli, a)) != NULL) {
-        is_off |= row->key == KEY_OFF;
-        should_wait |= row->key == KEY_WAIT;
-        if (row->key == KEY_HOST && host != NULL)
+    const struct arg_row *option;
+    while ((option = cli_next_option(cli, a)) != NULL)
+        if (option->key == KEY_OFF)
+            request->is_off = true;
+        else if (option->key == KEY_WAIT)
+            request->should_wait = true;
+        else if (option->key == KEY_REASON)
+            request->reason = a->value;
+        else if (request->host == NULL)
+            request->host = a->value;
+        else
             return cli_usage(cli, "--host is given twice");
-        host = row->key == KEY_HOST ? a->value : host;
-        reason = row->key == KEY_REASON ? a->value : reason;
-    }
-    int status = cli_check_operands(cli, a, host != NULL ? 0 : 2, host != NULL ? 0 : 2);
+    int n_operands = request->host != NULL ? 0 : 2;
+    int status = cli_check_operands(cli, a, n_operands, n_operands);
     if (status != CLI_OK)
         return status;
-    if (is_off && should_wait)
+    if (request->is_off && request->should_wait)
         return cli_usage(cli, "--off and --wait cannot be combined");
-    if (reason != NULL && (host == NULL || is_off))
+    bool drains_host = request->host != NULL && !request->is_off;
+    if (request->reason != NULL && !drains_host)
         return cli_usage(cli, "--reason requires --host and cannot be combined with --off");
-    const char *const *argv = host != NULL ? (const char *[]){"HOST", host, is_off ? "OFF" : "DRAIN", reason}
-                                           : (const char *[]){"DRAIN", a->operands[0], a->operands[1], "OFF"};
-    status = cli_request(cli, argv, 3 + (host != NULL ? reason != NULL : is_off), REPLY_NUMBER, &r);
+    return CLI_OK;
+}
+
+static int drain_instance(struct cli *cli, const struct args *a, bool is_off, struct reply *out)
+{
+    const char *const argv[] = {"DRAIN", a->operands[0], a->operands[1], "OFF"};
+    return cli_request(cli, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
+}
+
+static int drain_host(struct cli *cli, const struct drain_request *request, struct reply *out)
+{
+    const char *const argv[] = {"HOST", request->host, request->is_off ? "OFF" : "DRAIN", request->reason};
+    int status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
     if (status != CLI_OK)
         return status;
-    if (host != NULL && r.number == 0)
-        (void)cli_fail(CLI_OK, "warning: host %s %s", host, is_off ? "was not drained" : "has no instances");
-    if (host != NULL && !is_off && host_name_is_valid(host))
+    if (out->number == 0)
+        (void)cli_fail(CLI_OK, "warning: host %s %s", request->host,
+                       request->is_off ? "was not drained" : "has no instances");
+    if (!request->is_off && host_name_is_valid(request->host))
         (void)cli_fail(CLI_OK,
                        "warning: a name does not cover instances registered by IP address; also drain the address");
-    uint64_t safe_ms = clock_mono_ms() + (uint64_t)(r.number > 0 ? r.number : 0) * 1000;
+    return CLI_OK;
+}
+
+static void print_result(const struct cli *cli, const struct drain_request *request, long long safe_s)
+{
     if (cli->is_json)
-        printf("{\"safe_s\":%lld}\n", is_off ? 0 : (long long)r.number);
-    else if (is_off)
-        printf("no longer draining; %s instance is served if it is healthy\n", host != NULL ? "each" : "the");
+        printf("{\"safe_s\":%lld}\n", safe_s);
+    else if (request->is_off)
+        printf("no longer draining; %s instance is served if it is healthy\n", request->host != NULL ? "each" : "the");
     else
-        printf("draining, safe to stop in %llds\n", (long long)r.number);
-    reply_fini(&r);
+        printf("draining, safe to stop in %llds\n", safe_s);
     fflush(stdout);
-    if (!should_wait)
+}
+
+int cli_cmd_drain(struct cli *cli, struct args *a)
+{
+    struct drain_request request = {.host = NULL};
+    struct reply r;
+    int status = parse_options(cli, a, &request);
+    if (status != CLI_OK)
+        return status;
+    if (request.host != NULL)
+        status = drain_host(cli, &request, &r);
+    else
+        status = drain_instance(cli, a, request.is_off, &r);
+    if (status != CLI_OK)
+        return status;
+    long long safe_s = request.is_off ? 0 : MAX(r.number, 0);
+    uint64_t safe_ms = clock_mono_ms() + (uint64_t)safe_s * 1000;
+    reply_fini(&r);
+    print_result(cli, &request, safe_s);
+    if (!request.should_wait)
         return CLI_OK;
     sleep_until(safe_ms);
     if (!cli->is_json)

@@ -3,12 +3,14 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/text/nearest.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"
 
 #define DOMAIN_MAX          120 /* the same limit as in rollcalld */
+#define LABEL_LEN_MAX       63
 #define DEFAULT_DOMAIN      "service.local"
 #define DEFAULT_NS          "localhost" /* a placeholder that needs no glue record */
 #define DEFAULT_TTL_S       5
@@ -62,45 +64,61 @@ static int read_format(struct export *x, const char *value)
     return cli_usage(x->cli, "unknown --format \"%s\": expected " FORMAT_NAMES, value);
 }
 
-/* Validates a domain name strictly, because it is written to the file without escaping. */
+/* Accepts only letters, digits, '-' and '_' in labels, because the name is written to the file without escaping. */
+static bool is_plain_domain(const char *name)
+{
+    if (strlen(name) > DOMAIN_MAX)
+        return false;
+    for (;;) {
+        size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
+        if (len == 0 || len > LABEL_LEN_MAX)
+            return false;
+        if (name[len] != '.')
+            return name[len] == '\0';
+        name += len + 1;
+    }
+}
+
+/* Validates a domain name and removes its optional trailing dot. */
 static int read_name(const struct export *x, const char *option, char *value, const char **out)
 {
     size_t len = strlen(value);
     if (len > 1 && value[len - 1] == '.')
-        value[--len] = '\0';
-    bool is_valid = len > 0 && len <= DOMAIN_MAX;
-    for (const char *at = value; is_valid && *at != '\0';) {
-        size_t label = strspn(at, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
-        is_valid = label > 0 && label < 64 && (at[label] == '\0' || (at[label] == '.' && at[label + 1] != '\0'));
-        at += label + (at[label] == '.');
-    }
+        value[len - 1] = '\0';
+    if (!is_plain_domain(value))
+        return cli_usage(x->cli, "invalid --%s \"%s\": expected a domain name of at most %d bytes", option, value,
+                         DOMAIN_MAX);
     *out = value;
-    return is_valid ? CLI_OK
-                    : cli_usage(x->cli, "invalid --%s \"%s\": expected a domain name of at most %d bytes", option,
-                                value, DOMAIN_MAX);
+    return CLI_OK;
 }
 
 static int read_duration(const struct export *x, const char *option, const char *value, uint64_t max_ms, uint64_t *ms)
 {
-    if (duration_parse(value, ms) == 0 && *ms > 0 && *ms <= max_ms)
+    int rc = duration_parse(value, ms);
+    if (rc == 0 && *ms > 0 && *ms <= max_ms)
         return CLI_OK;
     return cli_usage(x->cli, "invalid --%s \"%s\": expected a duration such as 500ms or 5s", option, value);
 }
 
+/* Parses "N" or "SERVICE=N". */
 static int read_minimum(struct export *x, char *value)
 {
-    char *equals = strchr(value, '='), *digits = equals != NULL ? equals + 1 : value;
+    char *equals = strchr(value, '=');
+    const char *digits = equals != NULL ? equals + 1 : value;
+    const char *service = NULL;
     struct err e = {.code = 0};
     size_t len = strlen(digits);
     if (len == 0 || len > 9 || strspn(digits, "0123456789") != len)
         return cli_usage(x->cli, "invalid --min-instances \"%s\": expected a number or SERVICE=number", value);
     if (x->n_minimums == EXPORT_MINIMUMS_MAX)
         return cli_usage(x->cli, "--min-instances cannot be given more than %d times", EXPORT_MINIMUMS_MAX);
-    if (equals != NULL)
+    if (equals != NULL) {
         *equals = '\0';
-    if (equals != NULL && service_name_check(value, &e) != 0)
-        return cli_usage(x->cli, "invalid --min-instances: %s", e.text);
-    x->minimums[x->n_minimums++] = (struct export_minimum){equals != NULL ? value : NULL, strtoul(digits, NULL, 10)};
+        service = value;
+        if (service_name_check(service, &e) != 0)
+            return cli_usage(x->cli, "invalid --min-instances: %s", e.text);
+    }
+    x->minimums[x->n_minimums++] = (struct export_minimum){service, strtoul(digits, NULL, 10)};
     return CLI_OK;
 }
 
@@ -112,15 +130,18 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
     case KEY_FORMAT:
         return read_format(x, value);
     case KEY_OUTPUT:
+        if (value[0] == '\0')
+            return cli_usage(x->cli, "--output requires a value: FILE");
         x->path = strcmp(value, "-") == 0 ? NULL : value;
-        return value[0] != '\0' ? CLI_OK : cli_usage(x->cli, "--output requires a value: FILE");
+        return CLI_OK;
     case KEY_ALL:
         x->options.is_all = true;
         return CLI_OK;
     case KEY_TAG:
+        if (strlen(value) > TAG_MAX)
+            return cli_usage(x->cli, "invalid --tag: the maximum length is %d bytes", TAG_MAX);
         x->tag = value;
-        return strlen(value) <= TAG_MAX ? CLI_OK
-                                        : cli_usage(x->cli, "invalid --tag: the maximum length is %d bytes", TAG_MAX);
+        return CLI_OK;
     case KEY_PORT:
         x->options.port = value;
         return CLI_OK;
@@ -130,7 +151,7 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
         return read_name(x, row->name, value, &x->options.ns);
     case KEY_ZONE_TTL:
         status = read_duration(x, row->name, value, (uint64_t)INT32_MAX * 1000, &ms);
-        x->options.ttl_s = ms < 1000 ? 1 : (uint32_t)(ms / 1000);
+        x->options.ttl_s = (uint32_t)MAX(ms / 1000, 1);
         return status;
     case KEY_MINIMUM:
         return read_minimum(x, value);
@@ -220,6 +241,14 @@ static int export_once(struct export *x)
     return status;
 }
 
+static int run_export(struct export *x)
+{
+    if (!x->is_watch)
+        return export_once(x);
+    set_default_minimum(x);
+    return export_follow(x);
+}
+
 int cli_cmd_export(struct cli *cli, struct args *a)
 {
     struct export x = {.cli = cli,
@@ -239,10 +268,8 @@ int cli_cmd_export(struct cli *cli, struct args *a)
     int status = read_operands(&x, a);
     if (status == CLI_OK)
         status = check_options(&x, seen);
-    if (status == CLI_OK && x.is_watch)
-        set_default_minimum(&x);
     if (status == CLI_OK)
-        status = x.is_watch ? export_follow(&x) : export_once(&x);
+        status = run_export(&x);
     buf_fini(&x.last_warnings);
     free(x.command);
     return status;

@@ -31,8 +31,11 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
         json_line_end(&j);
         return;
     }
-    buf_printf(out, is_dry_run ? "the file is valid: %zu instance%s\n" : "registered %zu instance%s\n", n,
-               n == 1 ? "" : "s");
+    const char *plural = n == 1 ? "" : "s";
+    if (is_dry_run)
+        buf_printf(out, "the file is valid: %zu instance%s\n", n, plural);
+    else
+        buf_printf(out, "registered %zu instance%s\n", n, plural);
     if (r->file.n_overrides > 0)
         buf_printf(out, "%s %zu override%s\n", is_dry_run ? "would set" : "set", n_overrides,
                    n_overrides == 1 ? "" : "s");
@@ -74,20 +77,23 @@ int cli_cmd_import(struct cli *cli, struct args *a)
     uint64_t ms;
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
-        is_dry_run |= row->key == KEY_DRY_RUN;
-        if (row->key == KEY_ADDRESS)
+        if (row->key == KEY_DRY_RUN)
+            is_dry_run = true;
+        else if (row->key == KEY_ADDRESS)
             address = a->value;
-        if (row->key == KEY_TTL && duration_parse(a->value, &ms) != 0)
+        else if (duration_parse(a->value, &ms) == 0)
+            r.ttl = a->value;
+        else
             return cli_usage(cli, "invalid --ttl \"%s\": expected a duration such as 30s or 5m, or 0 for permanent",
                              a->value);
-        if (row->key == KEY_TTL)
-            r.ttl = a->value;
     }
     if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
     int status = registrar_read(&r, a->operands[0], address);
-    if (status == CLI_OK)
-        status = is_dry_run ? print_result(&r, true) : import_file(&r);
+    if (status == CLI_OK && is_dry_run)
+        status = print_result(&r, true);
+    else if (status == CLI_OK)
+        status = import_file(&r);
     registrar_fini(&r);
     return status;
 }

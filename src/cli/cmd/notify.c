@@ -20,34 +20,47 @@ static void write_transcript(char *lines, struct buf *out)
     }
 }
 
-static int show_test(const struct cli *cli, const struct reply *r)
+static void write_test(const struct reply *result, struct buf *out)
 {
-    const struct reply *transcript = reply_field(r, "transcript");
-    bool is_delivered = reply_field_is_true(r, "delivered");
-    const char *detail = reply_field_text(r, "reason", ""), *remedy = reply_field_text(r, "remedy", "");
+    const struct reply *transcript = reply_field(result, "transcript");
+    if (reply_field_is_true(result, "delivered")) {
+        buf_puts(out, "delivered to ");
+        screen_text(out, reply_field_text(result, "reason", ""));
+        buf_printf(out, " in %lld ms\n", (long long)reply_field_number(result, "duration_ms", 0));
+    } else if (transcript != NULL && transcript->type == REPLY_TEXT) {
+        write_transcript(transcript->text, out);
+    }
+}
+
+static int fail_test(const struct reply *result)
+{
+    const char *remedy = reply_field_text(result, "remedy", "");
+    struct buf message;
+    buf_init(&message, 0);
+    screen_text(&message, reply_field_text(result, "reason", ""));
+    if (remedy[0] != '\0') {
+        buf_puts(&message, "\nrollcall: ");
+        screen_text(&message, remedy);
+    }
+    int status = cli_fail(CLI_REFUSED, "cannot deliver the test notification: %s", buf_cstr(&message));
+    buf_fini(&message);
+    return status;
+}
+
+static int show_test(const struct cli *cli, const struct reply *result)
+{
     struct buf out;
     buf_init(&out, 0);
-    if (cli->is_json) {
-        json_value_line(&out, r);
-    } else if (is_delivered) {
-        buf_puts(&out, "delivered to ");
-        screen_text(&out, detail);
-        buf_printf(&out, " in %lld ms\n", (long long)reply_field_number(r, "duration_ms", 0));
-    } else if (transcript != NULL && transcript->type == REPLY_TEXT) {
-        write_transcript(transcript->text, &out);
-    }
+    if (cli->is_json)
+        json_value_line(&out, result);
+    else
+        write_test(result, &out);
     int status = cli_print(&out);
-    if (status != CLI_OK || is_delivered)
+    if (status != CLI_OK || reply_field_is_true(result, "delivered"))
         return status;
     if (cli->is_json)
         return CLI_REFUSED;
-    buf_init(&out, 0);
-    screen_text(&out, detail);
-    buf_puts(&out, remedy[0] != '\0' ? "\nrollcall: " : "");
-    screen_text(&out, remedy);
-    status = cli_fail(CLI_REFUSED, "cannot deliver the test notification: %s", buf_cstr(&out));
-    buf_fini(&out);
-    return status;
+    return fail_test(result);
 }
 
 static int test(struct cli *cli, const char *name)
@@ -68,23 +81,20 @@ static int test(struct cli *cli, const char *name)
 
 static void write_table(const struct reply *list, struct buf *out)
 {
+    static const char *const headers[] = {"NAME", "SENT", "FAILED", "PENDING", "STATE", NULL};
     struct screen_table t;
-    static const char *const headers[] = {"NAME", "SENT", "FAILED", "PENDING", "STATE"};
-    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), screen_has_color());
-    for (size_t i = 0; i < t.n_columns; i++)
-        screen_cell(&t, headers[i]);
+    screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
-        int64_t sent = reply_field_number(&list->items[i], "sent", 0);
-        screen_cell(&t, reply_field_text(&list->items[i], "name", "?"));
+        const struct reply *notifier = &list->items[i];
+        int64_t sent = reply_field_number(notifier, "sent", 0);
+        screen_cell(&t, reply_field_text(notifier, "name", "?"));
         screen_cell_number(&t, sent);
-        screen_cell_number(&t, reply_field_number(&list->items[i], "failed", 0));
-        screen_cell_number(&t, reply_field_number(&list->items[i], "waiting", 0));
+        screen_cell_number(&t, reply_field_number(notifier, "failed", 0));
+        screen_cell_number(&t, reply_field_number(notifier, "waiting", 0));
         /* "-" means that no delivery has been attempted yet. */
-        screen_cell(&t, reply_field_text(&list->items[i], "failing", sent > 0 ? "ok" : "-"));
+        screen_cell(&t, reply_field_text(notifier, "failing", sent > 0 ? "ok" : "-"));
     }
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    screen_table_fini(&t);
+    screen_table_end(&t, out);
 }
 
 static int list(struct cli *cli)

@@ -13,14 +13,15 @@ const struct arg_row pick_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Writes the reply to PICK: the address, the port and the instance ID. */
 static void write_pick(const struct cli *cli, const struct reply *r, struct buf *out)
 {
-    const char *address = r->items[0].text;
+    const char *address = reply_text(&r->items[0], "?");
     if (cli->is_json) {
         struct json j = json_line(out);
         json_text(&j, "address", address);
         json_int(&j, "port", r->items[1].number);
-        json_text(&j, "id", r->items[2].text);
+        json_text(&j, "id", reply_text(&r->items[2], "?"));
         json_line_end(&j);
         return;
     }
@@ -46,8 +47,9 @@ int cli_cmd_pick(struct cli *cli, struct args *a)
         return status;
     argv[1] = a->operands[0];
     status = cli_request(cli, argv, n, REPLY_LIST, &r);
-    if (status == CLI_OK && (r.n < 3 || r.items[0].type != REPLY_TEXT || r.items[2].type != REPLY_TEXT))
-        status = cli_expect(&r, REPLY_LIST, SIZE_MAX);
+    if (status != CLI_OK)
+        return status;
+    status = cli_expect(&r, REPLY_LIST, 3);
     if (status != CLI_OK)
         return status;
     buf_init(&out, 0);

@@ -15,21 +15,29 @@ const struct arg_row register_options[] = {
     REGISTRATION_ROWS,
 };
 
+static bool is_stop_signal(int signo)
+{
+    return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
+}
+
+/* Renews until a stop signal or a permanent error, and then deregisters. */
 static int keep_registered(struct cli *cli, struct registration *r)
 {
     struct keepalive k;
-    int status = CLI_OK, signo = 0;
+    int status;
     cli->client.interrupt_fd = signals_block();
     registration_keep(r);
     keepalive_init(&k, cli, r, stdout);
-    while (signo != SIGTERM && signo != SIGINT && signo != SIGHUP && signo != SIGQUIT) {
+    for (;;) {
         status = keepalive_step(&k);
         if (status != CLI_OK)
             break;
-        signo = signals_wait(k.next_ms);
+        int signo = signals_wait(k.next_ms);
+        if (is_stop_signal(signo))
+            break;
     }
-    int end = keepalive_end(&k);
-    return status != CLI_OK ? status : end;
+    int end_status = keepalive_end(&k);
+    return status != CLI_OK ? status : end_status;
 }
 
 static int register_once(struct cli *cli, const struct registration *r)
@@ -42,13 +50,14 @@ static int register_once(struct cli *cli, const struct registration *r)
         status = cli_expect(&reply, REPLY_LIST, 3);
     if (status != CLI_OK)
         return status;
-    const char *id = reply.items[0].type == REPLY_TEXT ? reply.items[0].text : "";
+    const char *id = reply_text(&reply.items[0], "");
+    long long lease_s = reply.items[1].number;
     buf_init(&out, 0);
     if (cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "service", r->service);
         json_text(&j, "id", id);
-        json_int(&j, "lease_s", reply.items[1].number);
+        json_int(&j, "lease_s", lease_s);
         json_int(&j, "revision", reply.items[2].number);
         json_line_end(&j);
     } else {
@@ -56,8 +65,10 @@ static int register_once(struct cli *cli, const struct registration *r)
         screen_text(&out, r->service);
         buf_putc(&out, ' ');
         screen_text(&out, id);
-        buf_printf(&out, reply.items[1].number > 0 ? ", lease %llds\n" : ", permanent\n",
-                   (long long)reply.items[1].number);
+        if (lease_s > 0)
+            buf_printf(&out, ", lease %llds\n", lease_s);
+        else
+            buf_puts(&out, ", permanent\n");
     }
     status = cli_print(&out);
     reply_fini(&reply);
@@ -70,9 +81,13 @@ int cli_cmd_register(struct cli *cli, struct args *a)
     bool should_keep = false, is_session = false;
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
-        should_keep |= row->key == KEY_KEEP;
-        is_session |= row->key == REGISTRATION_KEY(ATTRIBUTE_SESSION);
-        if (row->key != KEY_KEEP && registration_option(cli, &r, row, a->value) != CLI_OK)
+        if (row->key == KEY_KEEP) {
+            should_keep = true;
+            continue;
+        }
+        if (row->key == REGISTRATION_KEY(ATTRIBUTE_SESSION))
+            is_session = true;
+        if (registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
     if (cli_check_operands(cli, a, 3, 3) != CLI_OK)
@@ -82,5 +97,7 @@ int cli_cmd_register(struct cli *cli, struct args *a)
     r.service = a->operands[0];
     r.address = a->operands[1];
     r.port = a->operands[2];
-    return should_keep ? keep_registered(cli, &r) : register_once(cli, &r);
+    if (should_keep)
+        return keep_registered(cli, &r);
+    return register_once(cli, &r);
 }

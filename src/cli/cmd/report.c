@@ -17,10 +17,17 @@ int cli_cmd_report(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 3, 4);
     if (status != CLI_OK)
         return status;
-    const char *const argv[] = {
-        "REPORT", a->operands[0], a->operands[1], a->operands[2], a->n_operands > 3 ? a->operands[3] : "",
-        "CHECK",  check};
-    status = cli_request(cli, argv, check != NULL ? 7 : a->n_operands > 3 ? 5 : 4, REPLY_TEXT, &r);
+    const char *argv[7] = {"REPORT"};
+    size_t n = 1;
+    for (int i = 0; i < a->n_operands; i++)
+        argv[n++] = a->operands[i];
+    if (check != NULL) {
+        if (a->n_operands == 3)
+            argv[n++] = ""; /* an empty note */
+        argv[n++] = "CHECK";
+        argv[n++] = check;
+    }
+    status = cli_request(cli, argv, n, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
     printf(cli->is_json ? "{\"reported\":true}\n" : "reported\n");

@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/duration.h"
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "cli/child.h"
 #include "cli/cmd/table.h"
 #include "cli/keepalive.h"
@@ -60,7 +61,8 @@ struct run {
 
 static int duration_option(const struct cli *cli, const struct arg_row *row, const char *value, uint64_t *ms)
 {
-    if (duration_parse(value, ms) == 0 && *ms <= WAIT_MAX_MS)
+    int rc = duration_parse(value, ms);
+    if (rc == 0 && *ms <= WAIT_MAX_MS)
         return CLI_OK;
     return cli_usage(cli, "invalid --%s \"%s\": expected a duration such as 500ms, 30s or 5m, at most 24h", row->name,
                      value);
@@ -120,28 +122,43 @@ static bool is_port_open(const struct run *r)
 
 /* ── signals ── */
 
+/* Drains the instance, and sets the time at which the child receives the signal. */
 static void begin_stop(struct run *r, int signo)
 {
-    uint64_t now = clock_mono_ms(), safe_ms;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t safe_ms;
     r->stop_signal = signo;
-    r->stop_requested_ms = now;
+    r->stop_requested_ms = now_ms;
     keepalive_drain(&r->keepalive, &safe_ms);
-    r->stop_at_ms = safe_ms < now + r->drain_wait_ms ? safe_ms : now + r->drain_wait_ms;
-    r->stop_at_ms = r->stop_at_ms < now ? now : r->stop_at_ms;
+    r->stop_at_ms = MIN(safe_ms, now_ms + r->drain_wait_ms);
+    r->stop_at_ms = MAX(r->stop_at_ms, now_ms);
     r->keepalive.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
+/* The first stop signal starts the drain, a second one skips the rest of it, and later ones go to the child. */
+static void handle_stop_signal(struct run *r, int signo)
+{
+    if (r->stop_signal == 0) {
+        begin_stop(r, signo);
+        return;
+    }
+    bool is_duplicate = clock_mono_ms() < r->stop_requested_ms + SAME_SIGNAL_MS;
+    bool is_draining = r->stop_at_ms != UINT64_MAX;
+    if (is_duplicate)
+        return;
+    if (is_draining)
+        r->stop_at_ms = clock_mono_ms();
+    else
+        child_signal(&r->child, signo);
+}
+
+/* Handles a result of signals_wait, which is 0 after a timeout. */
 static void handle_signal(struct run *r, int signo)
 {
-    bool is_stop = signo == SIGTERM || signo == SIGINT;
     if (signo == SIGCHLD)
         child_poll(&r->child);
-    else if (is_stop && r->stop_signal == 0)
-        begin_stop(r, signo);
-    else if (is_stop && clock_mono_ms() < r->stop_requested_ms + SAME_SIGNAL_MS)
-        return;
-    else if (is_stop && r->stop_at_ms != UINT64_MAX)
-        r->stop_at_ms = clock_mono_ms(); /* a second signal skips the rest of the drain wait */
+    else if (signo == SIGTERM || signo == SIGINT)
+        handle_stop_signal(r, signo);
     else if (signo != 0)
         child_signal(&r->child, signo);
 }
@@ -167,8 +184,13 @@ static int terminate_child(struct run *r, int status)
 /* Waits until the port opens, the child exits or a stop signal arrives. Returns CLI_REFUSED on timeout. */
 static int wait_for_port(struct run *r)
 {
-    uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms, hint_ms = clock_mono_ms() + PORT_HINT_MS;
-    while (r->wait_port_ms > 0 && !r->child.has_exited && r->stop_signal == 0 && !is_port_open(r)) {
+    uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms;
+    uint64_t hint_ms = clock_mono_ms() + PORT_HINT_MS;
+    if (r->wait_port_ms == 0)
+        return CLI_OK;
+    while (!r->child.has_exited && r->stop_signal == 0) {
+        if (is_port_open(r))
+            break;
         if (clock_mono_ms() >= deadline_ms)
             return cli_fail(CLI_REFUSED, "timed out waiting for %s port %s to accept connections; stopping the program",
                             r->registration.address, r->registration.port);
@@ -186,9 +208,11 @@ static int wait_for_port(struct run *r)
 static int supervise(struct run *r)
 {
     while (!r->child.has_exited) {
-        int status = r->stop_signal == 0 ? keepalive_step(&r->keepalive) : CLI_OK;
-        if (status != CLI_OK)
-            return status;
+        if (r->stop_signal == 0) {
+            int status = keepalive_step(&r->keepalive);
+            if (status != CLI_OK)
+                return status;
+        }
         handle_signal(r, signals_wait(clock_earlier(r->keepalive.next_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
@@ -213,7 +237,8 @@ static void find_local_address(struct run *r)
         client_close(&c); /* fall back to the loopback address until the server is reachable */
     client_local_address(&c, r->local_address);
     client_close(&c);
-    r->registration.address = r->keepalive.local_address = r->local_address;
+    r->registration.address = r->local_address;
+    r->keepalive.local_address = r->local_address;
 }
 
 int cli_cmd_run(struct cli *cli, struct args *a)
@@ -246,5 +271,7 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     (void)keepalive_end(&r.keepalive);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
-    return status != CLI_OK || is_stopped ? status : r.child.status;
+    if (status != CLI_OK || is_stopped)
+        return status;
+    return r.child.status;
 }

@@ -15,49 +15,53 @@ const struct arg_row silence_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-static void write_table(const struct reply *list, struct buf *out)
+static void write_table(const struct reply *silences, struct buf *out)
 {
+    static const char *const headers[] = {"SERVICE", "REMAINING", "NOTE", NULL};
     struct screen_table t;
-    char left[DURATION_TEXT_MAX];
-    screen_table_init(&t, 3, false);
-    screen_cell(&t, "SERVICE");
-    screen_cell(&t, "REMAINING");
-    screen_cell(&t, "NOTE");
-    for (size_t i = 0; i < list->n; i++) {
-        int64_t remaining_ms = reply_field_number(&list->items[i], "remaining_ms", 0);
-        screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
-        screen_cell(&t, duration_format_approx(screen_whole_seconds_ms(remaining_ms), left));
-        screen_cell(&t, reply_field_text(&list->items[i], "note", ""));
+    char remaining[DURATION_TEXT_MAX];
+    screen_table_begin(&t, headers, false);
+    for (size_t i = 0; i < silences->n; i++) {
+        const struct reply *silence = &silences->items[i];
+        int64_t remaining_ms = reply_field_number(silence, "remaining_ms", 0);
+        screen_cell(&t, reply_field_text(silence, "service", "?"));
+        screen_cell(&t, duration_format_approx(screen_whole_seconds_ms(remaining_ms), remaining));
+        screen_cell(&t, reply_field_text(silence, "note", ""));
     }
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    screen_table_fini(&t);
+    screen_table_end(&t, out);
 }
 
-static int list(const struct cli *cli, const struct reply *silences)
+static int list_silences(struct cli *cli)
 {
+    struct reply silences;
     struct buf out;
+    int status = cli_request(cli, (const char *const[]){"SILENCE"}, 1, REPLY_LIST, &silences);
+    if (status != CLI_OK)
+        return status;
     buf_init(&out, 0);
     if (cli->is_json)
-        json_list(&out, silences);
-    else if (silences->n == 0)
+        json_list(&out, &silences);
+    else if (silences.n == 0)
         fprintf(stderr, "no active silences\n");
     else
-        write_table(silences, &out);
+        write_table(&silences, &out);
+    reply_fini(&silences);
     return cli_print(&out);
 }
 
-/* A misspelled name would silence nothing. Only warn, because the service may register later. Patterns are skipped. */
+/* A misspelled name would silence nothing. Only warn, because the service may register later. */
 static void warn_if_unregistered(struct cli *cli, const char *service)
 {
     const char *argv[3];
-    struct reply r;
-    if (strpbrk(service, "*?[") != NULL ||
-        cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &r) != CLI_OK)
+    struct reply instances;
+    bool is_pattern = strpbrk(service, "*?[") != NULL;
+    if (is_pattern)
         return;
-    if (r.n == 0)
+    if (cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &instances) != CLI_OK)
+        return;
+    if (instances.n == 0)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);
-    reply_fini(&r);
+    reply_fini(&instances);
 }
 
 int cli_cmd_silence(struct cli *cli, struct args *a)
@@ -69,17 +73,15 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
     int status = cli_check_operands(cli, a, 0, 2);
     if (status != CLI_OK)
         return status;
+    if (a->n_operands == 0)
+        return list_silences(cli);
     if (a->n_operands == 1)
         return cli_usage(cli, "missing duration");
-    const char *const argv[] = {"SILENCE", a->n_operands > 0 ? a->operands[0] : NULL,
-                                a->n_operands > 0 ? a->operands[1] : NULL, note};
-    status = cli_request(cli, argv, a->n_operands > 0 ? 4 : 1, a->n_operands > 0 ? REPLY_TEXT : REPLY_LIST, &r);
+    const char *const argv[] = {"SILENCE", a->operands[0], a->operands[1], note};
+    status = cli_request(cli, argv, 4, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
-    if (a->n_operands == 0)
-        status = list(cli, &r);
-    else
-        warn_if_unregistered(cli, a->operands[0]);
     reply_fini(&r);
-    return status;
+    warn_if_unregistered(cli, a->operands[0]);
+    return CLI_OK;
 }

@@ -20,36 +20,67 @@ const struct arg_row token_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Lets the server's group read a new file, because a reload reads it without root privileges. */
+static void share_with_server(int fd)
+{
+    const struct group *server = getgrnam("rollcall");
+    if (server == NULL)
+        return;
+    if (fchown(fd, (uid_t)-1, server->gr_gid) == 0)
+        (void)fchmod(fd, 0640);
+}
+
+/* Appends a line, after completing an unterminated last line. Returns false with errno set on failure. */
+static bool write_line(int fd, const char *line)
+{
+    char last = '\n';
+    off_t size = lseek(fd, 0, SEEK_END);
+    if (size < 0)
+        return false;
+    if (size == 0)
+        share_with_server(fd);
+    else if (pread(fd, &last, 1, size - 1) != 1)
+        return false;
+    if (dprintf(fd, "%s%s\n", last == '\n' ? "" : "\n", line) <= 0)
+        return false;
+    return fsync(fd) == 0;
+}
+
+static int fail_write(const char *path)
+{
+    return cli_fail(CLI_REFUSED, "token create: cannot write %s: %s; run as root or use --file", path, strerror(errno));
+}
+
 static int append(const char *path, const char *line)
 {
+    int status = CLI_OK;
     int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
-    off_t size = fd >= 0 ? lseek(fd, 0, SEEK_END) : -1;
-    const struct group *server = size == 0 ? getgrnam("rollcall") : NULL;
-    if (server != NULL && fchown(fd, (uid_t)-1, server->gr_gid) == 0)
-        (void)fchmod(fd, 0640); /* A reload reads the file without root privileges. */
-    char last = '\n';
-    bool is_written = size >= 0 && (size == 0 || pread(fd, &last, 1, size - 1) == 1) &&
-                      dprintf(fd, "%s%s\n", last == '\n' ? "" : "\n", line) > 0 && fsync(fd) == 0;
-    int status = is_written ? CLI_OK
-                            : cli_fail(CLI_REFUSED, "token create: cannot write %s: %s; run as root or use --file",
-                                       path, strerror(errno));
-    if (fd >= 0)
-        close(fd);
+    if (fd < 0)
+        return fail_write(path);
+    if (!write_line(fd, line))
+        status = fail_write(path);
+    close(fd);
     return status;
 }
 
+/* Builds the token's line from the operands, validates it as the server would, and appends it to the file. */
 static int create(const struct cli *cli, const struct args *a, const char *path, const char *secret)
 {
     struct access_tokens *parsed = NULL;
-    struct err e = {.text = "out of memory"};
+    struct err e;
     struct buf line;
     buf_init(&line, 0);
     buf_printf(&line, "%s %s", a->operands[1], secret);
     for (int i = 2; i < a->n_operands; i++)
         buf_printf(&line, " %s", a->operands[i]);
     const struct access_sources from = {.path = "new token", .text = buf_cstr(&line), .len = line.len};
-    int status = !line.failed && access_tokens_new(&from, &parsed, &e) == 0 ? append(path, from.text)
-                                                                            : cli_usage(cli, "%s", e.text);
+    int status;
+    if (line.failed)
+        status = cli_usage(cli, "out of memory");
+    else if (access_tokens_new(&from, &parsed, &e) != 0)
+        status = cli_usage(cli, "%s", e.text);
+    else
+        status = append(path, from.text);
     access_tokens_free(parsed);
     buf_fini(&line);
     return status;

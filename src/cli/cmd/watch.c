@@ -21,7 +21,8 @@ static void write_state(const char *state, bool has_color, struct buf *out)
     const char *color = has_color ? screen_color(state) : "";
     buf_puts(out, color);
     screen_text(out, state);
-    buf_puts(out, color[0] != '\0' ? SCREEN_RESET : "");
+    if (color[0] != '\0')
+        buf_puts(out, SCREEN_RESET);
 }
 
 static void write_check_tags(const struct reply *tags, struct buf *out)
@@ -29,7 +30,7 @@ static void write_check_tags(const struct reply *tags, struct buf *out)
     buf_puts(out, tags->n > 0 ? "  tagged" : "  untagged");
     for (size_t i = 0; i < tags->n; i++) {
         buf_putc(out, ' ');
-        screen_text(out, tags->items[i].type == REPLY_TEXT ? tags->items[i].text : "?");
+        screen_text(out, reply_text(&tags->items[i], "?"));
     }
 }
 
