@@ -72,8 +72,10 @@ static int parse(struct registrar *r, const char *path, const char *address)
     buf_init(&text, FILE_MAX);
     buf_init(&warnings, 0);
     int status = read_all(path, &text);
-    if (status == CLI_OK && service_file_parse(buf_cstr(&text), text.len, &options, &r->file, &warnings, &e) != 0)
-        status = cli_fail(CLI_REFUSED, "%s", e.text);
+    if (status == CLI_OK) {
+        if (service_file_parse(buf_cstr(&text), text.len, &options, &r->file, &warnings, &e) != 0)
+            status = cli_fail(CLI_REFUSED, "%s", e.text);
+    }
     print_lines(buf_cstr(&warnings));
     buf_fini(&warnings);
     buf_fini(&text);
@@ -106,7 +108,9 @@ int registrar_read(struct registrar *r, const char *path, const char *address)
 {
     r->label = strcmp(path, "-") == 0 ? "standard input" : path;
     int status = parse(r, path, address);
-    return status == CLI_OK ? verify_items(r) : status;
+    if (status != CLI_OK)
+        return status;
+    return verify_items(r);
 }
 
 void registrar_fini(struct registrar *r)
@@ -162,7 +166,8 @@ static void put_item(struct registrar_request *w, const struct registrar *r, con
 
 static void report_rejection(struct registrar *r, const struct service_file_item *item, const char *reason)
 {
-    if (r->n_refused++ < REPORTED_MAX)
+    r->n_refused++;
+    if (r->n_refused <= REPORTED_MAX)
         (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->spec->id, reason);
 }
 
@@ -170,12 +175,14 @@ static int handle_reply(struct registrar *r, const struct service_file_item *ite
 {
     if (reply->type == REPLY_LIST && reply->n >= 2) {
         r->n_registered++;
-        r->n_leased += reply->items[1].number > 0;
+        bool has_lease = reply->items[1].number > 0;
+        if (has_lease)
+            r->n_leased++;
         return CLI_OK;
     }
     if (reply->type != REPLY_ERROR)
         return cli_fail(CLI_UNREACHABLE, "invalid reply to REGISTER; check that the server is rollcalld");
-    if (strncmp(reply->text, "NOAUTH", 6) == 0)
+    if (reply_is_error(reply, "NOAUTH"))
         return cli_fail(CLI_REFUSED, "%s", reply->text);
     report_rejection(r, item, reply->text);
     return CLI_OK;
@@ -263,7 +270,7 @@ int registrar_run(struct registrar *r, struct client *c)
     const size_t batch_size = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
     buf_init(&requests, 0);
     for (size_t at = 0; at < r->file.n && status == CLI_OK;) {
-        size_t end = r->file.n - at > batch_size ? at + batch_size : r->file.n;
+        size_t end = MIN(at + batch_size, r->file.n);
         buf_reset(&requests);
         for (size_t i = at; i < end; i++) {
             const struct service_file_item *item = &r->file.items[i];

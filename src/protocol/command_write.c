@@ -245,12 +245,15 @@ enum command_outcome command_override(struct command_call *call)
     bool has_id = !is_service_override(call, argc);
     for (size_t i = has_id ? 3 : 2; i < argc; i++) {
         const char **value = override_setting(&q, &call->argv[i]);
-        if (value != NULL && *value == NULL && i + 1 < argc)
-            *value = call->argv[++i].text;
-        else if (command_is(&call->argv[i], "RESET"))
+        bool is_new_setting = value != NULL && *value == NULL;
+        if (is_new_setting && i + 1 < argc) {
+            i++;
+            *value = call->argv[i].text;
+        } else if (command_is(&call->argv[i], "RESET")) {
             q.is_off = true;
-        else
+        } else {
             return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
+        }
     }
     init_event(call, EVENT_OVERRIDE);
     if (!has_id)

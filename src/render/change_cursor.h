@@ -13,7 +13,7 @@
 
 enum change_phase {
     CHANGE_PHASE_SNAPSHOT,
-    CHANGE_PHASE_CATCHING_UP, /* the client has not been told yet that it is up to date */
+    CHANGE_PHASE_CATCHING_UP, /* the "live" marker has not been sent yet */
     CHANGE_PHASE_LIVE,
 };
 

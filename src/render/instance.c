@@ -13,7 +13,7 @@ static uint64_t elapsed_ms(const struct render_context *context, uint64_t since_
     return now_ms > since_ms ? now_ms - since_ms : 0;
 }
 
-/* Returns a check's definition, in which only an admin who asked for them sees the secrets. */
+/* Returns a check's definition, in which only an admin who requested them sees the secrets. */
 static const char *check_definition(const struct render_context *context, const struct check_spec *check,
                                     char buffer[CHECK_SPEC_TEXT_MAX])
 {

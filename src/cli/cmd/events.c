@@ -19,36 +19,48 @@ const struct arg_row events_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Writes the service, the instance and the reason, as far as the event has them, and the details of a change. */
+static void write_details(const struct reply *event, struct buf *out)
+{
+    static const char *const audit_fields[] = {"address", "state", "token", "client", "interface"};
+    const char *service = reply_field_text(event, "service", "");
+    const char *id = reply_field_text(event, "id", "");
+    const char *reason = reply_field_text(event, "reason", "");
+    int64_t duration_ms = reply_field_number(event, "duration_ms", -1);
+    char duration[DURATION_TEXT_MAX];
+    screen_text(out, service);
+    if (service[0] != '\0' && id[0] != '\0')
+        buf_putc(out, ' ');
+    screen_text(out, id);
+    if (reason[0] != '\0') {
+        buf_puts(out, "  ");
+        screen_text(out, reason);
+    }
+    for (size_t i = 0; i < sizeof(audit_fields) / sizeof(audit_fields[0]); i++) {
+        const char *value = reply_field_text(event, audit_fields[i], NULL);
+        if (value == NULL)
+            break;
+        buf_printf(out, "  %s=", audit_fields[i]);
+        screen_text(out, value);
+    }
+    if (duration_ms >= 0)
+        buf_printf(out, "  after %s", duration_format_approx((uint64_t)duration_ms, duration));
+}
+
 /* Formats one event, for example:
  *     2026-12-19 12:00:01  warning   critical  web a  http://:80/: connection refused
  *     2026-12-19 12:02:13  info      passing   web a  after 2m12s */
-static void write_text(const struct reply *e, struct buf *out)
+static void write_text(const struct reply *event, struct buf *out)
 {
-    char text[DURATION_TEXT_MAX];
-    const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""),
-               *reason = reply_field_text(e, "reason", "");
-    const char *event = reply_field_text(e, "event", "?"), *color = screen_has_color() ? screen_color(event) : "";
-    int64_t duration_ms = reply_field_number(e, "duration_ms", -1);
-    screen_time(out, reply_field_number(e, "time_us", 0), true);
-    buf_printf(out, "  %-8s  %s%-12s%s  ", reply_field_text(e, "severity", "?"), color, event,
-               color[0] != '\0' ? SCREEN_RESET : "");
-    if (override_is_event(event)) {
-        override_print_event(e, out);
-        buf_putc(out, '\n');
-        return;
-    }
-    screen_text(out, service);
-    buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");
-    screen_text(out, id);
-    buf_puts(out, reason[0] != '\0' ? "  " : "");
-    screen_text(out, reason);
-    static const char *const audit_fields[] = {"address", "state", "token", "client", "interface", NULL};
-    for (const char *const *name = audit_fields; *name != NULL && reply_field_text(e, *name, NULL) != NULL; name++) {
-        buf_printf(out, "  %s=", *name);
-        screen_text(out, reply_field_text(e, *name, ""));
-    }
-    if (duration_ms >= 0)
-        buf_printf(out, "  after %s", duration_format_approx((uint64_t)duration_ms, text));
+    const char *name = reply_field_text(event, "event", "?");
+    const char *color = screen_has_color() ? screen_color(name) : "";
+    const char *reset = color[0] != '\0' ? SCREEN_RESET : "";
+    screen_time(out, reply_field_number(event, "time_us", 0), true);
+    buf_printf(out, "  %-8s  %s%-12s%s  ", reply_field_text(event, "severity", "?"), color, name, reset);
+    if (override_is_event(name))
+        override_print_event(event, out);
+    else
+        write_details(event, out);
     buf_putc(out, '\n');
 }
 

@@ -18,63 +18,70 @@ const struct arg_row ls_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Separates the next item from those that are already in `out`. */
+static void separate(struct buf *out, const char *separator)
+{
+    if (out->len > 0)
+        buf_puts(out, separator);
+}
+
+/* Writes a cell whose text `write` derives from an object. */
+static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
+                           const struct reply *object)
+{
+    struct buf text;
+    buf_init(&text, 0);
+    write(object, &text);
+    screen_cell(t, buf_cstr(&text));
+    buf_fini(&text);
+}
+
 /* ── services ── */
 
 /* Summarizes the instances that are not passing, for example "1 critical, 2 draining". */
 static void write_states(const struct reply *service, struct buf *out)
 {
-    const struct reply *states = reply_field(service, "states");
-    for (size_t i = 0; states != NULL && i + 1 < states->n; i += 2) {
-        const struct reply *state = &states->items[i];
-        if (state->type == REPLY_TEXT && strcmp(state->text, "passing") != 0)
-            buf_printf(out, "%s%lld %s", out->len > 0 ? ", " : "", (long long)states->items[i + 1].number, state->text);
+    const struct reply *states = reply_field_list(service, "states");
+    for (size_t i = 0; i + 1 < states->n; i += 2) {
+        const char *state = reply_text(&states->items[i], "?");
+        if (strcmp(state, "passing") == 0)
+            continue;
+        separate(out, ", ");
+        buf_printf(out, "%lld %s", (long long)states->items[i + 1].number, state);
     }
 }
 
-/* Shows the remaining time of protection mode, during which unhealthy instances are served too. */
-static void write_protection(const struct reply *service, struct buf *out)
+static void write_issues(const struct reply *service, struct buf *out)
 {
+    const struct reply *spillover = reply_field_list(service, "spillover");
+    int64_t protection_ms = reply_field_number(service, "protection_ms", 0);
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(service, "protection_ms", 0);
-    if (left > 0)
-        buf_printf(out, "%sprotection mode for %s", out->len > 0 ? ", " : "",
-                   duration_format(screen_whole_seconds_ms(left), text));
-}
-
-/* Lists the regions in spillover, whose clients also receive instances from other regions. */
-static void write_spillover(const struct reply *service, struct buf *out)
-{
-    const struct reply *regions = reply_field(service, "spillover");
-    for (size_t i = 0; regions != NULL && i < regions->n; i++)
-        buf_printf(out, "%sspillover from %s", out->len > 0 ? ", " : "", regions->items[i].text);
-}
-
-static void write_services(const struct reply *list, struct buf *out)
-{
-    struct screen_table t;
-    struct buf states;
-    screen_table_init(&t, 4, false);
-    buf_init(&states, 0);
-    screen_cell(&t, "SERVICE");
-    screen_cell(&t, "SERVED");
-    screen_cell(&t, "REGISTERED");
-    screen_cell(&t, "ISSUES");
-    for (size_t i = 0; i < list->n; i++) {
-        const struct reply *s = &list->items[i];
-        buf_reset(&states);
-        buf_puts(&states, reply_field_number(s, "registered", 0) == 0 ? "down" : "");
-        write_states(s, &states);
-        write_protection(s, &states);
-        write_spillover(s, &states);
-        screen_cell(&t, reply_field_text(s, "name", "?"));
-        screen_cell_number(&t, reply_field_number(s, "served", 0));
-        screen_cell_number(&t, reply_field_number(s, "registered", 0));
-        screen_cell(&t, buf_cstr(&states));
+    if (reply_field_number(service, "registered", 0) == 0)
+        buf_puts(out, "down");
+    write_states(service, out);
+    if (protection_ms > 0) {
+        separate(out, ", ");
+        buf_printf(out, "protection mode for %s", duration_format(screen_whole_seconds_ms(protection_ms), text));
     }
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    buf_fini(&states);
-    screen_table_fini(&t);
+    for (size_t i = 0; i < spillover->n; i++) {
+        separate(out, ", ");
+        buf_printf(out, "spillover from %s", reply_text(&spillover->items[i], "?"));
+    }
+}
+
+static void write_services(const struct reply *services, struct buf *out)
+{
+    static const char *const headers[] = {"SERVICE", "SERVED", "REGISTERED", "ISSUES", NULL};
+    struct screen_table t;
+    screen_table_begin(&t, headers, false);
+    for (size_t i = 0; i < services->n; i++) {
+        const struct reply *service = &services->items[i];
+        screen_cell(&t, reply_field_text(service, "name", "?"));
+        screen_cell_number(&t, reply_field_number(service, "served", 0));
+        screen_cell_number(&t, reply_field_number(service, "registered", 0));
+        cell_formatted(&t, write_issues, service);
+    }
+    screen_table_end(&t, out);
 }
 
 /* ── instances ── */
@@ -89,12 +96,13 @@ static void write_endpoint(const struct reply *i, struct buf *out)
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "state_remaining_ms", 0);
+    int64_t remaining_ms = reply_field_number(i, "state_remaining_ms", 0);
     const char *state = reply_field_text(i, "state", "?");
     buf_puts(out, state);
-    if (left > 0)
-        buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(left), text));
-    if (reply_field_is_true(i, "served") && strcmp(state, "passing") != 0 && strcmp(state, "warning") != 0)
+    if (remaining_ms > 0)
+        buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(remaining_ms), text));
+    bool is_healthy = strcmp(state, "passing") == 0 || strcmp(state, "warning") == 0;
+    if (!is_healthy && reply_field_is_true(i, "served"))
         buf_puts(out, ", served");
     const struct reply *resolved = reply_field(i, "resolved");
     if (resolved != NULL && resolved->n == 0)
@@ -103,54 +111,54 @@ static void write_state(const struct reply *i, struct buf *out)
 
 static void write_weight(const struct reply *i, struct buf *out)
 {
-    long long weight = reply_field_number(i, "weight", 1), priority = reply_field_number(i, "override_priority", -1);
+    long long weight = reply_field_number(i, "weight", 1);
+    long long priority = reply_field_number(i, "override_priority", -1);
     buf_printf(out, "%lld", (long long)reply_field_number(i, "override_weight", weight));
     if (priority >= 0)
         buf_printf(out, " (overrides %lld; priority %lld)", weight, priority);
 }
 
+/* Writes the remaining lease, or the source of a static instance: a file, or an etcd key such as etcd:/svc/web/a. */
 static void write_lease(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "remaining_ms", -1);
+    int64_t remaining_ms = reply_field_number(i, "remaining_ms", -1);
     const char *file = reply_field_text(i, "file", "");
-    if (file[0] != '\0') /* the instance comes from a service file or an etcd key, such as etcd:/svc/web/a */
-        buf_printf(out, "%s%s", strncmp(file, "etcd:", 5) == 0 ? "" : "file ", file);
-    else if (left < 0 && reply_field_number(i, "lease_ms", 0) > 0)
-        buf_putc(out, '?'); /* the node that owns the lease is unreachable */
+    if (strncmp(file, "etcd:", strlen("etcd:")) == 0)
+        buf_puts(out, file);
+    else if (file[0] != '\0')
+        buf_printf(out, "file %s", file);
+    else if (remaining_ms >= 0)
+        buf_puts(out, duration_format(screen_whole_seconds_ms(remaining_ms), text));
+    else if (reply_field_number(i, "lease_ms", 0) == 0)
+        buf_puts(out, "permanent");
     else
-        buf_puts(out, left < 0 ? "permanent" : duration_format(screen_whole_seconds_ms(left), text));
+        buf_putc(out, '?'); /* The node that owns the lease is unreachable. */
 }
 
-static void cell_names(struct screen_table *t, const struct reply *i, const char *field)
+static void write_tags(const struct reply *i, struct buf *out)
 {
-    struct buf text;
-    buf_init(&text, 0);
-    const struct reply *list = reply_field(i, field);
-    for (size_t k = 0; list != NULL && k < list->n; k++) {
-        const struct reply *item = &list->items[k];
-        const struct reply *name = item->is_map ? reply_field(item, "name") : item;
-        buf_printf(&text, "%s%s", k > 0 ? "," : "", name != NULL && name->type == REPLY_TEXT ? name->text : "?");
+    const struct reply *tags = reply_field_list(i, "tags");
+    for (size_t k = 0; k < tags->n; k++) {
+        separate(out, ",");
+        buf_puts(out, reply_text(&tags->items[k], "?"));
     }
-    screen_cell(t, buf_cstr(&text));
-    buf_fini(&text);
 }
 
-static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
-                           const struct reply *i)
+static void write_port_names(const struct reply *i, struct buf *out)
 {
-    struct buf text;
-    buf_init(&text, 0);
-    write(i, &text);
-    screen_cell(t, buf_cstr(&text));
-    buf_fini(&text);
+    const struct reply *ports = reply_field_list(i, "ports");
+    for (size_t k = 0; k < ports->n; k++) {
+        separate(out, ",");
+        buf_puts(out, reply_field_text(&ports->items[k], "name", "?"));
+    }
 }
 
 static bool has_tag(const struct reply *instance, const char *tag)
 {
-    const struct reply *tags = reply_field(instance, "tags");
-    for (size_t k = 0; tags != NULL && k < tags->n; k++)
-        if (tags->items[k].type == REPLY_TEXT && strcmp(tags->items[k].text, tag) == 0)
+    const struct reply *tags = reply_field_list(instance, "tags");
+    for (size_t k = 0; k < tags->n; k++)
+        if (strcmp(reply_text(&tags->items[k], ""), tag) == 0)
             return true;
     return false;
 }
@@ -168,38 +176,42 @@ static const char *check_summary(const struct reply *instance, const struct repl
 }
 
 /* Writes a table of check results, overdue renewals and host name resolution errors. */
-static void write_checks(const struct reply *list, struct buf *out)
+static void add_check_row(struct screen_table *t, const char *id, const char *status, const char *subject,
+                          const char *detail)
+{
+    screen_cell(t, id);
+    screen_cell(t, status);
+    screen_cell(t, subject);
+    screen_cell(t, detail);
+}
+
+static void add_check_rows(struct screen_table *t, const struct reply *instance)
+{
+    const char *id = reply_field_text(instance, "id", "?");
+    const char *unresolved = reply_field_text(instance, "unresolved", "");
+    const char *overdue = reply_field_text(instance, "overdue", "");
+    const struct reply *checks = reply_field_list(instance, "checks");
+    if (unresolved[0] != '\0')
+        add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
+    if (overdue[0] != '\0')
+        add_check_row(t, id, "critical", "lease", overdue);
+    for (size_t k = 0; k < checks->n; k++) {
+        const struct reply *check = &checks->items[k];
+        add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"),
+                      reply_field_text(check, "output", ""));
+    }
+}
+
+/* Writes a table of check results, overdue renewals and host name resolution errors. */
+static void write_checks(const struct reply *instances, struct buf *out)
 {
     struct screen_table t;
     screen_table_init(&t, 4, screen_has_color());
-    for (size_t i = 0; i < list->n; i++) {
-        const struct reply *checks = reply_field(&list->items[i], "checks");
-        const char *reason = reply_field_text(&list->items[i], "unresolved", "");
-        if (reason[0] != '\0') {
-            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
-            screen_cell(&t, "unresolved");
-            screen_cell(&t, reply_field_text(&list->items[i], "address", "?"));
-            screen_cell(&t, reason);
-        }
-        const char *overdue = reply_field_text(&list->items[i], "overdue", "");
-        if (overdue[0] != '\0') {
-            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
-            screen_cell(&t, "critical");
-            screen_cell(&t, "lease");
-            screen_cell(&t, overdue);
-        }
-        for (size_t k = 0; checks != NULL && k < checks->n; k++) {
-            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
-            screen_cell(&t, check_summary(&list->items[i], &checks->items[k]));
-            screen_cell(&t, reply_field_text(&checks->items[k], "check", "?"));
-            screen_cell(&t, reply_field_text(&checks->items[k], "output", ""));
-        }
-    }
+    for (size_t i = 0; i < instances->n; i++)
+        add_check_rows(&t, &instances->items[i]);
     if (t.n_cells > 0)
         buf_putc(out, '\n');
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    screen_table_fini(&t);
+    screen_table_end(&t, out);
 }
 
 /* ── regions ── */
@@ -213,49 +225,51 @@ static bool has_region(const struct reply *list)
     return false;
 }
 
-/* Shows the region assigned by the server, or else the instance's own region attribute, which may be unknown. */
-static void cell_region(struct screen_table *t, const struct reply *i, bool has_sections)
+/* Shows the region assigned by the server, or else the instance's own region attribute. If the server has regions, it
+ * does not know that one. */
+static void cell_region(struct screen_table *t, const struct reply *i, bool server_has_regions)
 {
     char text[128];
-    const char *assigned = reply_field_text(i, "in_region", ""), *declared = reply_field_text(i, "region", "");
-    bool is_unknown = has_sections && assigned[0] == '\0' && declared[0] != '\0';
-    snprintf(text, sizeof(text), "%s%s", assigned[0] != '\0' ? assigned : declared, is_unknown ? " (unknown)" : "");
-    screen_cell(t, text);
+    const char *assigned = reply_field_text(i, "in_region", "");
+    const char *declared = reply_field_text(i, "region", "");
+    if (assigned[0] != '\0') {
+        screen_cell(t, assigned);
+    } else if (declared[0] != '\0' && server_has_regions) {
+        snprintf(text, sizeof(text), "%s (unknown)", declared);
+        screen_cell(t, text);
+    } else {
+        screen_cell(t, declared);
+    }
+}
+
+static void write_shares(const struct reply *region, struct buf *out)
+{
+    const struct reply *shares = reply_field_list(region, "answered_by");
+    for (size_t k = 0; k + 1 < shares->n; k += 2) {
+        separate(out, ", ");
+        buf_printf(out, "%s %lld%%", reply_text(&shares->items[k], "?"), (long long)shares->items[k + 1].number);
+    }
 }
 
 static void write_regions(const struct reply *regions, struct buf *out)
 {
+    static const char *const headers[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO", NULL};
     struct screen_table t;
-    static const char *const headers[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO"};
-    struct buf shares;
-    const struct reply *by = regions->n > 0 ? reply_field(&regions->items[0], "answered_by") : NULL;
-    if (by == NULL || by->n == 0)
+    if (regions->n == 0 || reply_field_list(&regions->items[0], "answered_by")->n == 0)
         return; /* responses do not depend on the client's region */
-    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), false);
-    buf_init(&shares, 0);
-    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++)
-        screen_cell(&t, headers[i]);
+    screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < regions->n; i++) {
-        const struct reply *r = &regions->items[i];
-        buf_reset(&shares);
-        by = reply_field(r, "answered_by");
-        for (size_t k = 0; by != NULL && k + 1 < by->n; k += 2)
-            buf_printf(&shares, "%s%s %lld%%", k > 0 ? ", " : "", by->items[k].text,
-                       (long long)by->items[k + 1].number);
-        screen_cell(&t, reply_field_text(r, "region", "?"));
-        screen_cell_number(&t, reply_field_number(r, "served", 0));
-        screen_cell_number(&t, reply_field_number(r, "registered", 0));
-        screen_cell_number(&t, reply_field_number(r, "expected", 0));
-        screen_cell(&t, buf_cstr(&shares));
+        const struct reply *region = &regions->items[i];
+        screen_cell(&t, reply_field_text(region, "region", "?"));
+        screen_cell_number(&t, reply_field_number(region, "served", 0));
+        screen_cell_number(&t, reply_field_number(region, "registered", 0));
+        screen_cell_number(&t, reply_field_number(region, "expected", 0));
+        cell_formatted(&t, write_shares, region);
     }
     buf_putc(out, '\n');
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    buf_fini(&shares);
-    screen_table_fini(&t);
+    screen_table_end(&t, out);
 }
 
-/* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
 /* Adds a line if the service's answer mode is overridden. */
 static void write_answer_override(const struct cli *cli, const char *service, struct buf *out)
 {
@@ -272,22 +286,21 @@ static void write_answer_override(const struct cli *cli, const char *service, st
     reply_fini(&overrides);
 }
 
+/* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
 static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
                             struct buf *out)
 {
     struct reply regions;
     struct screen_table t;
-    static const char *const headers[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
-    const size_t n_headers = sizeof(headers) / sizeof(headers[0]);
+    const char *headers[SCREEN_COLUMNS_MAX] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
+    size_t n_headers = 7;
     bool is_regional = has_region(list);
-    cli_fetch_optional(cli, "REGIONS", service, &regions);
-    screen_table_init(&t, n_headers + is_regional + is_cluster, screen_has_color());
-    for (size_t i = 0; i < n_headers; i++)
-        screen_cell(&t, headers[i]);
     if (is_regional)
-        screen_cell(&t, "REGION");
+        headers[n_headers++] = "REGION";
     if (is_cluster)
-        screen_cell(&t, "NODE");
+        headers[n_headers++] = "NODE";
+    cli_fetch_optional(cli, "REGIONS", service, &regions);
+    screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
         const struct reply *instance = &list->items[i];
         screen_cell(&t, reply_field_text(instance, "id", "?"));
@@ -295,43 +308,55 @@ static void write_instances(const struct cli *cli, const char *service, const st
         cell_formatted(&t, write_state, instance);
         cell_formatted(&t, write_weight, instance);
         cell_formatted(&t, write_lease, instance);
-        cell_names(&t, instance, "tags");
-        cell_names(&t, instance, "ports");
+        cell_formatted(&t, write_tags, instance);
+        cell_formatted(&t, write_port_names, instance);
         if (is_regional)
             cell_region(&t, instance, regions.n > 0);
         if (is_cluster)
             screen_cell(&t, reply_field_text(instance, "owner", "?"));
     }
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    screen_table_fini(&t);
+    screen_table_end(&t, out);
     write_answer_override(cli, service, out);
     write_checks(list, out);
     write_regions(&regions, out);
     reply_fini(&regions);
 }
 
-/* Writes the instances of a host, or the overrides. */
-static void write_matches(const struct reply *list, bool is_host, struct buf *out)
+/* ── hosts and overrides ── */
+
+/* Writes a table with one column for each of `fields`, which are numbers or strings. A missing one is shown as "-". */
+static void write_fields(const struct reply *list, const char *const *headers, const char *const *fields,
+                         struct buf *out)
 {
-    static const char *const headers[][7] = {{"SERVICE", "ID", "WEIGHT", "PRIORITY", "ANSWER", "HOST", "REASON"},
-                                             {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON"}};
-    static const char *const fields[][7] = {{"service", "id", "weight", "priority", "answer", "host", "reason"},
-                                            {"service", "id", "address", "port", "state", "host_drain"}};
     struct screen_table t;
-    screen_table_init(&t, is_host ? 6 : 7, screen_has_color());
-    for (size_t k = 0; k < t.n_columns; k++)
-        screen_cell(&t, headers[is_host][k]);
-    for (size_t i = 0; i < list->n; i++)
-        for (size_t k = 0; k < t.n_columns; k++)
-            if (reply_field_number(&list->items[i], fields[is_host][k], -1) >= 0)
-                screen_cell_number(&t, reply_field_number(&list->items[i], fields[is_host][k], 0));
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < list->n; i++) {
+        for (size_t column = 0; column < t.n_columns; column++) {
+            const struct reply *value = reply_field(&list->items[i], fields[column]);
+            if (value != NULL && value->type == REPLY_NUMBER)
+                screen_cell_number(&t, value->number);
             else
-                screen_cell(&t, reply_field_text(&list->items[i], fields[is_host][k], "-"));
-    screen_table_write(&t, out);
-    out->failed |= t.failed;
-    screen_table_fini(&t);
+                screen_cell(&t, reply_text(value, "-"));
+        }
+    }
+    screen_table_end(&t, out);
 }
+
+static void write_host(const struct reply *instances, struct buf *out)
+{
+    static const char *const headers[] = {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON", NULL};
+    static const char *const fields[] = {"service", "id", "address", "port", "state", "host_drain"};
+    write_fields(instances, headers, fields, out);
+}
+
+static void write_overrides(const struct reply *overrides, struct buf *out)
+{
+    static const char *const headers[] = {"SERVICE", "ID", "WEIGHT", "PRIORITY", "ANSWER", "HOST", "REASON", NULL};
+    static const char *const fields[] = {"service", "id", "weight", "priority", "answer", "host", "reason"};
+    write_fields(overrides, headers, fields, out);
+}
+
+/* ── command ── */
 
 /* Appends the services that vanished because their last instance failed, as the HTTP API does. */
 static void append_expired(const struct cli *cli, struct reply *list)
@@ -348,40 +373,80 @@ static void append_expired(const struct cli *cli, struct reply *list)
     reply_fini(&down);
 }
 
+/* What `rollcall ls` lists, and the request for it. */
+struct ls_request {
+    enum { LS_SERVICES, LS_INSTANCES, LS_HOST, LS_OVERRIDES } kind;
+    const char *service; /* for LS_INSTANCES */
+    const char *argv[3];
+    size_t argc;
+};
+
+static int parse_request(struct cli *cli, struct args *a, struct ls_request *out)
+{
+    const struct arg_row *option = cli_next_option(cli, a);
+    if (option == NULL) {
+        const char *service = a->n_operands > 0 ? a->operands[0] : NULL;
+        *out = (struct ls_request){.kind = service != NULL ? LS_INSTANCES : LS_SERVICES, .service = service};
+        out->argc = client_list_request(service, out->argv);
+        return cli_check_operands(cli, a, 0, 1);
+    }
+    if (option->key == KEY_HOST)
+        *out = (struct ls_request){.kind = LS_HOST, .argv = {"HOST", a->value}, .argc = 2};
+    else
+        *out = (struct ls_request){.kind = LS_OVERRIDES, .argv = {"OVERRIDE"}, .argc = 1};
+    if (cli_next_option(cli, a) != NULL)
+        return cli_usage(cli, "give only one of --host and --overrides");
+    return cli_check_operands(cli, a, 0, 0);
+}
+
+static void write_text(const struct cli *cli, const struct ls_request *request, const struct reply *list,
+                       bool is_cluster, struct buf *out)
+{
+    switch (request->kind) {
+    case LS_SERVICES:
+        if (list->n == 0)
+            fprintf(stderr, "no services\n");
+        else
+            write_services(list, out);
+        break;
+    case LS_INSTANCES:
+        if (list->n == 0)
+            fprintf(stderr, "no instances of %s; see `rollcall explain`\n", request->service);
+        else
+            write_instances(cli, request->service, list, is_cluster, out);
+        break;
+    case LS_HOST:
+        write_host(list, out);
+        break;
+    case LS_OVERRIDES:
+        write_overrides(list, out);
+        break;
+    }
+}
+
 int cli_cmd_ls(struct cli *cli, struct args *a)
 {
-    struct reply r;
+    struct ls_request request;
+    struct reply list;
     struct buf out;
-    const struct arg_row *option = cli_next_option(cli, a);
-    bool is_host = option != NULL && option->key == KEY_HOST;
-    const char *argv[3] = {is_host ? "HOST" : "OVERRIDE", a->value};
-    if (option != NULL && cli_next_option(cli, a) != NULL)
-        return cli_usage(cli, "give only one of --host and --overrides");
-    int status = cli_check_operands(cli, a, 0, option == NULL);
+    bool is_cluster = false;
+    int status = parse_request(cli, a, &request);
     if (status != CLI_OK)
         return status;
-    bool has_service = a->n_operands > 0;
-    size_t n = option != NULL ? 1U + is_host : client_list_request(has_service ? a->operands[0] : NULL, argv);
-    status = cli_request(cli, argv, n, REPLY_LIST, &r);
+    status = cli_request(cli, request.argv, request.argc, REPLY_LIST, &list);
     if (status != CLI_OK)
         return status;
-    reply_trim_padding(&r);
-    if (!has_service && option == NULL)
-        append_expired(cli, &r);
-    bool is_cluster = has_service && r.n > 0 && owners_fetch(cli, a->operands[0], &r);
+    reply_trim_padding(&list);
+    if (request.kind == LS_SERVICES)
+        append_expired(cli, &list);
+    if (request.kind == LS_INSTANCES && list.n > 0)
+        is_cluster = owners_fetch(cli, request.service, &list);
     buf_init(&out, 0);
     if (cli->is_json)
-        json_list(&out, &r);
-    else if (option != NULL)
-        write_matches(&r, is_host, &out);
-    else if (r.n == 0)
-        fprintf(stderr, has_service ? "no instances of %s; see `rollcall explain`\n" : "no services\n",
-                has_service ? a->operands[0] : "");
-    else if (has_service)
-        write_instances(cli, a->operands[0], &r, is_cluster, &out);
+        json_list(&out, &list);
     else
-        write_services(&r, &out);
+        write_text(cli, &request, &list, is_cluster, &out);
     status = cli_print(&out);
-    reply_fini(&r);
+    reply_fini(&list);
     return status;
 }

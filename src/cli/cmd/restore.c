@@ -55,15 +55,17 @@ static bool accept_all(void *arg, const struct catalog_instance *i)
 static int mark_present(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct restore *r = arg;
-    struct service_file_item key, *key_ptr = &key;
+    struct service_file_item key;
+    struct service_file_item *key_ptr = &key;
     strcpy(key.service, s->folded);
     for (size_t i = 0; i < s->n; i++) {
         key.spec = s->instances[i].spec;
         struct service_file_item **found =
             bsearch(&key_ptr, r->sorted, r->registrar.file.n, sizeof(*r->sorted), compare);
-        r->n_present += found != NULL;
-        if (found != NULL)
+        if (found != NULL) {
+            r->n_present++;
             (*found)->line = 0;
+        }
     }
     return 0;
 }
@@ -137,7 +139,9 @@ static int compare_with_registry(struct restore *r, struct client *c)
         rc = catalog_read(c, NULL, 0, &reader, &e);
     if (rc == 0)
         rc = select_overrides(r, c, &e);
-    return rc != 0 ? cli_fail_err(&e) : select_items(r);
+    if (rc != 0)
+        return cli_fail_err(&e);
+    return select_items(r);
 }
 
 /* ── output ── */
@@ -229,8 +233,10 @@ static void write_text(const struct restore *r, struct buf *out)
     buf_printf(out, "backup from %s, %s\n", g->file.backup.time,
                r->is_same_registry ? "taken from this registry" : "taken from a different or reinitialized registry");
     buf_printf(out, "%zu instance%s already registered\n", r->n_present, r->n_present == 1 ? " is" : "s are");
-    if (g->file.n > 0 || r->skipped.n == 0)
-        buf_printf(out, "%s %zu instance%s\n", r->is_dry_run ? "would register" : "registered", n, n == 1 ? "" : "s");
+    const char *verb = r->is_dry_run ? "would register" : "registered";
+    bool has_skipped_all = g->file.n == 0 && r->skipped.n > 0;
+    if (!has_skipped_all)
+        buf_printf(out, "%s %zu instance%s\n", verb, n, n == 1 ? "" : "s");
     if (g->n_leased > 0)
         buf_printf(out, "%zu of these instances will expire unless their leases are renewed\n", g->n_leased);
     if (r->skipped.n > 0)
@@ -268,7 +274,10 @@ static int restore(struct restore *r)
     if (status == CLI_OK && !r->is_dry_run)
         status = registrar_run(&r->registrar, &c);
     client_close(&c);
-    int print_status = r->skipped.items != NULL ? print_result(r) : CLI_OK;
+    bool has_compared = r->skipped.items != NULL;
+    if (!has_compared)
+        return status;
+    int print_status = print_result(r);
     return status != CLI_OK ? status : print_status;
 }
 

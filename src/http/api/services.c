@@ -51,7 +51,9 @@ enum http_outcome api_services(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '[', .service = list_service, .last = list_down, .has_empty = true};
     struct json j;
-    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    return http_list(call, &kind);
 }
 
 static void write_instance(struct http_call *call, struct json *j, struct instance *i)
@@ -108,11 +110,14 @@ enum http_outcome api_host(struct http_call *call)
     struct json j;
     struct err e;
     call->free_state = free;
-    if ((call->state = malloc(sizeof(struct override_host))) == NULL)
+    call->state = malloc(sizeof(struct override_host));
+    if (call->state == NULL)
         return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     if (override_host_parse(call->args[0], call->state, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
-    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    return http_list(call, &kind);
 }
 
 static bool write_next_override(struct http_call *call, struct json *j, uint64_t *cursor)
@@ -137,11 +142,13 @@ enum http_outcome api_overrides(struct http_call *call)
 
 /* ── drain, override and deregister ── */
 
-static enum http_outcome fail_event(struct http_call *call)
+static uint16_t status_of(int code)
 {
-    int code = call->result->u.reply.code;
-    uint16_t status = code == ERR_UNAVAILABLE ? 503 : code == ERR_NOTFOUND || code == ERR_NOLEASE ? 404 : 400;
-    return http_fail(call, status, "%s", call->result->u.reply.text);
+    if (code == ERR_UNAVAILABLE)
+        return 503;
+    if (code == ERR_NOTFOUND || code == ERR_NOLEASE)
+        return 404;
+    return 400;
 }
 
 /* The first run submits the event for the instance or host in the path. The second run responds with the result. */
@@ -155,11 +162,12 @@ static enum http_outcome modify(struct http_call *call, struct event ev)
         return HTTP_EVENT;
     }
     if (call->result->u.reply.code != 0)
-        return fail_event(call);
+        return http_fail(call, status_of(call->result->u.reply.code), "%s", call->result->u.reply.text);
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
-    if (ev.type == EVENT_DRAIN || (ev.type == EVENT_OVERRIDE && !ev.u.override.is_off))
+    bool sets_override = ev.type == EVENT_OVERRIDE && !ev.u.override.is_off;
+    if (ev.type == EVENT_DRAIN || sets_override)
         json_uint(&j, "safe_s", call->result->u.reply.safe_s);
     else
         json_bool(&j, "removed", call->result->u.reply.removed);
@@ -172,15 +180,21 @@ static bool has_other_params(struct http_call *call, const char *const *known)
 {
     size_t n_unused = call->request->target.n_params;
     for (const char *const *name = known; *name != NULL; name++)
-        n_unused -= http_param(call, *name) != NULL;
+        if (http_param(call, *name) != NULL)
+            n_unused--;
     return n_unused > 0;
+}
+
+static enum http_outcome fail_params(struct http_call *call)
+{
+    return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
 }
 
 enum http_outcome api_set_answer(struct http_call *call)
 {
     static const char *const known[] = {"answer", "reset", "token", "pretty", NULL};
     if (has_other_params(call, known))
-        return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
+        return fail_params(call);
     const char *reset = http_param(call, "reset");
     if (reset != NULL && strcmp(reset, "yes") != 0)
         return http_fail(call, 400, "invalid reset parameter: expected reset=yes");
@@ -188,30 +202,69 @@ enum http_outcome api_set_answer(struct http_call *call)
     return modify(call, (struct event){.type = EVENT_OVERRIDE, .service = call->args[0], .u.override = q});
 }
 
-enum http_outcome api_drain(struct http_call *call)
+/* Parses ?drain=yes or ?drain=no. Returns false with an error response. */
+static bool read_drain(struct http_call *call, bool *is_off)
 {
     const char *drain = http_param(call, "drain");
-    bool is_off = drain != NULL && strcmp(drain, "no") == 0;
-    bool is_host = call->route->right == RIGHT_CUSTOM;
-    struct event ev = {.type = EVENT_OVERRIDE, .service = is_host ? NULL : call->args[0], .id = call->args[!is_host]};
+    bool is_on = drain != NULL && strcmp(drain, "yes") == 0;
+    *is_off = drain != NULL && strcmp(drain, "no") == 0;
+    if (is_on || *is_off)
+        return true;
+    (void)http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
+    return false;
+}
+
+static bool has_override_params(const struct http_call *call)
+{
+    return http_param(call, "weight") != NULL || http_param(call, "priority") != NULL ||
+           http_param(call, "reset") != NULL;
+}
+
+static enum http_outcome fail_override(struct http_call *call)
+{
+    return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
+}
+
+static enum http_outcome override_instance(struct http_call *call)
+{
     const char *reset = http_param(call, "reset");
-    const struct override_request q = {
+    bool is_reset_invalid = reset != NULL && strcmp(reset, "yes") != 0;
+    if (is_reset_invalid || http_param(call, "drain") != NULL)
+        return fail_override(call);
+    struct event ev = {.type = EVENT_OVERRIDE, .service = call->args[0], .id = call->args[1]};
+    ev.u.override = (struct override_request){
         .weight = http_param(call, "weight"), .priority = http_param(call, "priority"), .is_off = reset != NULL};
-    const char *known[] = {"drain", "weight", "priority", "reset", "token", "pretty", is_host ? "reason" : NULL, NULL};
+    return modify(call, ev);
+}
+
+/* Drains an instance, or overrides its weight and priority. */
+enum http_outcome api_modify_instance(struct http_call *call)
+{
+    static const char *const known[] = {"drain", "weight", "priority", "reset", "token", "pretty", NULL};
+    struct event ev = {.type = EVENT_DRAIN, .service = call->args[0], .id = call->args[1]};
+    bool is_off;
     if (has_other_params(call, known))
-        return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
-    if (q.weight != NULL || q.priority != NULL || reset != NULL) {
-        if (is_host || drain != NULL || (reset != NULL && strcmp(reset, "yes") != 0))
-            return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
-        ev.u.override = q;
-    } else if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0)) {
-        return http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
-    } else if (is_host) {
-        ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
-    } else {
-        ev.type = EVENT_DRAIN;
-        ev.u.drain.off = is_off;
-    }
+        return fail_params(call);
+    if (has_override_params(call))
+        return override_instance(call);
+    if (!read_drain(call, &is_off))
+        return HTTP_RESPONDED;
+    ev.u.drain.off = is_off;
+    return modify(call, ev);
+}
+
+enum http_outcome api_drain_host(struct http_call *call)
+{
+    static const char *const known[] = {"drain", "reason", "weight", "priority", "reset", "token", "pretty", NULL};
+    struct event ev = {.type = EVENT_OVERRIDE, .id = call->args[0]};
+    bool is_off;
+    if (has_other_params(call, known))
+        return fail_params(call);
+    if (has_override_params(call))
+        return fail_override(call);
+    if (!read_drain(call, &is_off))
+        return HTTP_RESPONDED;
+    ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
     return modify(call, ev);
 }
 

@@ -327,10 +327,10 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
 /* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
 static bool must_wait(const struct conn *c)
 {
-    uint32_t n = reply_fifo_len(&c->pending) + c->n_proxied;
+    bool has_too_many_requests = reply_fifo_len(&c->pending) + c->n_proxied >= REPLY_FIFO_MAX;
+    bool has_too_much_output = c->client.listing != NULL || conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT;
 
-    return c->server->is_paused || n >= REPLY_FIFO_MAX || c->client.listing != NULL ||
-           conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT;
+    return c->server->is_paused || has_too_many_requests || has_too_much_output;
 }
 
 /* After a framing error the start of the next request is unknown, so the connection must close. */
