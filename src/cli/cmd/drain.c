@@ -79,14 +79,18 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
     return CLI_OK;
 }
 
-static void print_result(const struct cli *cli, const struct drain_request *request, long long safe_s)
+/* `result` is the server's reply: whether a host was drained before --off, and otherwise the seconds to wait. */
+static void print_result(const struct cli *cli, const struct drain_request *request, long long result)
 {
-    if (cli->is_json)
-        printf("{\"safe_s\":%lld}\n", safe_s);
+    bool ends_host_drain = request->is_off && request->host != NULL;
+    if (cli->is_json && ends_host_drain)
+        printf("{\"removed\":%s}\n", result != 0 ? "true" : "false");
+    else if (cli->is_json)
+        printf("{\"safe_s\":%lld}\n", result);
     else if (request->is_off)
         printf("no longer draining; %s instance is served if it is healthy\n", request->host != NULL ? "each" : "the");
     else
-        printf("draining, safe to stop in %llds\n", safe_s);
+        printf("draining, safe to stop in %llds\n", result);
     fflush(stdout);
 }
 
@@ -103,10 +107,9 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
         status = drain_instance(cli, a, request.is_off, &r);
     if (status != CLI_OK)
         return status;
-    long long safe_s = request.is_off ? 0 : MAX(r.number, 0);
-    uint64_t safe_ms = clock_mono_ms() + (uint64_t)safe_s * 1000;
+    uint64_t safe_ms = clock_mono_ms() + (uint64_t)MAX(r.number, 0) * 1000;
+    print_result(cli, &request, r.number);
     reply_fini(&r);
-    print_result(cli, &request, safe_s);
     if (!request.should_wait)
         return CLI_OK;
     sleep_until(safe_ms);

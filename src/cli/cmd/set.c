@@ -15,24 +15,34 @@ const struct arg_row set_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Says which name to use if the service's responses are now balanced. */
-static void print_result(const struct cli *cli, const char *service, const char *result)
+/* Writes the fields of the HTTP API's response. `result` is the number with which OVERRIDE replied. */
+static void print_json(bool is_reset, int64_t result, bool is_balanced)
 {
-    struct reply r;
-    cli_fetch_optional(cli, "EXPLAIN", service, &r);
-    const char *name = reply_field_text(&r, "name", NULL);
-    bool is_balanced = name != NULL && reply_field_is_true(&r, "balanced");
-    if (cli->is_json && is_balanced)
-        printf("{\"override\":\"%s\",\"balanced\":true}\n", result);
-    else if (cli->is_json)
-        printf("{\"override\":\"%s\"}\n", result);
+    if (is_reset)
+        printf("{\"removed\":%s", result != 0 ? "true" : "false");
     else
-        printf("override %s\n", result);
-    if (is_balanced && !cli->is_json)
-        printf(
-            "Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use all.%s\n",
-            name);
-    reply_fini(&r);
+        printf("{\"safe_s\":%lld", (long long)result);
+    if (is_balanced)
+        printf(",\"balanced\":true");
+    printf("}\n");
+}
+
+/* Also says which name to use if the service's responses are now balanced. */
+static void print_result(const struct cli *cli, const char *service, bool is_reset, int64_t result)
+{
+    struct reply explanation;
+    cli_fetch_optional(cli, "EXPLAIN", service, &explanation);
+    bool is_balanced = reply_field_is_true(&explanation, "balanced");
+    if (cli->is_json) {
+        print_json(is_reset, result, is_balanced);
+    } else {
+        printf("override %s\n", is_reset ? "reset" : "set");
+        if (is_balanced)
+            printf("Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use "
+                   "all.%s\n",
+                   reply_field_text(&explanation, "name", service));
+    }
+    reply_fini(&explanation);
 }
 
 int cli_cmd_set(struct cli *cli, struct args *a)
@@ -51,7 +61,8 @@ int cli_cmd_set(struct cli *cli, struct args *a)
     bool has_id = a->n_operands == 2;
     if (!has_id && (values[KEY_WEIGHT] != NULL || values[KEY_PRIORITY] != NULL))
         return cli_usage(cli, "missing instance ID");
-    if (!has_id && is_reset == (values[KEY_ANSWER] != NULL))
+    bool has_answer = values[KEY_ANSWER] != NULL;
+    if (!has_id && is_reset == has_answer)
         return cli_usage(cli, "without an instance ID, give either --answer or --reset");
 
     const char *argv[3 + 2 * KEY_END] = {"OVERRIDE", a->operands[0]};
@@ -69,6 +80,6 @@ int cli_cmd_set(struct cli *cli, struct args *a)
     struct reply r;
     int status = cli_request(cli, argv, n, REPLY_NUMBER, &r);
     if (status == CLI_OK)
-        print_result(cli, a->operands[0], is_reset ? "reset" : "set");
+        print_result(cli, a->operands[0], is_reset, r.number);
     return status;
 }

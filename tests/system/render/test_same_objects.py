@@ -157,10 +157,17 @@ def test_results_of_writes(s):
     def over_http(method, path):
         connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
         connection.request(method, path)
-        return typed(json.load(connection.getresponse()), {"safe_s"})
+        return json.load(connection.getresponse())
 
-    assert typed(cli(s, "drain", "web", "rich"), {"safe_s"}) == over_http("PUT", "/v1/instances/web/plain?drain=yes")
-    assert typed(cli(s, "deregister", "web", "rich"), ()) == over_http("DELETE", "/v1/instances/web/plain")
+    for command, method, path in [("drain web rich", "PUT", "instances/web/plain?drain=yes"),
+                                  ("drain --off web rich", "PUT", "instances/web/plain?drain=no"),
+                                  ("drain --host 10.1.0.1", "PUT", "hosts/10.2.0.2?drain=yes"),
+                                  ("drain --off --host 10.1.0.1", "PUT", "hosts/10.2.0.2?drain=no"),
+                                  ("set --weight 4 web rich", "PUT", "instances/web/plain?weight=4"),
+                                  ("set --reset web rich", "PUT", "instances/web/plain?reset=yes"),
+                                  ("deregister web rich", "DELETE", "instances/web/plain")]:
+        printed = cli(s, *command.split())
+        assert typed(printed, {"safe_s"}) == typed(over_http(method, f"/v1/{path}"), {"safe_s"}), command
 
 
 @pytest.mark.parametrize("name", ["web", "cache", "wbe"])
