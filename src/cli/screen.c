@@ -10,15 +10,15 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/utf8.h"
+#include "spec/address.h"
 
 #define GREEN  "\x1b[32m"
 #define YELLOW "\x1b[33m"
 #define RED    "\x1b[31m"
 #define CYAN   "\x1b[36m"
 
-#define SCREEN_ADDRESS_MAX 64
-#define COLUMN_GAP         2
-#define PROGRESS_MIN       5000
+#define COLUMN_GAP   2
+#define PROGRESS_MIN 5000
 
 bool screen_has_color(void)
 {
@@ -71,7 +71,7 @@ void screen_text(struct buf *out, const char *text)
 
 void screen_endpoint(struct buf *out, const char *address, int64_t port)
 {
-    char host[SCREEN_ADDRESS_MAX];
+    char host[HOST_NAME_LEN_MAX + 1];
     for (;;) {
         size_t len = strcspn(address, ",");
         snprintf(host, sizeof(host), "%.*s", (int)len, address);

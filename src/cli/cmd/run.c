@@ -112,7 +112,7 @@ static int read_options(struct run *r, struct args *a)
 /* Probes the port at the address to be registered. For a "v4,v6" pair, uses the first address. */
 static bool is_port_open(const struct run *r)
 {
-    char host[CLIENT_ADDRESS_MAX];
+    char host[HOST_NAME_LEN_MAX + 1];
     snprintf(host, sizeof(host), "%.*s", (int)strcspn(r->registration.address, ","), r->registration.address);
     int fd = client_connect(host, r->registration.port, PROBE_TIMEOUT_MS, NULL);
     if (fd >= 0)

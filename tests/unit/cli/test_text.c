@@ -105,6 +105,16 @@ static void assert_json(const char *resp, const char *expected)
     reply_fini(&r);
 }
 
+static void long_host_name_is_printed_in_full(void **state)
+{
+#define LONG_NAME "orders-primary.cluster-c9akciq32xyz.eu-central-1.rds.amazonaws.example"
+    struct buf out;
+    buf_init(&out, 0);
+    screen_endpoint(&out, LONG_NAME, 5432);
+    assert_string_equal(buf_cstr(&out), LONG_NAME ":5432");
+    buf_fini(&out);
+}
+
 static void replies_keep_their_types(void **state)
 {
     assert_json("%0\r\n", "{}");
@@ -214,6 +224,7 @@ int main(void)
         cmocka_unit_test(control_characters_are_sanitized),
         cmocka_unit_test(each_address_has_its_port),
         cmocka_unit_test(replies_keep_their_types),
+        cmocka_unit_test(long_host_name_is_printed_in_full),
         cmocka_unit_test(options_and_arguments_can_be_mixed),
         cmocka_unit_test(posixly_correct_has_no_effect),
         cmocka_unit_test(invalid_options_are_rejected),
