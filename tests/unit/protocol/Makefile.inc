@@ -4,6 +4,7 @@ unit_tests += \
 	tests/unit/protocol/test_peer_codec \
 	tests/unit/protocol/test_reply_fifo \
 	tests/unit/protocol/test_resp \
+	tests/unit/protocol/test_resp_backend \
 	tests/unit/protocol/test_server \
 	tests/unit/protocol/test_watch
 
