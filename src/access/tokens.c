@@ -18,7 +18,7 @@ struct pattern {
 
 struct access_token {
     const char *name, *secret; /* `secret` is "" for the anonymous token */
-    bool is_admin, is_http_only;
+    bool is_admin;
     struct pattern *patterns;
     size_t n;
 };
@@ -153,7 +153,7 @@ static bool is_valid_secret(const char *secret)
 }
 
 /* Adds the token on one line of the file, if the line has one. Modifies `line`. */
-static int add_line(const struct token_position *p, struct access_tokens *all, char *line, bool has_password)
+static int add_line(const struct token_position *p, struct access_tokens *all, char *line)
 {
     struct access_token t = {.name = next_word(&line)};
     if (t.name == NULL)
@@ -163,13 +163,12 @@ static int add_line(const struct token_position *p, struct access_tokens *all, c
         return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
     if (strlen(t.name) > TOKEN_NAME_MAX)
         return parse_error(p, "the token name exceeds 63 characters", NULL);
-    if (strcmp(t.secret, "-") == 0) {
-        t.secret = "";
-        t.is_http_only = has_password; /* A file written for HTTP must not open a port that the password protects. */
-    } else if (!is_valid_secret(t.secret)) {
+    if (strcmp(t.secret, "-") == 0)
+        return parse_error(p, "\"-\" is not a token; set the rights of clients without one in [access] anonymous",
+                           NULL);
+    if (!is_valid_secret(t.secret))
         return parse_error(
             p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
-    }
     const struct access_token *other = find(all, t.secret);
     if (other != NULL)
         return parse_error(p, "duplicate token, already used by", other->name);
@@ -189,7 +188,7 @@ static int add_file(struct access_tokens *t, const struct access_sources *from, 
     char *rest = t->text;
     while (rest != NULL) {
         p.line++;
-        int rc = add_line(&p, t, strsep(&rest, "\n"), from->password != NULL);
+        int rc = add_line(&p, t, strsep(&rest, "\n"));
         if (rc != 0)
             return rc;
     }
@@ -253,20 +252,12 @@ bool access_secret_equals(const char *secret, const char *candidate)
     return differ == 0;
 }
 
-/* Returns the token that a client gets with this secret, which may be NULL, or NULL if it gets none. */
-static const struct access_token *authenticate(const struct access_tokens *t, const char *secret, bool is_http)
-{
-    if (t == NULL)
-        return &unrestricted;
-    const struct access_token *token = find(t, empty_if_null(secret));
-    if (token != NULL && token->is_http_only && !is_http)
-        return NULL;
-    return token;
-}
-
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
 {
-    c->token = authenticate(t, secret, c->is_http);
+    if (t == NULL)
+        c->token = &unrestricted;
+    else
+        c->token = find(t, empty_if_null(secret));
     snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
 }
 

@@ -11,7 +11,7 @@
 #include "http/consul/ids.h"
 #include "tests/lib/c/http_fixture.h"
 
-#define TOKENS "ci 12345678 read=* write=web\neverybody - read=web\n"
+#define TOKENS "ci 12345678 read=* write=web\n"
 
 static void check_reply(const struct http_fixture *w, int status)
 {

@@ -1,4 +1,4 @@
-/* Fuzzes the token file parser. No file opens the rollcall protocol of a server that has a password. */
+/* Fuzzes the token file parser. No file grants rights to a client without a token. */
 #include "tests/fuzz/harness.h"
 
 #include "access/access.h"

@@ -94,9 +94,10 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                              .store = w->store};
     must(core_new(&deps, &callbacks, &w->core) == 0);
     core_add_reply_handler(w->core, on_reply, w);
-    must(tokens == NULL ||
-         access_tokens_new(&(struct access_sources){.path = "tokens", .text = tokens, .len = strlen(tokens)},
-                           &w->tokens, &e) == 0);
+    if (tokens != NULL) {
+        struct access_sources from = {.path = "tokens", .text = tokens, .len = strlen(tokens), .anonymous = "read=web"};
+        must(access_tokens_new(&from, &w->tokens, &e) == 0);
+    }
     w->server = (struct http_server){.deps = core_deps(w->core),
                                      .alert_events = w->alert_events,
                                      .querylog = &w->querylog,

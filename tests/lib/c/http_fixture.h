@@ -35,7 +35,8 @@ struct http_fixture {
     unsigned n_chunks; /* Number of chunks in which a streamed response was generated. */
 };
 
-/* `tokens` is the contents of an API token file, or NULL to disable authentication. Aborts on failure. */
+/* `tokens` is the contents of an API token file, or NULL to disable authentication. With a file, a client without a
+ * token may read the service "web". Aborts on failure. */
 void http_fixture_init(struct http_fixture *w, const char *tokens);
 void http_fixture_fini(struct http_fixture *w);
 /* Runs one request to completion. `line` has the form "METHOD TARGET". A blocking query runs until its timeout. Returns

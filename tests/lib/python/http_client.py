@@ -9,7 +9,6 @@ from waiting import TIMEOUT_S
 TOKENS = """# name     token         rights
 operators  operator-1234  write=*
 ci         deploy-12345   read=* write=web,api-*
-everybody  -              read=web
 """
 
 

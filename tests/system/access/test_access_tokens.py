@@ -46,10 +46,9 @@ def test_anonymous_rights(server, tmp_path):
     assert run(s, "none", 'AUTH ""').startswith("NOAUTH")
 
 
-def test_anonymous_line_does_not_bypass_the_password(server, tmp_path):
-    s = server(options={"access.tokens": private_file(tmp_path / "tokens", "all - write=*"),
-                        "registry.password_file": private_file(tmp_path / "password", "sesame")})
-    assert register(s, "web") == 200 and run(s, "none", REGISTER).startswith("NOAUTH")
+def test_token_file_cannot_grant_anonymous_rights(server, tmp_path):
+    with pytest.raises(ServerError, match=r"tokens:1: .*\[access\] anonymous"):
+        server(options={"access.tokens": private_file(tmp_path / "tokens", "all - write=*")})
 
 
 def test_bad_token_file_never_opens_access(server, tmp_path):
@@ -108,7 +107,7 @@ def test_created_tokens_work_after_a_reload(server, tmp_path):
     path.write_text(path.read_text() + "# no final newline")
     second = json.loads(create("--json", "ci", "read=*", "write=web").stdout)["token"]
     text = path.read_text()
-    for bad in (["ci"], ["ci", "wirte=web"], ["c i", "admin"], ["#ci", "admin"], ["ci", "read=a\nall - admin"]):
+    for bad in (["ci"], ["ci", "wirte=web"], ["c i", "admin"], ["#ci", "admin"], ["ci", "read=a\nb 12345678 admin"]):
         assert create(*bad).returncode == 2 and path.read_text() == text
     with connect(s, "none") as c:
         assert c.line("PING") == "PONG"

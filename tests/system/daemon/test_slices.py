@@ -147,7 +147,8 @@ def test_head_of_a_long_list_has_no_body(server):
 def test_interrupted_list_does_not_look_complete(server, tmp_path):
     (tmp_path / "tokens").write_text(TOKENS)
     (tmp_path / "tokens").chmod(0o600)
-    s = server(config="", options={"access.tokens": tmp_path / "tokens", "server.log_level": "warn"})
+    s = server(config="", options={"access.tokens": tmp_path / "tokens", "access.anonymous": "read=web",
+                                   "server.log_level": "warn"})
     fill(s, 10000, "operator-1234")
     response = get(s, f"{WEB}?pretty", "deploy-12345")
     assert response.status == 200

@@ -165,9 +165,9 @@ def test_any_node_explains(cluster):
 @pytest.mark.invariant
 def test_expired_services_respect_scopes(server, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("everybody - read=web\nroot admin-secret admin\n")
+    tokens.write_text("root admin-secret admin\n")
     tokens.chmod(0o600)
-    s = server(options={"access.tokens": tokens})
+    s = server(options={"access.tokens": tokens, "access.anonymous": "read=web"})
     s.call("AUTH", "admin-secret")
     for name in ("web", "payroll"):
         register(s, name, "a", ttl="1s")

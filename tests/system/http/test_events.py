@@ -86,7 +86,7 @@ def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(TOKENS)
     tokens.chmod(0o600)
-    s = server(options={"access.tokens": tokens})
+    s = server(options={"access.tokens": tokens, "access.anonymous": "read=web"})
     s.call("AUTH", "operator-1234")
     s.call("REGISTER", "db", "10.0.0.5", 80, "ID", "a")
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b")

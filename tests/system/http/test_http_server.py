@@ -30,7 +30,7 @@ def test_token_permissions_are_enforced(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"access.tokens": path})
+    s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     assert register(s, "web") == 403
     assert register(s, "web", "no-such-token") == 403
     assert [register(s, name, "deploy-12345") for name in ("web", "api-v2", "db")] == [200, 200, 403]
@@ -51,7 +51,7 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"access.tokens": path})
+    s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     assert register(s, "db", "operator-1234") == 200
     index = ask(s, "GET", "/v1/health/service/db", token="deploy-12345")[1]["x-consul-index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -192,7 +192,7 @@ def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"access.tokens": path})
+    s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     register(s, "web", "operator-1234")
     assert ask(s, "PUT", drain, token="operator-1234",
                headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
@@ -222,7 +222,7 @@ def test_untrusted_host_header_is_rejected(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"access.tokens": path})
+    s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     # Anonymous read access does not extend to untrusted host names.
     assert read("evil.example", "/v1/health/service/web") == 421
     assert read("evil.example", "/v1/health/service/web", token="no-such-token") == 403

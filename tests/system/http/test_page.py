@@ -220,9 +220,9 @@ def test_query_box_matches_dig_and_explains_the_response(page):
 
 def test_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("everybody - read=*\noperators 3f0e7a6c-51f3-4a0e write=*\n")
+    tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
-    s = server(options={"access.tokens": tokens})
+    s = server(options={"access.tokens": tokens, "access.anonymous": "read=*"})
     s.call("AUTH", "3f0e7a6c-51f3-4a0e")
     b = chromium
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1")

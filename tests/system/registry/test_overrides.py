@@ -227,9 +227,9 @@ def test_events_show_target_values_and_actor(server):
 @pytest.mark.invariant
 def test_events_follow_the_right_to_read(server, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("anyone - write=*\nreader reader-secret read=web\n")
+    tokens.write_text("reader reader-secret read=web\n")
     tokens.chmod(0o600)
-    s = server(options={"access.tokens": str(tokens)})
+    s = server(options={"access.tokens": str(tokens), "access.anonymous": "write=*"})
     stream = EventStream(s, token="reader-secret")
     stream.until_live()
     with RespClient((s.registry_host, s.registry_port)) as subscriber:
@@ -391,9 +391,9 @@ def test_the_number_is_bounded(server):
 @pytest.mark.invariant
 def test_a_token_cannot_use_all_overrides(server, tmp_path):
     tokens = tmp_path / "tokens"
-    tokens.write_text("anyone - write=web\nother other-secret write=web\n")
+    tokens.write_text("other other-secret write=web\n")
     tokens.chmod(0o600)
-    s = server(options={"access.tokens": str(tokens)})
+    s = server(options={"access.tokens": str(tokens), "access.anonymous": "write=web"})
     fill(s)
     pipe = s.redis().pipeline(transaction=False)
     for n in range(4501):

@@ -96,17 +96,18 @@ static void password_is_an_admin_token_that_takes_precedence(void **state)
     }
 }
 
-static void password_confines_the_anonymous_token_of_the_file_to_http(void **state)
+static void anonymous_rights_apply_to_both_interfaces_with_or_without_a_password(void **state)
 {
     static const struct {
         const char *password;
-        bool is_http, is_allowed;
-    } rows[] = {{NULL, false, true}, {NULL, true, true}, {"secret", false, false}, {"secret", true, true}};
+        bool is_http;
+    } rows[] = {{NULL, false}, {NULL, true}, {"secret", false}, {"secret", true}};
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct access_tokens *t = build(TOKENS "all - read=*", rows[i].password, NULL);
+        struct access_tokens *t = build(TOKENS, rows[i].password, "read=*");
         struct access_client c = {.is_http = rows[i].is_http};
         access_login(&c, t, NULL);
-        assert_int_equal(access_allows(&c, RIGHT_READ, "web"), rows[i].is_allowed);
+        assert_true(access_allows(&c, RIGHT_READ, "web"));
+        assert_false(access_allows(&c, RIGHT_WRITE, "web"));
         access_login(&c, t, APP);
         assert_true(access_allows(&c, RIGHT_WRITE, "web"));
         access_tokens_free(t);
@@ -146,31 +147,34 @@ static void reload_reports_whether_the_rights_are_unchanged(void **state)
         const char *before, *after;
         bool is_unchanged;
         const char *name;
+        const char *anonymous; /* rights after the reload, or NULL */
     } rows[] = {
-        {"app " APP " read=a,b", "ops " ADMIN " admin\nrenamed " APP " read=A read=b", true, "renamed"},
-        {"app " APP " admin", "app " APP " admin", true, "app"},
-        {"app " APP " read=a", "app " APP " read=a", true, "app"},
-        {"app " APP " read=a", "app " APP " read=b", false, "app"},
-        {"app " APP " read=a,b", "app " APP " read=a,c", false, "app"},
-        {"app " APP " read=a,b", "app " APP " read=a", false, "app"},
-        {"app " APP " read=a", "app " APP " read=a,b", false, "app"},
-        {"app " APP " read=a", "app " APP " read=a*", false, "app"},
-        {"app " APP " read=a", "app " APP " write=a", false, "app"},
-        {"app " APP " read=a admin", "app " APP " read=a", false, "app"},
+        {"app " APP " read=a,b", "ops " ADMIN " admin\nrenamed " APP " read=A read=b", true, "renamed", NULL},
+        {"app " APP " admin", "app " APP " admin", true, "app", NULL},
+        {"app " APP " read=a", "app " APP " read=a", true, "app", NULL},
+        {"app " APP " read=a", "app " APP " read=b", false, "app", NULL},
+        {"app " APP " read=a,b", "app " APP " read=a,c", false, "app", NULL},
+        {"app " APP " read=a,b", "app " APP " read=a", false, "app", NULL},
+        {"app " APP " read=a", "app " APP " read=a,b", false, "app", NULL},
+        {"app " APP " read=a", "app " APP " read=a*", false, "app", NULL},
+        {"app " APP " read=a", "app " APP " write=a", false, "app", NULL},
+        {"app " APP " read=a admin", "app " APP " read=a", false, "app", NULL},
         /* A revoked client gets the anonymous rights, even if they equal its old ones. */
-        {"app " APP " read=a", "guest - read=a", false, "guest"},
-        {"app " APP " read=a", "ops " ADMIN " admin", false, "anonymous"},
+        {"app " APP " read=a", "ops " ADMIN " admin", false, "anonymous", "read=a"},
+        {"app " APP " read=a", "ops " ADMIN " admin", false, "anonymous", NULL},
         /* The secret was invalid, and is not remembered. */
-        {"ops " ADMIN " admin", "app " APP " admin\nguest - read=a", false, "guest"},
+        {"ops " ADMIN " admin", "app " APP " admin", false, "anonymous", "read=a"},
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct access_tokens *before = build(rows[i].before, NULL, NULL);
-        struct access_tokens *after = build(rows[i].after, NULL, NULL);
+        struct access_tokens *after = build(rows[i].after, NULL, rows[i].anonymous);
         struct access_client c = login(before, APP);
         if (access_reload(&c, after) != rows[i].is_unchanged)
             fail_msg("row %zu", i);
         access_tokens_free(before);
         assert_string_equal(access_name(&c), rows[i].name);
+        if (rows[i].anonymous != NULL)
+            assert_true(access_allows(&c, RIGHT_READ, "a"));
         access_tokens_free(after);
     }
 }
@@ -254,7 +258,7 @@ int main(void)
         cmocka_unit_test(without_access_control_every_client_is_an_anonymous_admin),
         cmocka_unit_test(only_a_valid_secret_authenticates),
         cmocka_unit_test(password_is_an_admin_token_that_takes_precedence),
-        cmocka_unit_test(password_confines_the_anonymous_token_of_the_file_to_http),
+        cmocka_unit_test(anonymous_rights_apply_to_both_interfaces_with_or_without_a_password),
         cmocka_unit_test(secrets_must_match_in_every_byte),
         cmocka_unit_test(actor_names_the_token_the_address_and_the_interface),
         cmocka_unit_test(reload_reports_whether_the_rights_are_unchanged),

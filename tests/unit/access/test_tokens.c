@@ -46,10 +46,10 @@ static void tokens_grant_their_rights(void **state)
     };
     struct access_client c = {.is_http = false};
     struct access_tokens *t;
-    assert_int_equal(parse("# comment\n\nops 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\n"
-                           "ops rootroot admin\nall - read=web",
-                           &t, NULL),
-                     0);
+    static const char file[] = "# comment\n\nops 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\n"
+                               "ops rootroot admin";
+    const struct access_sources from = {.path = "f", .text = file, .len = strlen(file), .anonymous = "read=web"};
+    assert_int_equal(access_tokens_new(&from, &t, NULL), 0);
     for (size_t i = 0; i < COUNT(rows); i++) {
         access_login(&c, t, rows[i].secret);
         if (access_allows(&c, rows[i].right, rows[i].service) != rows[i].is_allowed)
@@ -76,7 +76,7 @@ static void errors_name_the_line_but_no_secret(void **state)
         {"a write=web read=web\n", "f:1: a token must have 8 to 255"},
         {"a 12345678 read=web,\n", "f:1: expected a service name, or"},
         {"a 12345678 read=w?b\n", "f:1: expected a service name, or"},
-        {"a 12345678 read=* # x\nb - admin\nc - admin", "f:3: duplicate token, already used by: \"b\""},
+        {"a 12345678 read=* # x\nb abcdefgh admin\nc abcdefgh admin", "f:3: duplicate token, already used by: \"b\""},
         {"# nothing\n", "f: the token file contains no tokens"},
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -148,7 +148,8 @@ static void errors_in_any_source_are_reported_despite_valid_others(void **state)
         const char *error;
     } rows[] = {
         {{"f", "a 12345678 admin", 16, "secret", "reed=*"}, "[access] anonymous:1: expected read=SERVICES"},
-        {{"f", "a - admin", 9, "secret", "read=*"}, "f:1: duplicate token, already used by: \"anonymous\""},
+        {{"f", "a - admin", 9, "secret", "read=*"},
+         "f:1: \"-\" is not a token; set the rights of clients without one in [access] anonymous"},
         {{"f", "# none", 6, "secret", "read=*"}, "f: the token file contains no tokens"},
         {{"f", "a 12345678 admin\0#", 18, "secret", NULL}, "f: the token file contains a NUL byte"},
     };

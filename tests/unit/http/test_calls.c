@@ -273,7 +273,7 @@ static void blocking_query_honours_wait_time(void **state)
 static void tokens_hide_unreadable_services(void **state)
 {
     struct http_fixture f;
-    http_fixture_init(&f, "root 12345678 write=*\nall - read=web\n");
+    http_fixture_init(&f, "root 12345678 write=*\n");
     assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80}"), 200);
     assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80}"), 200);
     static const char *const lists[] = {"GET /v1/agent/services",   "GET /v1/agent/checks",
@@ -300,7 +300,7 @@ static void tokens_hide_unreadable_services(void **state)
 static void history_requires_read_permission(void **state)
 {
     struct http_fixture f;
-    http_fixture_init(&f, "root 12345678 write=*\nall - read=web\n");
+    http_fixture_init(&f, "root 12345678 write=*\n");
     static const char *const calls[][2] = {
         {REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80,\"Check\":{\"TTL\":\"1h\"}}"},
         {REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80,\"Check\":{\"TTL\":\"1h\"}}"},
