@@ -134,7 +134,7 @@ struct packet *packet_query(const char *text)
 /* Like a real server, compresses an owner that is the query name. */
 static void write_record(const struct packet *p, struct wire_writer *w, const char *text)
 {
-    char line[1024];
+    char line[1024 + sizeof(BARE_SOA)];
     bool is_bare_soa = strlen(text) > 4 && strcmp(text + strlen(text) - 4, " SOA") == 0;
     snprintf(line, sizeof(line), "%s%s", text, is_bare_soa ? BARE_SOA : "");
     ldns_rr *rr;
