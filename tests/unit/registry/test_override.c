@@ -15,9 +15,11 @@
 #include "tests/lib/c/registry_fixture.h"
 
 static struct registry_fixture f;
+static long live_before;
 
 static int setup(void **state)
 {
+    live_before = heap_live();
     registry_fixture_init(&f);
     f.is_quiet = true;
     return 0;
@@ -26,6 +28,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     registry_fixture_fini(&f);
+    assert_int_equal(heap_live(), live_before);
     return 0;
 }
 
