@@ -380,6 +380,22 @@ static void rare_errors_are_counted(void **state)
     assert_int_equal(r->counters.noerror, 0);
 }
 
+static void server_options_do_not_displace_requested_ones(void **state)
+{
+    assert_int_equal(
+        dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {"* A 192.0.2.9"}}), 0);
+    dns_fixture_policy(&f, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ONE}, NULL, 0);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    answer_db_set_view(f.answer_db, VIEW_STALE);
+    struct exchange x = {.query = web, OPTIONS(nsid)};
+    x.query.subnet = "10.1.2.0/24";
+    x.query.no_rd = true;
+    x.query.name = "unknown.t";
+    assert_string_equal(strstr(run(&x), "opt"), "opt ede 3\nopt ede 29\nopt nsid node1\n");
+    x.query.name = "big.t";
+    assert_string_equal(strstr(run(&x), "opt"), "opt ede 3\nopt nsid node1\nopt ede 0 balanced subset of all.big.t.\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -399,6 +415,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(keepalive_is_omitted_without_a_timeout, setup, teardown),
         cmocka_unit_test_setup_teardown(forwarded_query_has_ra_only_for_clients_that_may_recurse, setup, teardown),
         cmocka_unit_test_setup_teardown(rare_errors_are_counted, setup, teardown),
+        cmocka_unit_test_setup_teardown(server_options_do_not_displace_requested_ones, setup, teardown),
     };
     return cmocka_run_group_tests_name("edns", tests, NULL, NULL);
 }

@@ -194,11 +194,12 @@ static void only_missing_in_domain_glue_sets_tc(void **state)
 {
     for (int i = 1; i <= 40; i++)
         add_to_zone("glue.in A 192.0.2.%d\nsibling A 192.0.2.%d\nglue.m A 192.0.2.%d\n", i, i, i);
-    serve("@ NS sibling\nin NS glue.in\nout NS sibling\nm MX 1 glue.m\n");
+    serve("@ NS sibling\nin NS glue.in\nout NS sibling\nm MX 1 glue.m\nwww CNAME in\n");
     assert_string_equal(over_udp("in.t", DNS_A, 512).text, "NOERROR tc\nns in.t. 300 NS glue.in.t.\n");
     assert_string_equal(over_udp("out.t", DNS_A, 512).text, "NOERROR\nns out.t. 300 NS sibling.t.\n");
     assert_string_equal(over_udp("t", DNS_NS, 512).text, "NOERROR aa\nan t. 300 NS sibling.t.\n");
     assert_string_equal(over_udp("m.t", DNS_MX, 512).text, "NOERROR aa\nan m.t. 300 MX 1 glue.m.t.\n");
+    assert_non_null(strstr(over_udp("www.t", DNS_A, 512).text, "NOERROR aa tc\n"));
     assert_false(over_udp("in.t", DNS_A, 1232).is_truncated);
     const struct exchange short_tcp = {.query = {.name = "in.t", .type = DNS_A, .is_tcp = true}, .cap = 512};
     assert_false(exchange_run(&f, &short_tcp).is_truncated);
@@ -236,7 +237,7 @@ static void synthesised_cname_that_does_not_fit_sets_tc(void **state)
 {
     serve("d DNAME " LABEL_60 "." LABEL_60 ".x.\n");
     struct outcome out = over_udp(LABEL_60 "." LABEL_60 ".d.t", DNS_A, 512);
-    assert_true(out.is_truncated);
+    assert_non_null(strstr(out.text, "NOERROR aa tc\n"));
     assert_int_equal(out.n_answers, 1);
 }
 
@@ -324,7 +325,7 @@ static void single_record_that_does_not_fit_sets_tc(void **state)
         size_t len = exchange_run(&f, &(struct exchange){.query = queries[i]}).len;
         assert_false(exchange_run(&f, &(struct exchange){.query = queries[i], .cap = len}).is_truncated);
         struct outcome out = exchange_run(&f, &(struct exchange){.query = queries[i], .cap = len - 1});
-        assert_true(out.is_truncated);
+        assert_non_null(strstr(out.text, " aa tc\n"));
         assert_int_equal(out.n_answers + out.n_authority, 0);
     }
 }

@@ -154,7 +154,7 @@ static void id_filter_survives_allocation_failure(void **state)
     retire_free_all(&batch);
 }
 
-static void template_source_rejects_too_many_rrsets(void **state)
+static void template_source_fails_until_it_is_reset(void **state)
 {
     struct template_source source;
     template_source_init(&source);
@@ -164,9 +164,16 @@ static void template_source_rejects_too_many_rrsets(void **state)
     assert_null(template_source_rr(&source));
     struct response_template *t;
     assert_int_equal(template_new(&source, &t), ERR_NOMEM);
+
+    source.has_records = true;
+    source.is_nxdomain = true;
+    source.is_failing_over = true;
+    source.ede_len = EDE_FIXED;
+    template_source_limit_expiry(&source, 5);
     template_source_reset(&source);
     assert_int_equal(template_new(&source, &t), 0);
-    assert_false(t->has_records);
+    assert_false(t->has_records || t->is_nxdomain || t->is_failing_over);
+    assert_true(t->ede_len == 0 && t->expiry_ms == UINT64_MAX && t->salt == 0);
     template_free(t);
     template_source_fini(&source);
 }
@@ -481,7 +488,7 @@ int main(void)
         cmocka_unit_test(failed_name_leaves_no_ancestors),
         cmocka_unit_test(names_match_domains_at_label_boundaries),
         cmocka_unit_test(id_filter_survives_allocation_failure),
-        cmocka_unit_test(template_source_rejects_too_many_rrsets),
+        cmocka_unit_test(template_source_fails_until_it_is_reset),
         cmocka_unit_test(full_bucket_replaces_an_entry),
         cmocka_unit_test(used_template_gets_a_second_chance),
         cmocka_unit_test(second_chances_are_limited),
