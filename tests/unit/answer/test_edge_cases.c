@@ -229,6 +229,7 @@ static void tsig_is_rejected(void **state)
     assert_int_equal(rcode(), DNS_NOTAUTH);
     ldns_pkt *p = NULL;
     assert_int_equal(ldns_wire2pkt(&p, fixture.packet, len), LDNS_STATUS_OK);
+    assert_int_equal(test_header_parse(fixture.packet).ar, 2);
     assert_non_null(ldns_pkt_tsig(p));
     assert_true(ldns_pkt_edns(p));
     assert_int_equal(ldns_rdf2native_int16(ldns_rr_rdf(ldns_pkt_tsig(p), 5)), DNS_BADKEY);

@@ -70,6 +70,8 @@ static void nsid_identifies_the_server_to_permitted_clients(void **state)
     x.query.is_refused = true;
     assert_string_equal(run(&x), "REFUSED\nopt ede 18\n");
     x.query.is_refused = false;
+    assert_string_equal(run(&(struct exchange){.query = {.name = "id.server", .type = DNS_ANY, .class = DNS_CH}}),
+                        "NOERROR\nan id.server. 0 TXT \"node1\"\n");
     assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {"t"}, .no_chaos = true}), 0);
     assert_string_equal(run(&x), ANSWER);
 }

@@ -462,6 +462,8 @@ static void rare_types_share_a_template(void **state)
     }
     assert_int_equal(cache_misses(), 2);
     assert_int_equal(query("web.t", DNS_SRV).n_answers, 1);
+    /* The template of that first query was freed with its batch. */
+    assert_true(list_is_empty(&answer_db_reader(f.answer_db, 0)->cache.unused));
 }
 
 static void window_is_kept_from_the_first_query(void **state)
@@ -527,6 +529,7 @@ static void address_for_a_region_replaces_both_families(void **state)
     add(&(struct test_instance){.id = "a", .address = "10.2.0.1", .region_addresses = {{"east", "2001:db8::1"}}});
     assert_string_equal(query("web.t", DNS_A).text, NODATA);
     assert_string_equal(query("web.t", DNS_AAAA).text, "NOERROR aa\nan web.t. 5 AAAA 2001:db8::1\n");
+    assert_int_equal(query("web.t", DNS_AAAA).n_answers, 1); /* It is now cached for this region. */
     assert_string_equal(query("a.web.t", DNS_AAAA).text, "NOERROR aa\nan a.web.t. 5 AAAA 2001:db8::1\n");
     assert_string_equal(exchange_text(&f, "web.t", DNS_AAAA), NODATA); /* This client has no region. */
 

@@ -175,6 +175,14 @@ static void neighbours_merge_when_they_fit_in_half_a_chunk(void **state)
     assert_int_equal(member_list_first(list, 1000).n, 128);
 }
 
+static void chunk_before_the_last_is_halved_even_at_its_end(void **state)
+{
+    add_plain(256);
+    add((struct sample){.weight = 1, .priority = 1});
+    add_plain(1);
+    assert_int_equal(member_list_first(list, 1000).n, 128);
+}
+
 static void failed_split_changes_nothing(void **state)
 {
     add_plain(257);
@@ -228,6 +236,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(totals_decide_for_long_lists, setup, teardown),
         cmocka_unit_test_setup_teardown(appended_members_fill_their_chunks, setup, teardown),
         cmocka_unit_test_setup_teardown(neighbours_merge_when_they_fit_in_half_a_chunk, setup, teardown),
+        cmocka_unit_test_setup_teardown(chunk_before_the_last_is_halved_even_at_its_end, setup, teardown),
         cmocka_unit_test_setup_teardown(failed_split_changes_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(mapping_copies_only_the_chunks_that_change, setup, teardown),
     };
