@@ -426,7 +426,7 @@ static bool awaits_preferred(const struct forward *f, const struct forward_infli
     return false;
 }
 
-/* A spare may not know internal names. Returns true if its response is negative and has been set aside. */
+/* Returns true for a response that is not truncated, and is NXDOMAIN or has no records. */
 static bool is_negative(const uint8_t *packet, size_t len)
 {
     if (forward_is_truncated(packet))

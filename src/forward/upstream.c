@@ -7,6 +7,7 @@
 #include "forward/upstream.h"
 
 #include "base/minmax.h"
+
 #define RECHECK_MS      10000 /* A healthy upstream receives a duplicate query after being idle this long. */
 #define BACKOFF_MIN_MS  1000  /* Recheck interval after a timeout. Doubles per timeout, up to BACKOFF_MAX_MS. */
 #define BACKOFF_MAX_MS  30000

@@ -33,8 +33,8 @@
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
         "add a health check, such as \"http://:8080/healthz\"; repeatable", \
         .type = ATTR_LIST, .stored_as = "check") \
-    ONE(AUTHOR, author, "AUTHOR local|remote:token", "author", "AUTHOR", \
-        "restrict the checks as for the client local:TOKEN or remote:TOKEN (default: set by the server)", \
+    ONE(AUTHOR, author, "AUTHOR admin|local:token|remote:token", "author", "AUTHOR", \
+        "restrict the checks as for the client admin, local:TOKEN or remote:TOKEN (default: set by the server)", \
         .type = ATTR_STRING, .validate = author_check) \
     ONE(REGION, region, "REGION name", "region", "REGION", "region of the instance; clients prefer their own region", \
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \

@@ -123,8 +123,8 @@ static void wrr_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint1
             heads[due + 1]++;
         }
     }
-    for (uint32_t due = 0; due < total;
-         due++) /* Afterwards, heads[due] is the first slot of those that are due then. */
+    /* Afterwards, heads[due] is the first slot of those that are due then. */
+    for (uint32_t due = 0; due < total; due++)
         heads[due + 1] += heads[due];
     for (uint32_t i = 0; i < n; i++) {
         for (uint32_t j = 0; j < counts[i]; j++) {

@@ -133,7 +133,7 @@ static size_t count_own(const struct sockets *s, const struct forwarding_list *l
     return n;
 }
 
-/* Returns true if `now` lists no other server, or if this server has taken the place of one that `before` lists. */
+/* Returns true if `list` has every server of `other`. */
 static bool lists_all_of(const struct forwarding_list *list, const struct forwarding_list *other)
 {
     for (size_t i = 0; i < other->n; i++)

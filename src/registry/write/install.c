@@ -1,6 +1,6 @@
 /* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state.
  *
- * Nothing here allocates memory or can fail, because the store has already committed the change. */
+ * Nothing here can fail, because the store has already committed the change. */
 #include "registry/write/install.h"
 
 #include <string.h>
