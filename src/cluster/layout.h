@@ -12,9 +12,9 @@
 #define KEY_INSTANCES "instances/"
 /* + /KIND/KEY: the value of a setting, such as an override (store/settings.h). */
 #define KEY_SETTINGS "settings"
-/* Written by every instance transaction: the writer, and the reason for removals. */
+/* Written by every transaction of instances or settings: the writer, and the reason for removals. */
 #define KEY_LAST "last"
-/* A line "SERVICE/ID ACTOR" for each write in one transaction that a client requested. */
+/* A line "SERVICE/ID ACTOR" or "/KIND/KEY ACTOR" for each write in one transaction that a client requested. */
 #define KEY_ACTORS "actors"
 /* The version of the format, and the offset of public revisions. */
 #define KEY_EPOCH "epoch"

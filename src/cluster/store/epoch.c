@@ -80,15 +80,18 @@ static bool is_usable(const struct cluster_store *s, const struct epoch *stored,
     return header->revision >= s->replica.received && !s->history.is_lost;
 }
 
+uint64_t epoch_recovery_ms(const struct cluster_store *s)
+{
+    return LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
+}
+
 /* Adopts a new epoch, and forgets all etcd revisions of the previous one. */
 static void change_epoch(struct cluster_store *s, const struct epoch *epoch)
 {
     s->epoch = *epoch;
     s->history = (struct etcd_history){0};
     keys_mark_lost(s);
-    uint64_t lost_for_ms = LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
-    settings_on_new_epoch(s, lost_for_ms);
-    s->adoption.lost_ms = s->ctx->now_ms + lost_for_ms;
+    s->adoption.lost_ms = s->ctx->now_ms + epoch_recovery_ms(s);
     s->adoption.purge_ms = s->adoption.lost_ms;
     session_reset_key(s->membership);
     s->kv.stale_fence = 0;

@@ -50,9 +50,9 @@ void replica_resync(struct cluster_store *s, const char *reason)
 
 /* ── completing a resync ── */
 
-/* Removes the instance keys that the resync did not find. An instance that was lost in an etcd restore stays, because
- * its owner will write it again (adopt.c). Returns 0 or ERR_NOMEM. */
-static int sweep_instances(struct cluster_store *s)
+/* Removes the instances and settings that the resync did not find. One that was lost in an etcd restore stays if it
+ * will be written again (adopt.c, settings.c). Returns 0 or ERR_NOMEM. */
+static int sweep_keys(struct cluster_store *s)
 {
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
@@ -93,7 +93,7 @@ static int complete_resync(struct cluster_store *s)
 {
     struct cluster_replica *replica = &s->replica;
     char n_keys[24];
-    int rc = sweep_instances(s);
+    int rc = sweep_keys(s);
     if (rc != 0)
         return rc;
     rc = sweep_nodes(s);
@@ -123,6 +123,7 @@ static void begin_resync(struct cluster_store *s, int64_t revision)
     replica->last_write = 0;
     replica->had_node_key = session_status(s->membership)->had_key;
     replica->generation++;
+    settings_on_resync(s);
     leader_forget(s->membership);
     s->cleanup = (struct cleanup){0};
 }

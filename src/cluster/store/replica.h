@@ -75,6 +75,8 @@ int64_t epoch_revision(const struct cluster_store *s, uint64_t public); /* Retur
 /* Accepts the epoch in the first page of a resync if etcd is unchanged, or if its offset exceeds all revisions issued
  * so far. Otherwise returns false, and starts to write a higher offset unless the format is unknown. */
 bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_page);
+/* Returns how long after an etcd restore the lost keys may be written again. */
+uint64_t epoch_recovery_ms(const struct cluster_store *s);
 
 /* ── format.c ── */
 /* Verifies the format in the key `epoch`. If it is unknown, stops all use of etcd and returns false. */

@@ -43,15 +43,16 @@ int settings_preload(struct cluster_store *s, const struct store_record *saved)
     return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
 }
 
-/* A node that joins an epoch late may have missed a deletion, which it must not undo. The nodes that were in time have
- * recovered the settings by then. An epoch's offset is the wall clock at its start, in microseconds. */
-void settings_on_new_epoch(struct cluster_store *s, uint64_t lost_for_ms)
+/* A node that resyncs late in an epoch may have missed a deletion, which it must not undo. The nodes that were in time
+ * have recovered the settings by then. An epoch's offset is the wall clock at its start, in microseconds. */
+void settings_on_resync(struct cluster_store *s)
 {
-    bool is_in_time = s->ctx->wall_us < s->epoch.offset + lost_for_ms * 1000;
+    bool is_in_time = s->ctx->wall_us < s->epoch.offset + epoch_recovery_ms(s) * 1000;
     if (is_in_time)
         return;
     LIST_FOR_EACH (struct key, k, &s->keys.settings, link)
-        k->is_recoverable = false;
+        if (k->is_lost)
+            k->is_recoverable = false;
 }
 
 void settings_rewrite_lost(struct cluster_store *s, size_t max)

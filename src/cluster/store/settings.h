@@ -21,8 +21,8 @@ bool setting_path_parse(const char *path, struct registry_setting *out);
 
 /* Queues a setting of the local snapshot for the registry. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int settings_preload(struct cluster_store *s, const struct store_record *saved) MUST_CHECK;
-/* Decides, on entering a new epoch, whether this node will write again the settings that etcd has lost. */
-void settings_on_new_epoch(struct cluster_store *s, uint64_t lost_for_ms);
+/* Decides, when a resync begins, whether this node may still write again the settings that etcd has lost. */
+void settings_on_resync(struct cluster_store *s);
 /* Asks the registry to write up to `max` lost settings again, if that is due. */
 void settings_rewrite_lost(struct cluster_store *s, size_t max);
 
