@@ -134,7 +134,7 @@ static int verify_registry_listen(const struct ini_section *s, const struct conf
                              "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
                              l->text);
         for (size_t k = 0; k < c->dns.n_listen; k++)
-            if (config_listen_is_same(l, &c->dns.listen[k]))
+            if (!l->is_unix && config_listen_is_same(l, &c->dns.listen[k]))
                 return ini_error(s, "listen", e, "%.120s is already used by [dns] listen", l->text);
     }
     return 0;

@@ -8,7 +8,7 @@
 #include "servicefile/field.h"
 #include "spec/spec.h"
 
-#define DEFINITION_CHECKS_MAX 64 /* no configuration allows more checks per instance */
+#define DEFINITION_CHECKS_MAX 64 /* equals spec_default_limits.checks */
 
 /* Field rows for the scopes of Consul Enterprise. */
 #define DEFINITION_SCOPE(key)                                                                                          \

@@ -14,7 +14,7 @@
 
 #define REQUEST_MAX (64 << 20)
 
-enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd'arena enum CompareTarget. */
+enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd's enum CompareTarget. */
 enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */

@@ -149,8 +149,11 @@ int override_parse(const char *service, const char *id, const struct override_re
 
 void override_key(enum override_target target, const char *name, const char *id, char out[SETTING_KEY_MAX + 1])
 {
-    const char *separator = target == OVERRIDE_INSTANCE ? "/" : "";
-    snprintf(out, SETTING_KEY_MAX + 1, "%s/%s%s%s", target_names[target], name, separator, id);
+    if (target == OVERRIDE_INSTANCE)
+        snprintf(out, SETTING_KEY_MAX + 1, "%s/%.*s/%.*s", target_names[target], SERVICE_NAME_MAX, name,
+                 INSTANCE_ID_MAX, id);
+    else
+        snprintf(out, SETTING_KEY_MAX + 1, "%s/%.*s", target_names[target], ADDRESS_TEXT_MAX, name);
 }
 
 static void key_of(const struct override *o, char out[SETTING_KEY_MAX + 1])
