@@ -60,7 +60,7 @@ static struct registry_setting stored(const char *key, const char *value)
 /* Returns `n` copies of a letter, in a static buffer. */
 static const char *letters(size_t n)
 {
-    static char text[256];
+    static char text[512];
     memset(text, 'x', n);
     text[n] = '\0';
     return text;
@@ -144,7 +144,7 @@ static void longest_names_and_values_fit(void **state)
     const char *label = letters(61);
     snprintf(key, sizeof(key), "host/%.61s.%.61s.%.61s.%.61s.12345", label, label, label, label);
     snprintf(value, sizeof(value), "token %s\n", letters(OVERRIDE_TOKEN_MAX));
-    snprintf(value + strlen(value), OVERRIDE_VALUE_SIZE, "reason %s", letters(OVERRIDE_REASON_MAX));
+    snprintf(value + strlen(value), OVERRIDE_VALUE_SIZE, "reason %.300s", letters(OVERRIDE_REASON_MAX));
     key[strlen(key) - 1] = 'x'; /* The last label of a host name is not a number. */
     struct registry_setting s = stored(key, value);
     assert_int_equal(override_decode(&s, &o, NULL), 0);
