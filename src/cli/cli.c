@@ -248,6 +248,11 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n)
     bool is_too_short = r->type == REPLY_LIST && r->n < n;
     if (r->type == type && !is_too_short)
         return CLI_OK;
+    return cli_unexpected_reply(r);
+}
+
+int cli_unexpected_reply(struct reply *r)
+{
     reply_fini(r);
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }

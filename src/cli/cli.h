@@ -61,6 +61,8 @@ int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *
 /* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply and
  * reports a protocol error. */
 int cli_expect(struct reply *r, enum reply_type type, size_t n);
+/* Frees a reply whose form is wrong, prints an error and returns the exit status. */
+int cli_unexpected_reply(struct reply *r);
 
 /* Writes the buffer to stdout and frees it. Returns CLI_OK, or CLI_REFUSED if the write fails. */
 int cli_print(struct buf *out);

@@ -16,7 +16,7 @@
 #include "cli/screen.h"
 
 #define FILE_MAX         (UINT64_C(256) << 20)
-#define REQUEST_ARGS_MAX 1024 /* the server's limit on arguments per request */
+#define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
 #define FIXED_ARGS       8    /* fixed arguments: REGISTER service address port ID id TTL duration */
 #define REPORTED_MAX     20   /* rejected instances that are reported individually */
 

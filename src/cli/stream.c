@@ -23,7 +23,7 @@ static int handle_frame(struct stream *s, const struct reply *frame)
     /* The revisions within a snapshot are unordered. The "live" frame that follows has the one to resume from. */
     if (strcmp(items[FRAME_TYPE].text, "snapshot") != 0)
         snprintf(s->from, sizeof(s->from), "%" PRId64, items[FRAME_NUMBER].number);
-    if (frame->n <= FRAME_OBJECT)
+    if (frame->n <= FRAME_OBJECT || !items[FRAME_OBJECT].is_map)
         return CLI_OK;
     return s->on_object(s->cli, &items[FRAME_OBJECT]);
 }

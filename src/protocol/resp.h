@@ -15,7 +15,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#define RESP_ARGS_MAX 1024 /* maximum arguments per request, including the command name */
+#define RESP_ARGS_MAX 2048 /* per request, including the command name; enough for an instance at all its limits */
 
 /* One argument. `text` is NUL-terminated only after resp_terminate; `len` excludes the NUL. */
 struct resp_arg {

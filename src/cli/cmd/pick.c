@@ -13,15 +13,22 @@ const struct arg_row pick_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Writes the reply to PICK: the address, the port and the instance ID. */
+/* Returns whether the list has the form of a reply to PICK: the address, the port and the instance ID. */
+static bool is_pick(const struct reply *r)
+{
+    if (r->n < 3)
+        return false;
+    return r->items[0].type == REPLY_TEXT && r->items[1].type == REPLY_NUMBER && r->items[2].type == REPLY_TEXT;
+}
+
 static void write_pick(const struct cli *cli, const struct reply *r, struct buf *out)
 {
-    const char *address = reply_text(&r->items[0], "?");
+    const char *address = r->items[0].text;
     if (cli->is_json) {
         struct json j = json_line(out);
         json_text(&j, "address", address);
         json_int(&j, "port", r->items[1].number);
-        json_text(&j, "id", reply_text(&r->items[2], "?"));
+        json_text(&j, "id", r->items[2].text);
         json_line_end(&j);
         return;
     }
@@ -49,9 +56,8 @@ int cli_cmd_pick(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    status = cli_expect(&r, REPLY_LIST, 3);
-    if (status != CLI_OK)
-        return status;
+    if (!is_pick(&r))
+        return cli_unexpected_reply(&r);
     buf_init(&out, 0);
     write_pick(cli, &r, &out);
     status = cli_print(&out);

@@ -38,6 +38,17 @@ def test_restore_into_a_new_registry(server):
     assert "4 instances are already registered\nregistered 0 instances\n" in restore(other, path)
 
 
+def test_restore_an_instance_that_is_at_all_its_limits(server):
+    s, other = server(), server()
+    words = [word for i in range(256) for word in ("TAG", f"t{i}")]
+    words += [word for i in range(128) for word in ("META", f"k{i}", "v")]
+    words += [word for i in range(64) for word in ("PORT", f"p{i}", 1 + i, "CHECK", f"ttl {1 + i}m")]
+    words += [word for i in range(16) for word in ("ADDR", f"r{i}", f"203.0.113.{i}")]
+    assert s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0, "ID", "a", *words)[0] == "a"
+    assert "registered 1 instance\n" in restore(other, backup(s))
+    assert other.cli("export").stdout == s.cli("export").stdout
+
+
 def test_restore_skips_deregistered_instances(server):
     s = server()
     fill(s)

@@ -226,3 +226,14 @@ def test_unknown_protocol_is_refused_before_any_request(server, hello, message):
             peer.sendall(hello)
             assert cli.end() == 3 and message in cli.stderr()
             assert peer.recv(4096) == b""
+
+
+def test_pick_refuses_a_malformed_reply(server):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        with CliProcess(server(), "pick", "web", registry=address) as cli, listener.accept()[0] as peer:
+            assert b"HELLO" in peer.recv(4096)
+            peer.sendall(b"%1\r\n+rollcall_protocol\r\n:1\r\n")
+            assert b"PICK" in peer.recv(4096)
+            peer.sendall(b"*3\r\n:1\r\n:2\r\n:3\r\n")
+            assert cli.end() == 3 and "unexpected reply format" in cli.stderr()
