@@ -69,7 +69,8 @@ void changelog_free(struct changelog *c)
     free(c);
 }
 
-/* Appends a change that has only its revision, time, service and actor. Returns NULL if out of memory. */
+/* Appends a change that has only its revision, time, service and actor. Returns NULL if out of memory. A full ring
+ * drops its oldest change. */
 static struct change *append(struct changelog *c, uint64_t revision, uint64_t wall_us, const char *service,
                              const char *actor)
 {
@@ -88,6 +89,7 @@ static struct change *append(struct changelog *c, uint64_t revision, uint64_t wa
     return change;
 }
 
+/* Appends the change of an instance. If memory runs out, it clears the changelog, so that readers resynchronize. */
 static void record_instance(struct changelog *c, const struct effect *x, uint64_t wall_us)
 {
     struct change *change = append(c, x->u.change.revision, wall_us, x->u.change.service->name, x->u.change.actor);
@@ -101,6 +103,7 @@ static void record_instance(struct changelog *c, const struct effect *x, uint64_
     change->spec = spec_ref(x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec);
 }
 
+/* Appends the change of a setting. If memory runs out, it clears the changelog, so that readers resynchronize. */
 static void record_setting(struct changelog *c, const struct setting_change *x, uint64_t wall_us)
 {
     char service[SERVICE_NAME_MAX + 1];

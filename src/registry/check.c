@@ -33,7 +33,8 @@ static bool has_failed_enough(const struct check_state *c, const struct check_sp
     return c->fall >= spec->fall;
 }
 
-/* Unlike in Consul, a failure never returns a critical instance to service. */
+/* Returns the status after a failed probe that has already been counted: critical or warning if its threshold is
+ * reached, and otherwise unchanged. Unlike in Consul, a failure never returns a critical instance to service. */
 static enum check_status status_after_failure(const struct check_state *c, const struct check_spec *spec,
                                               const struct check_result *result, uint64_t now_ms)
 {
@@ -45,6 +46,8 @@ static enum check_status status_after_failure(const struct check_state *c, const
     return c->status;
 }
 
+/* Returns the status after a passing or warning result that has already been counted. A critical check, or any check in
+ * Consul's mode, keeps its status until it has `rise` such results in a row. */
 static enum check_status status_after_success(const struct check_state *c, const struct check_spec *spec,
                                               enum check_status result)
 {

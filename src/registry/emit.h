@@ -9,6 +9,7 @@
 int effects_reserve(struct effects *x, size_t more, size_t replies) MUST_CHECK;
 /* Attributes the changes from index `from` on to `actor`, unless it is empty. Uses space reserved with a reply. */
 void effects_set_actor(struct effects *x, size_t from, const char *actor);
+/* Appends an effect to reserved space and returns it. Only its type is set. */
 struct effect *effects_add(struct effects *x, enum effect_type type);
 /* Appends a success reply with the current revision. The caller sets any command-specific fields. */
 struct effect *reply_ok(struct registry *r, struct effects *x, uint64_t request);

@@ -87,7 +87,7 @@ int service_create(struct registry *r, const char *name, struct service_entry **
 void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec);
 /* Moves a service that has just become visible to the end of the iteration order. */
 void service_move_to_end(struct registry *r, struct service_entry *s);
-/* Unlinks a service that has no entries and no configuration section. The next step calls service_free. */
+/* Unlinks the service if it has no entries and no configuration section. The next step calls service_free. */
 void service_discard_if_unused(struct registry *r, struct service_entry *s);
 void service_free(struct service_entry *s);
 
@@ -103,13 +103,15 @@ void entry_prefetch(const struct registry *r, uint64_t hash);
 int entry_create(struct registry *r, struct service_entry *s, const char *id, struct entry **out) MUST_CHECK;
 /* Creates an entry and, if needed, its service, ignoring the limits. Returns 0, ERR_BADARG or ERR_NOMEM. */
 int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
-/* Unlinks an unregistered entry. The next step calls entry_free. */
+/* Unlinks an unregistered entry, and its service if that is then unused. The next step frees them. */
 void entry_discard(struct registry *r, struct entry *e);
 /* Discards an entry that was created for a request that then failed, unless it is otherwise in use. */
 void entry_discard_if_unused(struct registry *r, struct entry *e);
 void entry_free(struct entry *e);
-/* These two setters also update the counters of the service and the registry. */
+/* Sets the state, ends any overlay, and updates the counters of the service and the registry. On a drained host, the
+ * instance shows STATE_MAINTENANCE instead, unless it is unregistered, draining or lost. */
 void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
+/* Records whether the instance's host name lacks an address, and updates the counts of served instances. */
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
 
 /* Frees the removed objects that effects of the previous step could point to. */

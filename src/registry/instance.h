@@ -138,8 +138,11 @@ static inline uint16_t instance_priority(const struct instance *i)
 {
     return i->has_override ? instance_overridden_priority(i, i->spec->priority) : i->spec->priority;
 }
-/* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
+/* Returns the state that the local checks of an instance indicate, which may not be stored yet. A draining or lost
+ * instance keeps its state. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
+/* Returns whether another node may take over an instance with local checks: it has no session, and no recent
+ * takeover. */
 bool instance_is_movable(struct instance *i, uint64_t now_ms);
 /* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
 char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);

@@ -51,6 +51,7 @@ static const struct check_spec *check_of_block(const struct instance_spec *block
     return block->more->checks;
 }
 
+/* Returns whether the default check in `block` has the text of `spec`. Either may be NULL, which means no check. */
 static bool is_same_check(const struct instance_spec *block, const struct check_spec *spec)
 {
     if (block == NULL || spec == NULL)
@@ -107,6 +108,7 @@ static int name_to_ref(const void *key, const void *ref)
     return strcmp(key, x->folded);
 }
 
+/* Builds an index of the sections that is sorted by normalized name. The caller frees *out. Returns 0 or ERR_NOMEM. */
 static int sort_sections(const struct service_section *sections, size_t n, struct section_ref **out)
 {
     struct section_ref *refs = calloc(n + 1, sizeof(*refs));
@@ -121,6 +123,7 @@ static int sort_sections(const struct service_section *sections, size_t n, struc
     return 0;
 }
 
+/* Returns whether the service's default check applies here: the instance has no checks, and this node owns it. */
 static bool uses_service_check(const struct entry *e)
 {
     return entry_is_registered(e) && e->pub.spec->n_checks == 0 && e->pub.owner == NULL;
@@ -293,6 +296,8 @@ static void replace_protection(struct registry *r, struct policy_plan *p, bool i
         entry_arm(r, entry_of(instance), now_ms);
 }
 
+/* Gives a service its planned policy, default check and protection settings, and reports CHANGE_POLICY if clients could
+ * or can see it. A lowered TTL is remembered for the drain time. A service that is now unused is discarded. */
 static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_ms, struct effects *out)
 {
     struct service_entry *s = p->service;

@@ -115,6 +115,7 @@ void registry_free(struct registry *r)
 
 /* ── event dispatch ── */
 
+/* Frees what the previous step has removed, and passes the event to its handler. Returns 0 or ERR_NOMEM. */
 static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     registry_free_dead(r);

@@ -24,7 +24,8 @@ static bool is_recent(const struct registry *r, const struct instance_spec *d, c
     return rec->downtime_ms < lease_ms;
 }
 
-/* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
+/* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS.
+ * Otherwise the checks start without a result. */
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
     enum instance_state saved = (enum instance_state)rec->state;
@@ -34,6 +35,8 @@ static void restore_health(const struct registry *r, struct entry *e, const stru
         checks_restore(e->pub.checks, STATE_STARTING);
 }
 
+/* Registers a stored instance in the new entry `e`, with a full lease, and reports it. Its health and check tags
+ * survive only a short downtime. After an error, the entry is still unregistered. */
 static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
                          struct effects *out)
 {
@@ -66,6 +69,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     return 0;
 }
 
+/* Resumes the re-registration block that DEREGISTER with HOLD has left. */
 static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
 {
     uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */

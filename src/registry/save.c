@@ -6,6 +6,8 @@
 #include "registry/lease/timer.h"
 #include "registry/private.h"
 
+/* Passes `each` the operation that stores the instance, and returns its result. Of a static instance, only the health
+ * is saved. */
 static int save_instance(const struct registry *r, const struct instance *i,
                          int (*each)(const struct store_op *op, void *arg), void *arg)
 {

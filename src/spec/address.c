@@ -51,12 +51,14 @@ static bool is_unicast_v4(const uint8_t *v4)
     return v4[0] != 0 && v4[0] < 224;
 }
 
+/* Excludes the unspecified address (::) and multicast. */
 static bool is_unicast_v6(const uint8_t *v6)
 {
     static const uint8_t zero[16];
     return memcmp(v6, zero, 16) != 0 && v6[0] != 0xff;
 }
 
+/* Returns whether an IPv6 address is IPv4-mapped (::ffff:a.b.c.d). */
 static bool is_mapped(const uint8_t *v6)
 {
     static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
@@ -145,7 +147,7 @@ void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *add
     }
 }
 
-/* Linux treats a connection to 0.0.0.0 as one to the loopback interface. */
+/* Returns true for 127.0.0.0/8 and 0.0.0.0. Linux treats a connection to 0.0.0.0 as one to the loopback interface. */
 static bool is_loopback_v4(const uint8_t v4[4])
 {
     static const uint8_t any[4];

@@ -43,7 +43,7 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id)
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
 {
     const struct attribute *a = &attribute_table[id];
-    if (a->member != 0)
+    if (a->member != 0) /* the offset of the number in struct instance_spec */
         return *(const uint16_t *)(const void *)((const char *)d + a->member);
     const char *text = attribute_text(d, id);
     if (text == NULL)
@@ -66,7 +66,7 @@ size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
         return d->n_checks;
     case ATTRIBUTE_ADDR:
         return spec_extra(d)->n_addresses;
-    default:
+    default: /* An attribute with a member in struct instance_spec is always set. */
         return attribute_table[id].member != 0 || (spec_extra(d)->present & 1U << id) != 0;
     }
 }
@@ -95,7 +95,7 @@ void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i
     } else if (id == ATTRIBUTE_ADDR) {
         out->key = spec_extra(d)->addresses[i].region;
         region_address_text(&spec_extra(d)->addresses[i], out->buffer);
-    } else if (attribute_table[id].member != 0) {
+    } else if (attribute_table[id].member != 0) { /* It is a number in struct instance_spec itself. */
         *decimal_put(out->buffer, (uint16_t)attribute_number(d, id)) = '\0';
     } else {
         out->value = attribute_text(d, id);
@@ -173,6 +173,8 @@ bool spec_is_bound(const struct instance_spec *d)
     return attribute_count(d, ATTRIBUTE_BOUND) > 0 && attribute_count(d, ATTRIBUTE_NODE) > 0;
 }
 
+/* Returns whether check `c` of the instance connects to a loopback address. In Consul's mode, the check's own host
+ * counts only if the instance `is_local` to the probing host; otherwise the instance's address decides. */
 static bool check_probes_loopback(const struct instance_spec *d, const struct check_spec *c, bool is_local)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -228,9 +230,10 @@ const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[C
 
 /* ── comparison ── */
 
+/* Returns whether both specs have the same values for the attribute, in the same order. Check tags do not count. */
 static bool is_same_attribute(const struct instance_spec *a, const struct instance_spec *b, enum attribute_id id)
 {
-    if (attribute_table[id].member != 0)
+    if (attribute_table[id].member != 0) /* It is a number in struct instance_spec itself. */
         return attribute_number(a, id) == attribute_number(b, id);
     if (a->more == NULL && b->more == NULL)
         return true;
@@ -282,6 +285,7 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
     return true;
 }
 
+/* Compares the lease duration and RENEW_TIMEOUT. */
 static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
     if (a->lease_ms != b->lease_ms)

@@ -45,6 +45,7 @@ static const struct check_type_row {
 
 /* ── option values ── */
 
+/* Returns whether `text` consists only of the characters that an HTTP method may have. */
 static bool is_method(const char *text)
 {
     return text[strspn(text, TOKEN_CHARS)] == '\0';
@@ -241,6 +242,7 @@ char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
     return out;
 }
 
+/* Returns whether `text` is a number of 1 to 9 digits. It sets *out in either case. */
 static bool parse_decimal(const char *text, uint64_t *out)
 {
     size_t len = strspn(text, DIGITS);
@@ -292,6 +294,8 @@ static void set_option(struct check_spec *s, const struct option_row *row, uint3
         *(uint32_t *)member = n;
 }
 
+/* Sets the error for a word that is no option of this check type, and returns ERR_BADARG. The message lists the valid
+ * options, unless the `previous` option, which may be NULL, holds a secret. */
 static int reject_option(enum check_type type, const char *word, const struct option_row *previous, struct err *e)
 {
     char known[ERR_TEXT_MAX] = "";
@@ -307,7 +311,8 @@ static int reject_option(enum check_type type, const char *word, const struct op
                    MIN(key_len, 32), word, check_type_name(type), known);
 }
 
-/* Parses one word of the form key=value, whose key selected `row`. An error never shows the value of a secret. */
+/* Parses one word of the form key=value, whose key selected `row`. An error never shows the value of a secret. A secret
+ * of "*" marks the spec as redacted. */
 static int parse_option(const struct option_row *row, const char *word, struct check_spec *s, struct err *e)
 {
     char value[CHECK_SPEC_TEXT_MAX];
@@ -333,12 +338,14 @@ static int parse_option(const struct option_row *row, const char *word, struct c
     return 0;
 }
 
+/* Returns whether the spec sets the option `key`. `seen` has a flag for each row of option_rows. */
 static bool has_option(const bool seen[N_OPTIONS], const char *key)
 {
     return seen[find_option(key) - option_rows];
 }
 
-/* Makes a check over TCP adaptive, unless it sets any of its timing or is in Consul's mode. */
+/* Makes a check over TCP adaptive, unless it sets any of its timing or is in Consul's mode. It also sets
+ * has_interval. */
 static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
 {
     s->has_interval = has_option(seen, "interval");
@@ -376,7 +383,8 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
     return 0;
 }
 
-/* A tag follows only real results, and its check has no health to act on. */
+/* Returns ERR_BADARG if a check with a tag has an option that concerns health. A tag follows only real results, and its
+ * check has no health to act on. */
 static int verify_tag_options(const struct check_spec *s, struct err *e)
 {
     static const char *const health_options[] = {"remove", "initial", "warn", "warn_after"};
@@ -521,6 +529,7 @@ static int parse_url(const char *url, const char *authority, char **storage, str
     return parse_path(printable, at, storage, s, e);
 }
 
+/* Validates the NAME of "script:NAME" and copies it to s->script. `word` is the whole word, for the error message. */
 static int parse_script(const char *word, const char *name, char **storage, struct check_spec *s, struct err *e)
 {
     size_t len = strspn(name, HOST_CHARS);

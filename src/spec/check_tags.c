@@ -87,7 +87,8 @@ bool spec_has_health_check(const struct instance_spec *d, const struct check_spe
     return false;
 }
 
-/* `attributes` is the text form of `d`, which is parsed in place. */
+/* Builds a copy of `d` that has the check tags `tags`. `attributes` is the result of spec_text_write for `d`, and is
+ * parsed in place. */
 static int copy_spec(const struct instance_spec *d, char *attributes, const char *tags, struct instance_spec **out)
 {
     static const struct spec_limits unlimited = {

@@ -131,13 +131,15 @@ static int parse_id(struct spec_head *h, const char *id, struct err *e)
     return 0;
 }
 
-/* Most instances have this author, so it is a flag of the spec and needs no string. */
+/* Returns whether the attribute is the author, with the value "admin". Most instances have this author, so it is a flag
+ * of the spec and needs no string. */
 static bool is_admin_author(enum attribute_id id, const char *text)
 {
     return id == ATTRIBUTE_AUTHOR && strcmp(text, AUTHOR_ADMIN) == 0;
 }
 
-/* Parses the numbers that every instance has, and measures the other single values for fill_extra. */
+/* Parses the numbers that every instance has, and sets is_by_admin. Of the other single values, it records only which
+ * are set and their size, for fill_extra. */
 static int parse_values(struct spec_head *h, const struct spec_input *in, struct err *e)
 {
     uint32_t n = 0;
@@ -146,7 +148,7 @@ static int parse_values(struct spec_head *h, const struct spec_input *in, struct
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
         const char *text = attribute_input(in, id);
-        if (a->member != 0) {
+        if (a->member != 0) { /* the offset of the number in struct instance_spec */
             n = a->fallback;
             if (rc == 0 && text != NULL)
                 rc = parse_number(text, a->keyword, a->min, a->max, &n, e);
@@ -161,6 +163,7 @@ static int parse_values(struct spec_head *h, const struct spec_input *in, struct
     return rc;
 }
 
+/* Initializes `h` with the fixed part of a spec: the address, the numbers and the ID. Returns 0 or ERR_BADARG. */
 static int parse_head(struct spec_head *h, const struct spec_input *in, struct err *e)
 {
     *h = (struct spec_head){.fixed.d = {.refs = 1, .lease_ms = in->lease_ms}};
@@ -180,6 +183,7 @@ static int parse_head(struct spec_head *h, const struct spec_input *in, struct e
 
 /* ── optional attributes ── */
 
+/* Copies a string to the string area of the spec under construction, and returns the copy. */
 static char *copy_string(struct spec_builder *f, const char *text)
 {
     size_t size = strlen(text) + 1;
@@ -212,6 +216,7 @@ static int fill_tags(struct spec_builder *f, struct err *e)
     return 0;
 }
 
+/* Validates the input's comma-separated check tags, and appends them to the spec's registered tags. */
 static int fill_check_tags(struct spec_builder *f, struct err *e)
 {
     if (f->in->check_tags == NULL || f->in->check_tags[0] == '\0')
@@ -274,6 +279,7 @@ static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
     return has_letter;
 }
 
+/* Validates a named port. Writes its lower-case name to `name`, and its number and protocol to `out`. */
 static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1], struct named_port *out, struct err *e)
 {
     if (!fold_port_name(in->name, name))
@@ -349,6 +355,7 @@ static int fill_checks(struct spec_builder *f, struct err *e)
     return 0;
 }
 
+/* Validates the IP address that clients in one region use for the instance, and appends it to the spec. */
 static int fill_region_address(struct spec_builder *f, const struct region_input *in, struct err *e)
 {
     struct region_address *all = f->region_addresses;
@@ -376,6 +383,7 @@ static int fill_region_address(struct spec_builder *f, const struct region_input
     return 0;
 }
 
+/* Validates the text of a single-valued attribute by its row of attribute_table. Returns 0 or ERR_BADARG. */
 static int check_value(const struct attribute *a, const char *text, struct err *e)
 {
     uint32_t n;
@@ -405,6 +413,7 @@ static int fill_value(struct spec_builder *f, const struct attribute *a, const c
     return rc;
 }
 
+/* Validates and stores the attributes of struct spec_extra: the optional single values, then the regional addresses. */
 static int fill_extra(struct spec_builder *f, struct err *e)
 {
     int rc = 0;

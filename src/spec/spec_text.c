@@ -26,7 +26,7 @@ void spec_text_write(const struct instance_spec *d, struct buf *out)
         return;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
-        if (a->member != 0)
+        if (a->member != 0) /* Stores save the weight and priority separately. */
             continue;
         size_t n = attribute_count(d, id);
         for (size_t i = 0; i < n; i++) {
@@ -110,7 +110,8 @@ static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
         return false;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
-        if (a->member != 0 || strcmp(word, a->stored_as) != 0)
+        bool is_in_text = a->member == 0; /* Stores save the weight and priority separately. */
+        if (!is_in_text || strcmp(word, a->stored_as) != 0)
             continue;
         const char *key = NULL;
         if (a->type == ATTR_MAP)
@@ -123,6 +124,7 @@ static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
     return false;
 }
 
+/* Sets the error for a malformed line, which lists the keywords that a line may start with. Returns ERR_FORMAT. */
 static int reject_line(const char *line, struct err *e)
 {
     char names[ERR_TEXT_MAX] = "";
@@ -133,7 +135,8 @@ static int reject_line(const char *line, struct err *e)
             between = "";
         else if (id + 1 == ATTRIBUTE_SESSION) /* the last attribute */
             between = " or ";
-        if (attribute_table[id].member == 0 && len < sizeof(names))
+        bool is_in_text = attribute_table[id].member == 0; /* Stores save the weight and priority separately. */
+        if (is_in_text && len < sizeof(names))
             len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[id].stored_as);
     }
     return err_set(e, ERR_FORMAT, "invalid attribute \"%.64s\": expected %s, a space and a value", line, names);
@@ -144,6 +147,7 @@ int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struc
     int rc = reserve(t, text);
     if (rc != 0)
         return err_set(e, rc, "out of memory");
+    /* Clear the attributes that the text format holds. The weight and priority, which have a `member`, stay. */
     in->n_tags = in->n_checks = in->n_meta = in->n_ports = in->n_region_addresses = 0;
     ATTRIBUTE_FOREACH (id)
         if (!attribute_table[id].is_repeatable && attribute_table[id].member == 0)
@@ -156,6 +160,7 @@ int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struc
     return 0;
 }
 
+/* Writes the items of a repeatable attribute to an open array or map. The tags include the check tags. */
 static void write_items(struct writer *w, const struct instance_spec *d, enum attribute_id id)
 {
     size_t n = attribute_count_shown(d, id);

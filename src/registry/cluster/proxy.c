@@ -69,7 +69,8 @@ static bool needs_rewrite(const struct op *op)
     return has_session || e->pub.owner == op->unreachable;
 }
 
-/* Returns whether the reply would depend on local data that another node may have changed. */
+/* Returns whether the request must first wait for the replica to catch up (STORE_SYNC), because its reply would depend
+ * on local data that another node may have changed. */
 static bool needs_sync(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -92,8 +93,9 @@ static bool is_bound_by_address(const struct instance *i)
     return strcmp(target, i->owner->host) == 0 && !host_is_loopback(target);
 }
 
-/* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. This node takes over an instance that can move. A
- * host-bound one keeps its owner, and becomes critical if that node is down. */
+/* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. With OP_ADOPT, this node takes over an instance
+ * that can move. A host-bound one keeps its owner, and becomes critical if that node is down; OP_STRAND writes its
+ * state even if that is unchanged. Frees `op` if there is nothing to write. Returns 0 or ERR_NOMEM. */
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
@@ -172,7 +174,8 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
 
 /* ── completing operations ── */
 
-/* Handles the lease owner's reply to a proxied request. Returns true if the request must be restarted. */
+/* Relays the lease owner's reply to the client of a proxied request, and returns false. If the owner is unreachable or
+ * lacks the lease, it notes that in `op` instead, and returns true: the request must be restarted. */
 static bool handle_owner_reply(struct registry *r, struct op *op, const struct store_update *update,
                                struct effects *out)
 {
@@ -209,6 +212,8 @@ static const char *failure_message(const struct op *op, enum store_update_kind k
     return "cannot write the change to the store; nothing has changed, try again";
 }
 
+/* Handles an operation that the cluster store has failed or not confirmed: replies with an error, and delays the
+ * entry's own next write by RETRY_MS. An unconfirmed delete is remembered, because it may still commit. */
 static void handle_failure(struct registry *r, const struct op *op, enum store_update_kind kind, uint64_t now_ms,
                            struct effects *out)
 {
@@ -219,7 +224,8 @@ static void handle_failure(struct registry *r, const struct op *op, enum store_u
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
 }
 
-/* Starts the checks of an instance that this node has taken over. A stand-in keeps the results of its probes. */
+/* Starts the checks of an instance that this node has taken over, from the instance's `state`. If this node already ran
+ * them for the owner (`was_stand_in`), they keep their results, and only the TTL checks restart their countdown. */
 static void take_over_checks(struct entry *e, enum instance_state state, bool was_stand_in, uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;

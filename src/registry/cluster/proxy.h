@@ -11,7 +11,8 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
 bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                        struct effects *out);
 
-/* Handles EVENT_SYNC. */
+/* Handles EVENT_SYNC: asks the store to report when this node has all earlier commits, and sync_complete then replies.
+ * A standalone or paused registry replies at once. Returns 0 or ERR_NOMEM. */
 int sync_event(struct registry *r, const struct event *ev, struct effects *out) MUST_CHECK;
 /* Replies to an EVENT_SYNC that the store has completed, and frees `op`. */
 void sync_complete(struct registry *r, struct op *op, const struct store_update *update, struct effects *out);

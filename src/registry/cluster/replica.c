@@ -44,7 +44,8 @@ struct replica_update {
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
-/* Gives the entry the record's spec, unless only the state has changed. */
+/* Gives the entry the record's spec, unless only the state has changed. If a local lease starts, the entry gets the
+ * preallocated checks too. */
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
@@ -151,6 +152,8 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
     e->pub.deadline_ms = block_end_ms;
 }
 
+/* Applies another node's write, which update_prepare has prepared: updates or removes the instance, adopts the record's
+ * revision, cancels the retry of a failed local write, and reports the change. */
 static void update_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
@@ -222,7 +225,8 @@ static int reserve_for_update(struct effects *out, const struct entry *e, const 
     return effects_reserve(out, START_EFFECTS * (n_requests + 2), n_texts);
 }
 
-/* Applies another node's write. A local write of the same instance that is in flight is evaluated again. */
+/* Applies another node's write. A local write of the same instance that is in flight is evaluated again. A record that
+ * is already known or has an invalid name is ignored. Returns 0 or ERR_NOMEM. */
 static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
@@ -259,7 +263,9 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
 
 /* ── orphaned instances ── */
 
-/* Submits OP_ADOPT or OP_STRAND for an instance whose owner has left. */
+/* Submits the write for an instance whose owning node has left: OP_ADOPT takes it over, and OP_STRAND updates the state
+ * of one that is bound to that node. An instance that this node owns is written again instead, and an unknown one is
+ * ignored. Returns 0 or ERR_NOMEM. */
 static int handle_orphaned(struct registry *r, const struct store_record *rec, enum op_cause cause, uint64_t now_ms,
                            struct effects *out)
 {
@@ -341,7 +347,8 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     return 0;
 }
 
-/* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
+/* Ends a pause. If a resync has hidden individual changes (has_gap), it reevaluates protection mode for every service
+ * and appends EFFECT_GAP. Returns 0 or ERR_NOMEM. */
 static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     if (r->has_gap) {

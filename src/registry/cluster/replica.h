@@ -7,9 +7,12 @@
 /* Handles EVENT_STORE in a cluster: operation results, replicated writes, orphans and pauses. */
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,
                         struct effects *out) MUST_CHECK;
-/* Handles EVENT_OVERLAY. */
+/* Handles EVENT_OVERLAY: gives an instance another state on this node only, without a write, and reports the change.
+ * Ignores an unknown instance. Returns 0 or ERR_NOMEM. */
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* The results of a stand-in's checks have no effect in the registry until this node takes ownership. */
+/* Handles EVENT_STAND_IN: starts or stops running the checks of an instance that another node owns, and ignores any
+ * other instance. The results have no effect in the registry until this node takes ownership. Returns 0 or
+ * ERR_NOMEM. */
 int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 #endif

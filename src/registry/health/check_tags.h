@@ -6,7 +6,8 @@
 
 /* Returns whether the checks of a locally owned instance call for other check tags than its spec has. */
 bool check_tags_are_outdated(const struct entry *e);
-/* Sets op->spec for a state write if the instance's check tags differ from `tags`. Returns 0 or ERR_NOMEM. */
+/* If the instance's check tags differ from `tags`, sets op->spec to a copy of its spec with those tags, for a state
+ * write. A static instance may have to wait for the next step. Returns 0 or ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const char *tags) MUST_CHECK;
 /* Replaces the entry's spec with one that differs only in its check tags. */
 void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec);

@@ -19,9 +19,11 @@ void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 void checks_restore(struct instance_checks *checks, enum instance_state state);
 
 enum instance_state check_health(const struct check_state *c); /* Maps a check's status to an instance state. */
-/* Returns STATE_STARTING if a health check has no result yet, otherwise the worst state. No checks means passing. */
+/* Returns STATE_CRITICAL if the renewal is overdue, STATE_STARTING if a health check has no result yet, and otherwise
+ * the worst state. Checks with a tag do not count, and no checks means passing. Accepts NULL. */
 enum instance_state health_state(const struct instance_checks *checks);
-/* Returns the state that results from the entry's health checks and flap suppression. */
+/* Returns the state that results from the entry's health checks and flap suppression. If another node owns the
+ * instance, it is critical while that node is down, and otherwise starting, or passing if it has no health check. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
 /* Like entry_health, but also accounts for draining and lease expiry. */
 enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms);

@@ -18,6 +18,7 @@
 
 #define DOUBLINGS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
 
+/* Returns whether the transition leads from a served state to critical, or back. */
 static bool is_flap(enum instance_state from, enum instance_state to)
 {
     if (to == STATE_CRITICAL)

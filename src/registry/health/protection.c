@@ -58,6 +58,7 @@ void protection_count(struct entry *e)
     i->is_failed = is_failed;
 }
 
+/* Returns whether the healthy instances are less than protect_threshold percent of the healthy and failed ones. */
 static bool is_below_threshold(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
@@ -91,6 +92,7 @@ uint64_t instance_state_end_ms(const struct instance *i)
     return UINT64_MAX;
 }
 
+/* Puts the service in protection mode for the rest of its protect_time budget, and reports the change. */
 static void begin_protection(struct registry *r, struct protection *p, uint64_t now_ms, struct effects *out)
 {
     p->began_ms = now_ms;
@@ -101,6 +103,7 @@ static void begin_protection(struct registry *r, struct protection *p, uint64_t 
     service_changed(r, p->service, CHANGE_PROTECTION_STARTED, out);
 }
 
+/* Takes the service out of protection mode, deducts the period from its protect_time budget, and reports the change. */
 static void end_protection(struct registry *r, struct protection *p, uint64_t now_ms, struct effects *out)
 {
     p->used_ms += now_ms - p->began_ms;

@@ -35,7 +35,8 @@ static bool is_same_output(const char *a, const char *b)
     return strcmp(a, b) == 0;
 }
 
-/* Applies a result to check `i`, which takes ownership of `output`. */
+/* Applies a result to check `i`, which takes ownership of `output`. A new status or output counts in the service's
+ * check_changes. */
 static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
@@ -78,6 +79,7 @@ struct ttl_selection {
     bool skips_tags;
 };
 
+/* Returns whether check `i` is a TTL check that `s` selects. A check whose status the registration states never is. */
 static bool is_selected(const struct entry *e, size_t i, struct ttl_selection s)
 {
     const struct check_spec *spec = &e->pub.checks->specs[i];
@@ -103,7 +105,8 @@ static struct ttl_selection select_one(size_t i)
     return (struct ttl_selection){.first = i, .end = i + 1, .until_ms = UINT64_MAX};
 }
 
-/* A heartbeat must not also claim a tag, so a tag check is selected only if it is the instance's only TTL check. */
+/* Selects the TTL checks for a REPORT that names no check. A heartbeat must not also claim a tag, so a tag check is
+ * selected only if it is the instance's only TTL check. */
 static struct ttl_selection select_unnamed(const struct entry *e)
 {
     struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX};
@@ -159,7 +162,8 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
-/* Sets the status of the selected TTL checks. ERR_NOMEM changes nothing. */
+/* Sets the status and the output of the selected TTL checks. A REPORT restarts their countdown, and an expiry stops it.
+ * ERR_NOMEM changes nothing. */
 static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
                              uint64_t now_ms)
 {

@@ -33,11 +33,13 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     return !was_running;
 }
 
+/* Returns whether the entry's RENEW_TIMEOUT is counting down. */
 static bool is_running(const struct entry *e)
 {
     return e->pub.checks != NULL && e->pub.checks->renew_by_ms != 0;
 }
 
+/* Marks the renewal as overdue, which makes the instance critical, and stops the countdown. */
 static void set_overdue(struct instance_checks *c)
 {
     c->is_overdue = true;

@@ -7,8 +7,11 @@
 uint32_t renew_timeout_ms(const struct instance_spec *d); /* Returns 0 if the attribute is unset or has no effect. */
 /* Restarts the timeout together with the lease. Returns true if it was not running, so the timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
-/* Call one of these after overdue_restart if the lease started without a renewal. `state` is the last known state. */
+/* Call this or overdue_adopt after overdue_restart if the lease started without a renewal. If the last known `state` is
+ * critical, the instance is overdue at once. */
 void overdue_restore(struct entry *e, enum instance_state state);
+/* Like overdue_restore, after a takeover from `previous`. Unless that node is unreachable, the timeout stops until the
+ * next renewal. If it is, and the instance is on its host, the time for which it has been unreachable counts. */
 void overdue_adopt(struct entry *e, enum instance_state state, const struct owner *previous);
 void overdue_extend(struct entry *e, uint64_t resumed_ms); /* Grants a full timeout after a pause of the node. */
 uint64_t overdue_due_ms(const struct entry *e);            /* Returns UINT64_MAX unless the timeout is running. */

@@ -22,7 +22,8 @@ static uint64_t timeout_ms(const struct entry *e)
     return clock_earlier(end_ms, overdue_due_ms(e));
 }
 
-/* Returns when a failed write is retried, or else when a check's `remove=` option removes the instance. */
+/* Returns when a failed write or a changed static definition is retried, or else when a check's `remove=` option
+ * removes the instance, which is UINT64_MAX for never. */
 static uint64_t next_write_ms(const struct entry *e)
 {
     uint64_t retry_ms = e->retry_ms;

@@ -127,6 +127,7 @@ enum answer_mode service_answer_mode(const struct service *s)
 
 /* ── marking targets ── */
 
+/* Marks the instance that the override names, if it is registered, for the next overrides_apply. */
 static void mark_instance(struct registry *r, const struct override *o)
 {
     struct entry *e = entry_lookup(r, o->service, o->id, 0);
@@ -137,6 +138,7 @@ static void mark_instance(struct registry *r, const struct override *o)
     r->is_override_dirty = true;
 }
 
+/* Marks the service that the override names, if it exists, so that overrides_apply reports its new answer mode. */
 static void mark_service(struct registry *r, const struct override *o)
 {
     struct service_entry *s = service_find(r, o->service);
@@ -146,6 +148,7 @@ static void mark_service(struct registry *r, const struct override *o)
     r->is_override_dirty = true;
 }
 
+/* Notes that the drain of a host has changed, for the next overrides_apply. Only the last such host is remembered. */
 static void mark_host(struct registry *r, const struct override *o)
 {
     int rc = override_host_parse(o->host, &r->dirty_host, NULL);
@@ -217,6 +220,7 @@ static bool needs_refresh(const struct registry *r, const struct entry *e)
     return r->n_dirty_hosts > 1; /* Only the last of them is known. */
 }
 
+/* Applies the changed overrides and host drains to the service's instances. After ERR_NOMEM it can be called again. */
 static int refresh_instances(struct registry *r, struct service_entry *s, const char *actor, uint64_t now_ms,
                              struct effects *out)
 {

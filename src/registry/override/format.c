@@ -75,6 +75,7 @@ static int parse_answer(const char *text, enum answer_mode *out, struct err *e)
     return err_set(e, ERR_BADARG, "invalid answer \"%.32s\": expected auto, balanced, all or one", text);
 }
 
+/* Validates an override of an instance into `out`. It must have a weight, a priority or both, or else be a reset. */
 static int parse_for_instance(const char *id, const struct override_request *q, struct override *out, struct err *e)
 {
     int rc = instance_id_check(id, e);
@@ -96,6 +97,7 @@ static int parse_for_instance(const char *id, const struct override_request *q, 
     return rc;
 }
 
+/* Validates an override of a service into `out`. It must have an answer mode, or else be a reset. */
 static int parse_for_service(const struct override_request *q, struct override *out, struct err *e)
 {
     out->target = OVERRIDE_SERVICE;
@@ -109,6 +111,7 @@ static int parse_for_service(const struct override_request *q, struct override *
     return parse_answer(q->answer, &out->answer, e);
 }
 
+/* Validates the drain of the host `text` into `out`. Its only value is an optional reason. */
 static int parse_for_host(const char *text, const struct override_request *q, struct override *out, struct err *e)
 {
     struct override_host host;

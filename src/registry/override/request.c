@@ -10,7 +10,8 @@
 
 /* ── the handler for SETTING_OVERRIDE ── */
 
-/* A value that the request does not mention stays as it is. */
+/* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
+ * The caller frees it. Returns NULL if out of memory. */
 static struct registry_setting *merge(const struct registry_setting *requested, const union setting_value *current)
 {
     const struct override *old = &current->override;
@@ -34,6 +35,7 @@ static struct registry_setting *merge(const struct registry_setting *requested, 
     return setting_copy(&merged);
 }
 
+/* Called when an override has been stored or deleted. Marks its target for overrides_apply. */
 static void changed(struct registry *r, const union setting_value *value)
 {
     override_mark_target(r, &value->override);
@@ -47,7 +49,8 @@ static bool has_instance_on(const struct service_entry *s, const struct override
     return false;
 }
 
-/* For a host drain, returns the longest drain time of the services that have an instance on the host. */
+/* For a host drain, returns the seconds until DNS caches have dropped the records of every service that has an instance
+ * on the host. Returns 0 for any other override. */
 static uint32_t safe_s(const struct registry *r, const union setting_value *value, uint64_t now_ms)
 {
     if (value->override.target != OVERRIDE_HOST)
@@ -78,8 +81,8 @@ static int check_target(const struct registry *r, const struct event *ev, const 
     return 0;
 }
 
-/* Overrides outlive instances, so a token may use only half of the `max` overrides that the others leave. Overrides
- * that have not committed yet count as the token's. */
+/* Returns whether the token may create no further override. Overrides outlive instances, so a token may use only half
+ * of the `max` overrides that the others leave. Overrides that have not committed yet count as the token's. */
 static bool has_used_share(const struct registry *r, const char *token, uint32_t max)
 {
     uint32_t n_all = r->settings.n_entries[SETTING_OVERRIDE];

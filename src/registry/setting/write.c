@@ -152,7 +152,8 @@ static const char *cluster_refusal(const struct registry *r, const struct settin
     return NULL;
 }
 
-/* Acknowledges a write whose entry has the requested value now. */
+/* Acknowledges a write whose entry has the requested value now. Returns the reply, which includes the time until DNS
+ * caches have dropped what the value withdraws. */
 static struct effect *acknowledge(struct registry *r, const struct setting_write *w, uint64_t now_ms,
                                   struct effects *out)
 {
@@ -163,7 +164,7 @@ static struct effect *acknowledge(struct registry *r, const struct setting_write
     return reply;
 }
 
-/* Takes ownership of `s`. */
+/* Puts the write in flight, and appends the EFFECT_PERSIST that stores `s`. Takes ownership of `s`. */
 static void send_write(struct registry *r, struct setting_write *w, struct registry_setting *s, struct effects *out)
 {
     w->sent = s;
@@ -250,7 +251,7 @@ int setting_submit(struct registry *r, const struct event *ev, const struct regi
 /* ── applying committed values ── */
 
 /* Replaces the entry's value with `s`, which is valid and may be a deletion. Takes ownership of `s`, which remains
- * readable until the next step. */
+ * readable until the next step. The kind's handler is notified. */
 static void install(struct registry *r, struct setting_entry *e, struct registry_setting *s)
 {
     free(e->stored);
@@ -325,7 +326,8 @@ static int complete_write(struct registry *r, const struct store_update *update,
 
 /* ── updates from a cluster store ── */
 
-/* Handles the entry's write in flight, if it has one, after the store has dropped it for a newer write. */
+/* Handles the entry's write in flight, if it has one, after the store has dropped it for a newer write. A client's
+ * write is queued again, and the rewrite of a lost setting is freed. */
 static void handle_conflict(struct registry *r, struct setting_entry *e)
 {
     if (e->n_writes == 0)

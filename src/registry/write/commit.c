@@ -115,7 +115,8 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
 
 /* ── removals ── */
 
-/* Handles a delete that the store failed to commit. */
+/* Handles a delete that the store failed to commit. A client's DEREGISTER gets an error. Any other delete is retried
+ * after RETRY_MS, and an expired instance becomes STATE_LOST in the meantime. */
 static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;

@@ -4,7 +4,8 @@
 
 #include "registry/write/op.h"
 
-/* Preallocates everything that put_apply needs for op->spec. Returns 0 or ERR_NOMEM. */
+/* Preallocates everything that put_apply needs for op->spec, gives that spec its check tags, and sets the state to
+ * write. Returns 0 or ERR_NOMEM. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
 /* Calls put_prepare and sends the write to the store. Returns 0 or ERR_NOMEM. */
 int put_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
@@ -16,9 +17,12 @@ void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct e
 /* Applies a committed write to the registry, or handles its failure. */
 void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
               struct effects *out);
-/* Each of these handles the commit or failure of one kind of write. They cannot fail. */
+/* Handles the result of a STORE_PUT. After a commit, it installs the spec, starts a new lease, reports the change and
+ * replies. After a failure, it only replies with an error. */
 void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                struct effects *out);
+/* Handles the result of a STORE_DELETE. After a commit, it unregisters the instance, starts any re-registration block
+ * and replies. A delete that makes way for a static definition (OP_ADD_STATIC) only marks the entry as static. */
 void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                   struct effects *out);
 

@@ -28,6 +28,7 @@ static struct instance_spec *owner_for(const struct entry *e, struct instance_sp
     return service_of(e)->check_owner;
 }
 
+/* Returns whether check `k` of the spec has the same text as one of the checks before it. */
 static bool repeats_earlier_check(const struct instance_spec *owner, size_t k)
 {
     for (size_t i = 0; i < k; i++)
@@ -136,7 +137,8 @@ char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, u
     return out;
 }
 
-/* Returns whether the endpoint and checks are unchanged, so that the results of running probes remain valid. */
+/* Returns whether the endpoint, the author and the checks are unchanged, so that the results of running probes remain
+ * valid. `owner` holds the checks that `spec` will have. */
 static bool is_same_target(const struct entry *e, const struct instance_spec *spec, const struct instance_spec *owner)
 {
     const struct instance_spec *old = e->pub.spec;

@@ -92,7 +92,8 @@ enum change_kind removal_kind(enum op_cause cause)
     return CHANGE_DEREGISTERED;
 }
 
-/* Returns whether the change applies even if a standalone store fails: a lease expiry or a health change. */
+/* Returns whether the registry retries the write until it commits: a lease expiry, a removal by `remove=`, or a health
+ * change. */
 static bool is_forced(enum op_cause cause)
 {
     return cause == OP_REPORT || cause == OP_EXPIRE || cause == OP_REMOVE || cause == OP_STATE;

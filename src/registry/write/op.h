@@ -21,16 +21,16 @@ enum op_cause {
     OP_DRAIN,
     OP_REPORT,
     /* Changes that the registry starts itself. */
-    OP_EXPIRE,
-    OP_REMOVE,
-    OP_STATE,
+    OP_EXPIRE, /* Deletes an instance whose lease has ended. */
+    OP_REMOVE, /* Deletes an instance whose check was critical for longer than its `remove=` option allows. */
+    OP_STATE,  /* Writes a new state or new check tags. */
     /* Changes to static (file-defined) instances. */
     OP_ADD_STATIC,
     OP_REMOVE_STATIC,
     /* Operations that occur only in a cluster. */
-    OP_ADOPT,
-    OP_STRAND,
-    OP_SYNC,
+    OP_ADOPT,  /* Takes over an instance whose owning node has left. */
+    OP_STRAND, /* Writes the state of a host-bound instance whose node has left. It keeps that owner. */
+    OP_SYNC,   /* Waits until the replica has all earlier commits, and writes nothing. */
 };
 
 /* Whether a request must wait until the local replica has all writes that other nodes committed before it. */

@@ -31,7 +31,8 @@
 
 /* ── the queue ── */
 
-/* Starts an operation on an entry without a pending write. Follows the contract of request_start. */
+/* Starts an operation on an entry without a pending write: sends it to the store, or replies and frees it. On ERR_NOMEM
+ * the caller still owns `op`. */
 static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     if (r->options.is_shared)
@@ -93,7 +94,8 @@ int op_complete(struct registry *r, const struct store_update *update, uint64_t 
     return 0;
 }
 
-/* Starts the operations queued behind `completed`. Once one is sent to the store, the rest are queued behind it. */
+/* Starts the operations queued behind `completed`. Once one is sent to the store, the rest are queued behind it. An
+ * operation that cannot start for lack of memory gets an error reply. */
 static void start_waiting(struct registry *r, struct entry *e, struct op *completed, uint64_t now_ms,
                           struct effects *out)
 {

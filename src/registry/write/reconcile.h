@@ -16,8 +16,11 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
  * effects. On ERR_NOMEM the timer is due immediately, to retry the remaining work. */
 int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out);
 
-/* These handle EVENT_PROBE_RESULT and EVENT_TIME. */
+/* Handles EVENT_PROBE_RESULT: updates the check, and starts any write that follows from it unless one is pending. An
+ * outdated result is ignored. Returns 0 or ERR_NOMEM. */
 int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Handles EVENT_TIME: processes a batch of the timers that are due, unless the node is paused. Returns 0 or
+ * ERR_NOMEM. */
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 #endif

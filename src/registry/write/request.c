@@ -144,6 +144,7 @@ void registry_prefetch(const struct registry *r, struct event *renewals, size_t 
 
 /* ── REGISTER ── */
 
+/* Returns ERR_BADARG unless the configuration allows a lease of this duration. 0 requests a permanent instance. */
 static int check_lease(const struct registry_options *o, uint32_t lease_ms, struct err *e)
 {
     char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], requested[DURATION_TEXT_MAX];
@@ -176,7 +177,8 @@ static int check_import_key(const struct registry *r, const struct event *ev, st
                    META_ETCD_KEY);
 }
 
-/* A token may create half of the services that the others leave, so that it cannot lock them out. */
+/* Creates a service for the token that registers `spec`. Returns 0, ERR_LIMIT or ERR_NOMEM. A token may create half of
+ * the services that the others leave, so that it cannot lock them out. */
 static int add_service(struct registry *r, const char *name, const struct instance_spec *spec,
                        struct service_entry **out, struct err *x)
 {
@@ -220,6 +222,7 @@ int entry_find_or_create(struct registry *r, const char *service, const struct i
     return rc;
 }
 
+/* Replies to the request with the error `x`. Returns 0, or ERR_NOMEM if there is no room for the reply. */
 static int reject(struct registry *r, const struct event *ev, const struct err *x, struct effects *out)
 {
     int rc = effects_reserve(out, 1, 1);
@@ -228,6 +231,8 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
     return rc;
 }
 
+/* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Returns 0
+ * or ERR_NOMEM. */
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct op *op;

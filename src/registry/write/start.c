@@ -121,6 +121,8 @@ static int reject(struct registry *r, struct op *op, const struct err *x, struct
     return 0;
 }
 
+/* Starts a REGISTER: rejects it, completes it as a renewal if it repeats the current registration, or sends it to the
+ * store. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
 static int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -144,6 +146,8 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
 
 /* ── requests for an existing instance ── */
 
+/* Starts a RENEW: extends the lease and replies, or rejects it. A lost instance is written to the store again instead.
+ * Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
 static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -165,6 +169,8 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
     return 0;
 }
 
+/* Starts a DEREGISTER: sends the delete to the store, or replies at once if a file defines the instance (an error) or
+ * it is not registered. Takes ownership of `op`, and always returns 0. */
 static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct err x;
@@ -179,6 +185,8 @@ static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, 
     return 0;
 }
 
+/* Starts a DRAIN, which sets or clears the draining flag: writes the resulting state, or replies at once if the
+ * instance is unknown or nothing changes. Takes ownership of `op`, and always returns 0. */
 static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -203,7 +211,8 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
     return 0;
 }
 
-/* Updates the TTL checks at once. The store is involved only if that changes the instance's state or tags. */
+/* Starts a REPORT: rejects it, or updates the TTL checks at once. The store is involved only if that changes the
+ * instance's state or tags. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
 static int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;

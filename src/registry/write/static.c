@@ -126,7 +126,8 @@ enum static_step {
     STATIC_REMOVE,
 };
 
-/* `def` is the entry's definition, or NULL if it has been removed. */
+/* Returns what the entry needs next in order to match its static definition. `def` is the entry's definition, or NULL
+ * if it has been removed. */
 static enum static_step next_step(const struct entry *e, const struct static_def *def, uint64_t now_ms)
 {
     if (def == NULL) {
