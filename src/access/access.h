@@ -53,7 +53,8 @@ struct access_sources {
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
 void access_tokens_free(struct access_tokens *t); /* accepts NULL */
 
-/* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. */
+/* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
+ * a token set, the client becomes an administrator. Also formats c->actor. */
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
 /* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
  * Returns true if the client keeps its token and its scopes. */

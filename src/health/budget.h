@@ -24,6 +24,7 @@ struct probe_budget {
     uint64_t cost[BUDGET_CLASSES]; /* of probing every check of a class once; the caller keeps it current */
 };
 
+/* Returns the class of the probe budget that a check counts towards. */
 enum budget_class budget_class_of(const struct check_spec *spec);
 /* Returns the shortest interval that the budget allows, in milliseconds. */
 uint32_t budget_min_interval_ms(const struct probe_budget *b);

@@ -30,6 +30,7 @@ struct in6_addr guard_address(bool is_v6, const void *bytes)
     return a;
 }
 
+/* Returns whether the address is in the network. An IPv4-mapped address matches only IPv4 networks. */
 static bool contains(const struct config_network *network, const struct in6_addr *a)
 {
     bool is_v6 = !IN6_IS_ADDR_V4MAPPED(a);
@@ -91,9 +92,10 @@ static bool reaches_host(const struct guard *g, const struct guard_endpoint *x, 
     return guard_is_own(g, &x->address);
 }
 
+/* Returns whether the endpoint listens on `port`. An etcd member is assumed to listen on its peer port too. */
 static bool reaches_port(const struct guard_endpoint *x, uint16_t port)
 {
-    bool is_etcd = x->kind >= GUARD_ETCD;
+    bool is_etcd = x->kind >= GUARD_ETCD; /* or GUARD_ETCD_NAME */
     return x->port == port || (is_etcd && port == ETCD_PEER_PORT);
 }
 

@@ -20,6 +20,7 @@ struct guard {
     struct buf endpoints;        /* of struct guard_endpoint */
 };
 
+/* Converts the bytes of an IPv6 or IPv4 address to an in6_addr. IPv4 becomes ::ffff:a.b.c.d. */
 struct in6_addr guard_address(bool is_v6, const void *bytes);
 /* Returns true also for the unspecified address, because a connection to it reaches this host. */
 bool guard_is_loopback(const struct in6_addr *a);

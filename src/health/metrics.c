@@ -9,6 +9,7 @@ struct health_values {
     uint64_t max_connections;
 };
 
+/* Emits one INFO field for each threshold in health_late_ms: the number of probes that started later than that. */
 static void emit_delays(const void *values, struct metric_sink *sink)
 {
     const struct health_values *v = values;

@@ -172,6 +172,7 @@ static uint64_t endpoint_hash(const struct health *h, const struct instance_spec
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
+/* Replaces the slot's contribution to the probe budget with `cost`. */
 static void slot_set_cost(struct health *h, struct slot *s, uint8_t cost)
 {
     h->budget.cost[s->budget_class] -= s->cost;
@@ -185,7 +186,8 @@ static bool is_probed(const struct slot *s)
     return wheel_is_armed(&s->timer) || !list_is_empty(&s->waiting) || s->run != NULL;
 }
 
-/* Unschedules the slot. A running probe continues, but its result will be discarded. */
+/* Unschedules the slot, and takes it out of its groups and the budget. A running probe continues, but its result will
+ * be discarded. */
 static void slot_clear(struct health *h, struct slot *s)
 {
     if (is_probed(s))
@@ -204,6 +206,7 @@ static void slot_clear(struct health *h, struct slot *s)
     }
 }
 
+/* Returns the instance's probe schedule, or NULL if it has none. */
 static struct plan *plan_of(const struct instance *i)
 {
     if (i->checks == NULL)
@@ -211,6 +214,7 @@ static struct plan *plan_of(const struct instance *i)
     return i->checks->health;
 }
 
+/* Unschedules all checks of the instance and frees its plan, if it has one. */
 static void plan_remove(struct health *h, struct instance *i)
 {
     struct plan *plan = plan_of(i);
@@ -244,7 +248,9 @@ static uint64_t pace(uint64_t *clock_us, uint64_t now_ms)
     return (*clock_us + 999) / 1000;
 }
 
-/* Schedules the first probe of a check. Returns 0 or ERR_NOMEM. */
+/* Schedules the first probe of a check and adds it to the budget; a TTL check is never probed. The check also joins the
+ * groups through which it is probed early: an adaptive one when its target closes a connection, and one with a tag when
+ * another instance gains that tag. Returns 0 or ERR_NOMEM. */
 static int slot_begin(struct health *h, struct slot *s, const struct check_spec *spec, uint64_t now_ms)
 {
     if (spec->type == CHECK_TTL)
@@ -271,7 +277,8 @@ static bool is_current(const struct plan *plan)
     return checks->n > 0 && checks->epoch == plan->epoch;
 }
 
-/* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. */
+/* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. An instance
+ * without probed checks gets none. Returns 0, or ERR_NOMEM, which also leaves it without one. */
 static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 {
     const struct plan *old = plan_of(i);
@@ -307,6 +314,7 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
     return 0;
 }
 
+/* Updates the probe schedule of every instance of the service. Returns ERR_NOMEM if that failed for any of them. */
 static int service_sync(struct health *h, struct service *s, uint64_t now_ms)
 {
     int rc = 0;
@@ -318,7 +326,7 @@ static int service_sync(struct health *h, struct service *s, uint64_t now_ms)
 
 /* ── early probes ── */
 
-/* Adds an event to the group's leaky bucket, or returns false if the bucket is full. */
+/* Applies the rate limit on early probes. Counts an event and returns true if it may make the group's checks due. */
 static bool admit_event(const struct health *h, struct slot_group *group, uint64_t now_ms)
 {
     uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(&h->budget);
@@ -327,7 +335,8 @@ static bool admit_event(const struct health *h, struct slot_group *group, uint64
     return group_admit(group, gap_ms, EARLY_BURST, now_ms);
 }
 
-/* Moves the slot's next probe forward. Does nothing if a probe is already waiting or running. */
+/* Makes the slot's next probe due as soon as the pacing of early probes allows. Does nothing if it is due by then
+ * anyway, or if a probe is already waiting or running. */
 static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
 {
     if (!wheel_is_armed(&s->timer))
@@ -351,7 +360,9 @@ void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
         slot_hasten(h, s, now_ms);
 }
 
-/* A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the others. */
+/* Marks the passing checks of `tag` at the service's other instances as contested, and probes them early, unless the
+ * rate limit is reached. A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the
+ * others. */
 static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
 {
     struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
@@ -370,7 +381,8 @@ static void contest_tag(struct health *h, const struct instance *new_holder, con
     }
 }
 
-/* Every node sees the change, and probes the holders that it owns. */
+/* For each check tag that the instance has gained in this change, probes the other holders early. Every node sees the
+ * change, and probes the holders that it owns. */
 static void contest_new_tags(struct health *h, const struct effect *x, uint64_t now_ms)
 {
     const struct instance_spec *before = x->u.change.old_spec, *after = x->u.change.new_spec;
@@ -409,6 +421,8 @@ int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
 
 /* ── probes ── */
 
+/* Creates the record of a probe that starts now, gives it the next probe ID, and makes it the slot's running probe.
+ * Returns NULL if out of memory. */
 static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t now_ms)
 {
     struct active_probe *run = malloc(sizeof(*run));
@@ -448,6 +462,7 @@ static void enqueue_due(struct health *h, uint64_t now_ms)
     }
 }
 
+/* Records a probe's delay in the metrics, including the whole intervals that it has missed. */
 static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 {
     struct health_counts *n = &h->counts;
@@ -459,7 +474,8 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
         n->late_max_ms = late_ms;
 }
 
-/* Counts a probe of the slot, and returns whether it must use a new connection. */
+/* Counts a probe of the slot, and returns whether it must use a new connection. Only an adaptive check ever must, once
+ * in every few probes. */
 static bool count_connection_probe(const struct health *h, struct slot *s)
 {
     if (s->budget_class != BUDGET_ADAPTIVE)
@@ -529,13 +545,15 @@ void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)
         run->cost = cost;
 }
 
-/* A persistent connection must be opened too, so only a cost that repeats counts. */
+/* Charges the budget with the lower cost of the slot's last two probes. A persistent connection must be opened too, so
+ * only a cost that repeats counts. */
 static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 {
     slot_set_cost(h, s, MIN(cost, s->last_cost));
     s->last_cost = cost;
 }
 
+/* Returns when the check's next regular probe is due: one interval after the start of `run`, with random jitter. */
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 {
     uint32_t interval_ms = budget_interval_ms(&h->budget, run->check_spec);
@@ -558,7 +576,9 @@ static bool needs_confirmation(const struct active_probe *run, struct check_resu
     return has_failed != is_critical;
 }
 
-/* Returns when to probe the check again after the result in `ev`, which may be in the past. */
+/* Returns when to probe the check again after the result in `ev`, which may be in the past. A result that needs
+ * confirmation brings the probe forward. Also updates the slot's has_timed_out, and clears contested_ms once the status
+ * is settled. */
 static uint64_t next_due_ms(struct health *h, const struct active_probe *run, const struct event *ev, uint64_t now_ms)
 {
     struct slot *s = run->slot;

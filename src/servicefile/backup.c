@@ -35,6 +35,7 @@ static const struct field override_rows[] = {
 };
 static const struct field_table override_table = {"an override", override_rows, FIELD_COUNT(override_rows)};
 
+/* Decodes and validates one element of a backup's list of overrides. */
 static int read_override(struct decoder *d, const struct json_pos *p, struct override *out)
 {
     struct override_fields f = {0};

@@ -170,7 +170,8 @@ int definition_describe_checks(struct decoder *d, struct definition *def, const 
 
 /* ── attributes ── */
 
-/* Accepts an absolute host name, and an IPv6 address in brackets as URL parsers return it. */
+/* Stores the "address" field. It removes the final dot of an absolute host name, and the brackets in which URL parsers
+ * return an IPv6 address. */
 static int store_address(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -186,6 +187,7 @@ static int store_address(struct decoder *d, const struct field_value *v, void *t
     return 0;
 }
 
+/* Stores the value of the single-valued attribute v->field->arg. It is an error if another key has already set it. */
 static int store_single(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -194,7 +196,8 @@ static int store_single(struct decoder *d, const struct field_value *v, void *ta
     return add_item(d, def, NULL, v);
 }
 
-/* Consul's Go client sends a weight of 0 in a catalog registration without weights, so treat 0 as unset. */
+/* Stores Consul's "weights.passing" as the weight. Consul's Go client sends 0 in a catalog registration without
+ * weights, so in lenient mode 0 means unset. */
 static int store_weight(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -204,6 +207,7 @@ static int store_weight(struct decoder *d, const struct field_value *v, void *ta
     return store_single(d, v, def);
 }
 
+/* Decodes one check, and appends it to the definition's checks. */
 static int store_check(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -216,7 +220,8 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
     return rc;
 }
 
-/* Consul numbers "check" before "checks" whatever their order, and clients derive check IDs from those numbers. */
+/* Stores the "check" field in front of all other checks, unless it is a blank object. Consul numbers "check" before
+ * "checks" whatever their order, and clients derive check IDs from those numbers. */
 static int store_first_check(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -234,7 +239,7 @@ static int store_first_check(struct decoder *d, const struct field_value *v, voi
     return rc;
 }
 
-/* Consul writes named ports as a list of objects. */
+/* Stores a named port in Consul's form, which is an object with "name" and "port" in a list. */
 static int store_listed_port(struct decoder *d, struct field_value *v, struct definition *def)
 {
     struct listed_port {
@@ -333,11 +338,13 @@ static int store_one(struct decoder *d, const struct field_value *v, void *targe
 
 /* ── Consul's fields that have no attribute ── */
 
+/* Stores the field's value as metadata, under the key that its row names in `option`. */
 static int store_as_meta(struct decoder *d, const struct field_value *v, void *def)
 {
     return definition_add(d, def, ATTRIBUTE_META, v->field->option, v->text);
 }
 
+/* Checks that the value is a number from 0 to 65535, and copies `v` to the field_value at offset `arg` of `target`. */
 static int store_uint16(struct decoder *d, const struct field_value *v, void *target)
 {
     if (v->text[strspn(v->text, "0123456789")] != '\0' || strtoul(v->text, NULL, 10) > UINT16_MAX)
@@ -346,6 +353,8 @@ static int store_uint16(struct decoder *d, const struct field_value *v, void *ta
     return 0;
 }
 
+/* Stores one of Consul's tagged addresses as metadata: the key is META_TAGGED and its name, the value "PORT
+ * ADDRESS". */
 static int store_tagged_address(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     struct tagged_address {
@@ -436,7 +445,8 @@ static const struct field service_rows[] = {
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
 
-/* Records Consul's weights unless both have the default value of 1. */
+/* Records Consul's warning weight, by default 1, as metadata. It is omitted if both weights are 1. Without a passing
+ * weight, it is recorded only if it is set and the mode is strict. */
 static int add_warning_weight(struct decoder *d, struct definition *def)
 {
     const char *warning = def->warning_weight.text;

@@ -29,7 +29,8 @@ static bool is_zero_duration(const struct field_value *v)
     return v->field->type == FIELD_DURATION && v->ms == 0;
 }
 
-/* Stores the field that sets the type and the target of the check. */
+/* Stores the field that sets the type and the target of the check. A TTL of 0 counts as unset, and a second such field
+ * is an error. */
 static int store_target(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
@@ -45,6 +46,7 @@ static int store_target(struct decoder *d, const struct field_value *v, void *ta
     return 0;
 }
 
+/* Stores the "http" field. Its scheme selects the type CHECK_HTTP or CHECK_HTTPS, and the rest becomes the target. */
 static int store_url(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
@@ -74,7 +76,7 @@ static int store_option(struct decoder *d, const struct field_value *v, void *ta
     return 0;
 }
 
-/* In Consul, a number of 0 selects the default. */
+/* Stores a numeric option, which must not be negative. It omits 0, which in Consul selects the default. */
 static int store_count(struct decoder *d, const struct field_value *v, void *target)
 {
     if (v->text[strspn(v->text, "0123456789")] != '\0')
@@ -84,7 +86,7 @@ static int store_count(struct decoder *d, const struct field_value *v, void *tar
     return store_option(d, v, target);
 }
 
-/* Like Consul, lets a check lower the server's limit but not raise it. */
+/* Stores "output_max_size" only if it is below the server's limit. As in Consul, a check cannot raise that limit. */
 static int store_output_size(struct decoder *d, const struct field_value *v, void *target)
 {
     if (strtoll(v->text, NULL, 10) >= CHECK_EXCERPT_MAX)
@@ -92,12 +94,14 @@ static int store_output_size(struct decoder *d, const struct field_value *v, voi
     return store_count(d, v, target);
 }
 
+/* Translates "disable_redirects": true to the option redirects=0. */
 static int store_no_redirects(struct decoder *d, const struct field_value *v, void *target)
 {
     return store_option(d, &(struct field_value){.field = v->field, .pos = v->pos, .text = "0"}, target);
 }
 
-/* Clients send very long times, such as a year, to disable the removal. */
+/* Stores "deregister_critical_service_after" as the `remove` option, raised to at least one minute. It omits 0 and very
+ * long times, such as a year, which clients send to disable the removal. */
 static int store_remove(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
@@ -169,6 +173,7 @@ static const struct field check_rows[] = {
     DEFINITION_SCOPE("partition"),
 };
 
+/* Returns whether the field has an effect on checks of this type. */
 static bool applies_to(const struct field *f, enum check_type type)
 {
     if ((f->check_types & 1U << type) != 0)
@@ -192,6 +197,7 @@ static void write_url(struct buf *out, const char *url)
     }
 }
 
+/* Writes the start of a check spec, such as "tcp://host:80" or "ttl 15s". */
 static void write_target(struct buf *out, const struct check_fields *c)
 {
     buf_puts(out, check_type_name(c->type));
@@ -213,7 +219,8 @@ static int compare_names(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-/* Writes one option for each value of a header. Returns false unless `values` is null or a list of strings. */
+/* Writes one option for each value of a header. Returns false if the name contains a colon, or if `values` is neither
+ * null nor a list of strings. */
 static bool write_header(struct buf *out, const char *name, const json_t *values)
 {
     if (strchr(name, ':') != NULL)
@@ -231,7 +238,8 @@ static bool write_header(struct buf *out, const char *name, const json_t *values
     return true;
 }
 
-/* Sorts the headers by name, because a client's map may change its order between registrations. */
+/* Writes a `header` option for each value in the object at `p`, which maps names to lists of strings. Sorts the headers
+ * by name, because a client's map may change its order between registrations. */
 static int write_headers(struct decoder *d, const struct json_pos *p, struct buf *out)
 {
     const char **names = arena_alloc(&d->arena, json_object_size(p->value) * sizeof(*names));
@@ -265,7 +273,8 @@ static size_t apply_type_fields(struct decoder *d, struct check_fields *c)
     return n;
 }
 
-/* Writes the options from index `first` on. Like Consul, ignores those that do not apply to the check type. */
+/* Writes the options from index `first` on, and mode=consul. Like Consul, it ignores those that do not apply to the
+ * check type, with a warning. */
 static int write_options(struct decoder *d, const struct check_fields *c, size_t first, struct buf *out)
 {
     int rc = 0;

@@ -36,6 +36,7 @@ static int parse_string(struct decoder *d, struct field_value *v)
     return 0;
 }
 
+/* Sets v->text to the digits of a JSON integer. A string is accepted as it is, and its consumer validates it. */
 static int parse_number(struct decoder *d, struct field_value *v)
 {
     char text[sizeof("-9223372036854775808")];
@@ -64,6 +65,7 @@ static int parse_duration(struct decoder *d, struct field_value *v)
     return decoder_copy(d, duration_format(v->ms, text), &v->text);
 }
 
+/* Sets v->text to ATTRIBUTE_FLAG_SET for true, and to NULL for false. Any other value is an error. */
 static int parse_flag(struct decoder *d, struct field_value *v)
 {
     v->text = NULL;
@@ -115,6 +117,7 @@ static bool is_supported(const struct field *f)
     return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED;
 }
 
+/* Sets the error for an unknown key, with the most similar supported key as a suggestion. Returns ERR_BADARG. */
 static int unknown_key_error(struct decoder *d, const struct json_pos *p, const struct field_table *table)
 {
     struct nearest n;
@@ -171,7 +174,8 @@ static bool is_set(const struct decoder *d, const struct field *f, const struct 
     return !json_pos_is_empty(p);
 }
 
-/* Converts the value of a field that is set, and stores it in `target`. */
+/* Converts the value of a field that is set, and stores it in `target`. A rejected field is an error instead, and an
+ * ignored one causes a warning. */
 static int decode_field(struct decoder *d, const struct field *f, const struct json_pos *p, void *target)
 {
     struct field_value v = {.field = f, .pos = *p};

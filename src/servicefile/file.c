@@ -48,7 +48,8 @@ static const struct json_pos *position_of(const struct definition *def, const st
     return &item->pos;
 }
 
-/* spec_new does not say which value is invalid, so this adds one value at a time until validation fails. */
+/* Reports why spec_new has rejected the definition, at the source position of the invalid value. spec_new does not say
+ * which value that is, so this adds one at a time until validation fails. Always returns an error. */
 static int locate_error(struct service_reader *r, const struct definition *def, uint32_t lease_ms)
 {
     struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
@@ -121,7 +122,8 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
     }
 }
 
-/* `service` must be a valid name. On success, this releases the memory of `def`. */
+/* Builds the spec of the definition at `p`, and appends it to the file's items. `service` must be a valid name. On
+ * success, this resets the decoder's arena, which invalidates `def`. */
 static int add_instance(struct service_reader *r, const struct json_pos *p, const char *service, struct definition *def)
 {
     struct service_file_item *items = array_reserve(r->file->items, sizeof(*items), r->file->n, &r->cap, 16);
@@ -251,7 +253,7 @@ static int validate_name(struct decoder *d, const struct json_pos *p, const char
     return 0;
 }
 
-/* Reads one of Consul's service definitions. */
+/* Reads one of Consul's service definitions, and adds it to the file as an instance. Its port defaults to 0. */
 static int read_service(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct definition def = {.n_items = 0};
@@ -375,11 +377,13 @@ static int read_service_block(struct decoder *d, const struct field_value *v, vo
     return read_service(d, v, reader);
 }
 
+/* A field callback that accepts any value and stores nothing. */
 static int skip_field(struct decoder *d, const struct field_value *v, void *reader)
 {
     return 0;
 }
 
+/* Copies a string to the member of the file's backup metadata at offset v->field->arg. */
 static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct service_reader *r = reader;
@@ -389,6 +393,7 @@ static int store_backup(struct decoder *d, const struct field_value *v, void *re
     return 0;
 }
 
+/* Reads the "overrides" of a backup. If the options do not allow overrides, it only warns. */
 static int read_overrides(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct service_reader *r = reader;
@@ -420,12 +425,15 @@ static const struct field top_check_rows[] = {
 };
 static const struct field_table top_check_table = {"a service file", top_check_rows, FIELD_COUNT(top_check_rows)};
 
+/* Returns whether `p` is a member of the root object. As a skips_unknown callback, it tolerates any key there. */
 static bool is_top_level(struct decoder *d, const struct json_pos *p)
 {
     return p->up->up == NULL;
 }
 
-/* Recognizes the settings of a Consul agent by their first word. A mistyped "services" must remain an error. */
+/* Returns whether an unknown key is tolerated, which only top-level keys are: "check" and "checks", which read_root has
+ * already read, and with a warning the settings of a Consul agent. Those are recognized by their first word, because a
+ * mistyped "services" must remain an error. */
 static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
 {
     static const char words[] =
@@ -446,8 +454,8 @@ static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
     return true;
 }
 
-/* Reads the top-level checks first, because they may follow the services that they belong to. That pass also checks a
- * backup's version, on which the meaning of everything else depends. */
+/* Reads the whole file in two passes. The first reads the top-level checks, because they may follow their services, and
+ * checks a backup's version, on which everything else depends. A check whose service is not in the file is an error. */
 static int read_root(struct service_reader *r, const struct json_pos *root)
 {
     r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
@@ -487,6 +495,7 @@ static int compare_pointers(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* Returns ERR_BADARG if the file defines an instance twice, or ERR_NOMEM. The order of the items does not change. */
 static int reject_duplicates(struct service_reader *r)
 {
     size_t n = r->file->n;

@@ -55,6 +55,7 @@ static const char *skip_value(const char *at)
 
 /* ── parsing ── */
 
+/* Turns jansson's error into a message in t->err. Returns ERR_BADARG, or ERR_NOMEM if jansson ran out of memory. */
 static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)

@@ -51,6 +51,7 @@ struct json_pos_iter {
     size_t index;
 };
 struct json_pos_iter json_pos_iter(const struct json_pos *in);
+/* Sets `out` to the next element or member. Returns false at the end. */
 bool json_pos_next(struct json_pos_iter *w, struct json_pos *out);
 
 unsigned json_pos_line(struct json_source *t, const struct json_pos *p); /* the first line is 1 */

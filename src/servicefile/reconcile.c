@@ -112,6 +112,7 @@ static struct static_file *file_find(const struct static_set *p, const char *nam
     return p->files[i];
 }
 
+/* Returns the named file's entry, which is inserted in name order if it is new, or NULL if out of memory. */
 static struct static_file *file_find_or_create(struct static_set *p, const char *name)
 {
     struct static_file *f = file_find(p, name);
@@ -286,8 +287,8 @@ static struct static_row *find_successor(struct static_set *p, const struct stat
     return NULL;
 }
 
-/* Links each applied row to its successor, and lists the rows that differ. Returns the number of instances to add,
- * change or remove. */
+/* Links each applied row to its successor, marks the planned rows that are already applied as done, and lists the rows
+ * that differ in p->changed. Returns the number of instances to add, change or remove. */
 static size_t match_rows(struct static_set *p)
 {
     size_t n_removed = 0;

@@ -8,6 +8,7 @@
 #define IDLE_MIN 64 /* lower bound of the limit */
 #define BATCH    64 /* hangups handled per event loop iteration */
 
+/* Called when targets have closed watched connections. Reports the endpoints of up to BATCH of them. */
 static void on_hangups(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct idle_connections *c = io->data;

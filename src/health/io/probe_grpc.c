@@ -76,6 +76,7 @@ static void connection_leave_idle(struct connection *c)
     map_remove(&c->owner->idle, &c->node);
 }
 
+/* Closes a connection, whether it is idle or belongs to a probe. Accepts NULL. */
 static void connection_free(struct connection *c)
 {
     if (c == NULL)
@@ -87,12 +88,14 @@ static void connection_free(struct connection *c)
     free(c);
 }
 
+/* Closes a connection that has been idle for IDLE_MS. */
 static void on_expiry(struct ev_loop *loop, ev_timer *timer, int events)
 {
     connection_free(timer->data);
 }
 
-/* Takes the connection from a probe whose call has ended, if the next probe can use it. */
+/* Moves the connection of a probe whose call has ended to the idle ones, for the next probe. Does nothing if the check
+ * is not adaptive, the connection is unusable, or too many connections are open. */
 static void keep_connection(struct probe *p)
 {
     struct connection *c = p->connection;
@@ -105,7 +108,8 @@ static void keep_connection(struct probe *p)
     ev_timer_start(c->owner->loop, &c->expiry);
 }
 
-/* Returns an idle connection that the probe may use, or NULL. */
+/* Returns an idle connection that the probe may use, or NULL. Only adaptive checks reuse one. It closes the connection
+ * that it finds if that is unusable or now denied, or if `must_reconnect` is set. */
 static struct connection *find_connection(const struct probe *p, uint64_t key, bool must_reconnect)
 {
     const struct probe_target *t = &p->target;
@@ -130,6 +134,7 @@ static void probe_free(struct probe *p)
     free(p);
 }
 
+/* Frees the probe, with any connection that it still has, and then reports its result. */
 static void finish(struct probe *p, enum check_status status, const char *output)
 {
     struct probe_grpc *owner = p->owner;
@@ -140,6 +145,7 @@ static void finish(struct probe *p, enum check_status status, const char *output
     owner->done(owner->arg, id, status, text);
 }
 
+/* Ends the probe as critical. A host name lookup that is still running is recorded as abandoned. */
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe *p = timer->data;
@@ -152,6 +158,8 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
         finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
 }
 
+/* Tests periodically whether the TCP handshake has finished. If not, a probe with a connect timeout fails, and any
+ * other is marked as late. Once connected, the timer stops, and a late probe gets its whole timeout again. */
 static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe *p = timer->data;
@@ -168,6 +176,8 @@ static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
 
 /* ── health check call ── */
 
+/* Returns the serving status in a call's response. The gRPC error NOT_FOUND yields SERVICE_UNKNOWN, and any other error
+ * or an undecodable response yields NO_STATUS. */
 static int status_of(const struct grpc_end *end)
 {
     if (end->status == GRPC_NOT_FOUND)
@@ -182,6 +192,8 @@ static int status_of(const struct grpc_end *end)
     return status;
 }
 
+/* Called when the health call has ended. Keeps the connection if it can be reused, and ends the probe: passing for
+ * SERVING, and otherwise critical with the reason. */
 static void on_ended(void *arg, const struct grpc_end *end)
 {
     struct probe *p = arg;
@@ -205,7 +217,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
     finish(p, CHECK_CRITICAL, text);
 }
 
-/* Returns false if out of memory. */
+/* Sends the health request on the probe's connection; on_ended gets the result. Returns false if out of memory. */
 static bool start_call(struct probe *p)
 {
     struct grpc_request r = {
@@ -213,6 +225,8 @@ static bool start_call(struct probe *p)
     return grpc_call(p->connection->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) != NULL;
 }
 
+/* Called when a new connection is established. Reports its cost to the scheduler, and starts the health call. If that
+ * is impossible, the probe ends. */
 static void on_opened(void *arg)
 {
     struct connection *c = arg;
@@ -224,6 +238,8 @@ static void on_opened(void *arg)
         finish(p, CHECK_NONE, "out of memory");
 }
 
+/* Called when a connection fails or is closed. Its probe ends as critical, or without a verdict (CHECK_NONE) if this
+ * host lacked resources (ERR_LIMIT). An idle connection is reported to the scheduler and freed. */
 static void on_closed(void *arg, int code, const char *reason)
 {
     struct connection *c = arg;
@@ -238,6 +254,7 @@ static void on_closed(void *arg, int code, const char *reason)
 
 /* ── connection setup ── */
 
+/* Sets *out to the shared TLS context for the check, which is created on first use, or to NULL for plain gRPC. */
 static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct tls **out, struct err *e)
 {
     *out = NULL;
@@ -253,7 +270,8 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
     return 0;
 }
 
-/* Probes share a connection only if it meets the same requirements, and if the guard treats them alike. */
+/* Returns the key under which the probe's connection is kept while idle. Probes share a connection only if it meets the
+ * same requirements, and if the guard treats them alike. */
 static uint64_t connection_key(const struct probe *p, const struct grpc_options *o)
 {
     const uint32_t numbers[] = {o->port, p->spec->type, p->spec->is_insecure, p->target.reach};
@@ -262,6 +280,7 @@ static uint64_t connection_key(const struct probe *p, const struct grpc_options 
     return hash_bytes(o->server_name, strlen(o->server_name), key);
 }
 
+/* Gives an idle connection to the probe, and starts the health call on it. Returns 0 or ERR_NOMEM. */
 static int reuse_connection(struct probe *p, struct connection *c, struct err *e)
 {
     connection_leave_idle(c);
@@ -272,6 +291,8 @@ static int reuse_connection(struct probe *p, struct connection *c, struct err *e
     return 0;
 }
 
+/* Starts the health call on an idle connection, or else begins to open a new one. After an error, the caller frees the
+ * probe, which releases the connection. */
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
 {
     const struct check_spec *spec = job->check_spec;

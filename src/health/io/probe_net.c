@@ -90,6 +90,7 @@ static bool is_caused_by_os(const struct probe_transfer *t, CURLcode code, long 
     return code == CURLE_COULDNT_CONNECT;
 }
 
+/* Writes the check output for a failed transfer. A message of the system gets a lower-case initial. */
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     if (code == CURLE_OPERATION_TIMEDOUT && t->is_connect_late) {
@@ -117,12 +118,15 @@ static bool is_connect_only(const struct check_spec *spec)
     return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
 }
 
-/* Consul reconnects for each probe, and so notices a target that no longer accepts connections. */
+/* Returns whether each probe must open its own connection: a TCP or TLS check, or one in Consul's mode. Consul
+ * reconnects for each probe, and so notices a target that no longer accepts connections. */
 static bool needs_fresh_connection(const struct check_spec *spec)
 {
     return is_connect_only(spec) || spec->is_consul;
 }
 
+/* Returns the check status for a finished transfer, and writes its output. `status` is the HTTP status. CHECK_NONE
+ * means that this host lacked resources, so the target's health is unknown. */
 static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
                                   char out[CHECK_OUTPUT_MAX])
 {
@@ -154,6 +158,7 @@ static void transfer_free(struct probe_transfer *t)
     free(t);
 }
 
+/* Ends the use of a transfer. It is kept for a later probe, or freed if there are enough spare ones. */
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
     ev_timer_stop(n->loop, &t->connect_timer);
@@ -167,6 +172,8 @@ static void transfer_release(struct probe_net *n, struct probe_transfer *t)
     n->n_spare++;
 }
 
+/* Called by libcurl to create a socket. Returns CURL_SOCKET_BAD, and records the reason in the transfer, if the guard
+ * denies the address or socket() fails. A new socket is counted, and is watched for a hangup if it may be reused. */
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
     struct probe_transfer *t = arg;
@@ -185,6 +192,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     return t->fd;
 }
 
+/* Called by libcurl to close a socket that open_socket has created and counted. */
 static int close_socket(void *arg, curl_socket_t fd)
 {
     struct idle_connections *connections = arg;
@@ -192,14 +200,16 @@ static int close_socket(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
-/* CURLOPT_FRESH_CONNECT would leave the old connection open, and CURLOPT_MAXLIFETIME_CONN would also close those of
+/* Returns whether the probe must reconnect but has opened no socket, which means that libcurl has reused a connection.
+ * CURLOPT_FRESH_CONNECT would leave the old connection open, and CURLOPT_MAXLIFETIME_CONN would also close those of
  * other targets, which then go unwatched until their next probe. */
 static bool has_old_connection(const struct probe_transfer *t)
 {
     return t->must_reconnect && !t->has_socket;
 }
 
-/* A reused connection may have been opened by a more privileged check, or before a reload. */
+/* Called by libcurl once it is connected. Aborts the transfer if the probe must reconnect, or if the guard denies the
+ * address. A reused connection may have been opened by a more privileged check, or before a reload. */
 static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
 {
     struct probe_transfer *t = arg;
@@ -209,7 +219,7 @@ static int before_request(void *arg, char *address, char *local_address, int por
     return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
-/* Sets the libcurl options that all probes share. */
+/* Sets the libcurl options that all probes share. Returns false if libcurl rejects one. */
 static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 {
     CURL *e = t->easy;
@@ -241,6 +251,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 
 static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events);
 
+/* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if out of memory. */
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
     if (n->n_spare > 0) {
@@ -332,7 +343,8 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     return curl_loop_add(t->loop, t->easy);
 }
 
-static CURLcode fail(struct probe_transfer *t, CURLcode code, const char *message)
+/* Sets the transfer's error message and returns `code`. It does not end the probe. */
+static CURLcode set_error(struct probe_transfer *t, CURLcode code, const char *message)
 {
     snprintf(t->error, sizeof(t->error), "%s", message);
     return code;
@@ -347,10 +359,10 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
     if (now_ms >= t->deadline_ms)
         return CURLE_OPERATION_TIMEDOUT;
     if (r->n_redirects == r->spec->redirects)
-        return fail(t, CURLE_TOO_MANY_REDIRECTS, "too many redirects");
+        return set_error(t, CURLE_TOO_MANY_REDIRECTS, "too many redirects");
     int rc = request_redirect(r, status, location);
     if (rc == ERR_BADARG)
-        return fail(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
+        return set_error(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
     char *address = NULL;
     curl_easy_getinfo(t->easy, CURLINFO_PRIMARY_IP, &address);
     if (r->has_left_origin)
@@ -358,12 +370,13 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
     if (rc != 0)
         return CURLE_OUT_OF_MEMORY;
     if (lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
-        return fail(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
+        return set_error(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
     if (transfer_start(n, t, now_ms) != 0)
         return CURLE_OUT_OF_MEMORY;
     return CURLE_OK;
 }
 
+/* Evaluates the transfer, releases it, and then reports the probe's result. */
 static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
 {
     char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
@@ -374,6 +387,7 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     n->done(n->arg, probe, status, output);
 }
 
+/* Sends the current request again. Ends the probe instead if its deadline has passed or memory runs out. */
 static void restart(struct probe_net *n, struct probe_transfer *t)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -383,6 +397,7 @@ static void restart(struct probe_net *n, struct probe_transfer *t)
         finish(n, t, CURLE_OUT_OF_MEMORY, 0);
 }
 
+/* Returns whether the transfer has opened a socket whose TCP handshake has not completed. */
 static bool is_connecting(const struct probe_transfer *t)
 {
     struct sockaddr_storage peer;
@@ -390,7 +405,9 @@ static bool is_connecting(const struct probe_transfer *t)
     return t->fd >= 0 && getpeername(t->fd, (struct sockaddr *)&peer, &len) != 0;
 }
 
-/* CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
+/* Tests periodically whether the TCP handshake has finished. If not, a probe with a connect timeout fails, and any
+ * other is marked as late. Once connected, the timer stops, and a late probe starts again with its whole timeout.
+ * CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
 static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe_transfer *t = timer->data;
@@ -411,7 +428,8 @@ static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
     }
 }
 
-/* With a host name, libcurl may try several addresses at once, so no single socket shows the progress. */
+/* Starts the connect timer if the job calls for one and the target is an IP address. With a host name, libcurl may try
+ * several addresses at once, so no single socket shows the progress. */
 static void watch_connect(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
 {
     double period_s = target_connect_period_s(job);
@@ -422,7 +440,8 @@ static void watch_connect(struct probe_net *n, struct probe_transfer *t, const s
     ev_timer_start(n->loop, &t->connect_timer);
 }
 
-/* Failed attempts to connect count as plain probes, so that an outage does not delay the recovery. */
+/* Reports to the scheduler's budget that the transfer has opened a new connection to the target, if it has. Failed
+ * attempts to connect count as plain probes, so that an outage does not delay the recovery. */
 static void report_cost(struct probe_net *n, const struct probe_transfer *t, CURLcode code)
 {
     bool has_reached_target = code == CURLE_OK || code == CURLE_PEER_FAILED_VERIFICATION;
@@ -431,7 +450,8 @@ static void report_cost(struct probe_net *n, const struct probe_transfer *t, CUR
     n->cost(n->arg, t->probe, t->request.is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
 }
 
-/* Returns the outcome of a transfer for the purpose of a check, which can differ from libcurl's `code`. */
+/* Returns the outcome of a transfer for the purpose of a check, which can differ from libcurl's `code`. For an
+ * incomplete header, it also sets the transfer's error message. */
 static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long http_status)
 {
     const struct probe_request *r = &t->request;
@@ -443,7 +463,7 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
     bool has_partial_header = responded_us > 0 && !r->has_headers && !is_connect_only(r->spec);
     /* libcurl accepts a truncated header, and reports a line over 100 KiB as a lack of memory. */
     if (has_partial_header && (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY))
-        return fail(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
+        return set_error(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
 
     if (r->body_len > REQUEST_BODY_MAX) /* We ended the transfer ourselves. */
         return CURLE_OK;
@@ -453,6 +473,8 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
     return code;
 }
 
+/* Called when libcurl has finished a transfer. Repeats the request if before_request has discarded an old connection.
+ * Otherwise it records an abandoned lookup and the probe's cost, and follows a redirect or ends the probe. */
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;

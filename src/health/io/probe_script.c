@@ -18,6 +18,7 @@ struct script_runner {
     void *arg;
 };
 
+/* Maps a script's exit status to a check status. If the exit status was lost, the health is unknown (CHECK_NONE). */
 static enum check_status status_of(int exit_status)
 {
     switch (exit_status) {
@@ -32,6 +33,7 @@ static enum check_status status_of(int exit_status)
     }
 }
 
+/* Called when a script has ended. Reports the result of its probe, whose ID is `number`. */
 static void on_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct script_runner *r = arg;
@@ -39,7 +41,8 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
     r->done(r->arg, number, status_of(end->status), program_describe(end, output, sizeof(output)));
 }
 
-/* A check may shorten the script's configured timeout, but not extend it. */
+/* Returns the script's timeout in milliseconds. A check may shorten the script's configured timeout, but not extend
+ * it. */
 static uint32_t timeout_of(const struct program *s, const struct check_spec *spec)
 {
     if (spec->timeout_ms == 0)
@@ -53,6 +56,7 @@ static void put_address(struct exec_env *e, const char *name, int family, const 
     exec_env_put(e, name, "", inet_ntop(family, bytes, text, sizeof(text)));
 }
 
+/* Adds the address variables to a script's environment. For a host name, they hold its first resolved addresses. */
 static void put_addresses(struct exec_env *e, const struct probe_job *job)
 {
     const struct instance_spec *spec = job->spec;
@@ -71,6 +75,8 @@ static void put_addresses(struct exec_env *e, const struct probe_job *job)
         exec_env_put(e, "ROLLCALL_HOST", "", spec->more->host);
 }
 
+/* Adds the instance's addresses, ports, tags and metadata to a script's environment. A metadata key that cannot be part
+ * of a variable's name is skipped. */
 static void put_instance(struct exec_env *e, const struct probe_job *job)
 {
     const struct instance_spec *spec = job->spec;
@@ -91,7 +97,8 @@ static void put_instance(struct exec_env *e, const struct probe_job *job)
     }
 }
 
-/* The values come from the network, so a script must quote them. */
+/* Returns a script's environment, which the caller frees, or NULL if out of memory. The values come from the network,
+ * so a script must quote them. */
 static char **script_env(const struct probe_job *job)
 {
     struct exec_env e;

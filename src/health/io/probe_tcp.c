@@ -16,6 +16,8 @@ struct tcp_attempt {
     struct dial *dial;
 };
 
+/* Called when the connection attempt has ended. Closes the socket, reports the probe's result and frees the attempt. A
+ * negative `fd` is an error code; ERR_LIMIT means that this host lacked resources, so the health is unknown. */
 static void on_dialled(void *arg, int fd, const char *reason)
 {
     struct tcp_attempt *a = arg;

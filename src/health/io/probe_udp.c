@@ -33,6 +33,7 @@ static void exchange_free(struct udp_exchange *x)
     free(x);
 }
 
+/* Reports the probe's result, closes its socket and frees it. */
 static void finish(struct udp_exchange *x, enum check_status status, const char *output)
 {
     char text[CHECK_OUTPUT_MAX];
@@ -40,6 +41,9 @@ static void finish(struct udp_exchange *x, enum check_status status, const char 
     exchange_free(x);
 }
 
+/* Ends the probe as critical if the lookup is still running, which is recorded as abandoned. After the datagram was
+ * sent, silence passes unless the check has `match`. Between those two stages it does nothing, and the timer
+ * repeats. */
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct udp_exchange *x = timer->data;
@@ -53,6 +57,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     }
 }
 
+/* Ends the probe when a response or an ICMP error arrives. Without a `match` option, any response passes. */
 static void on_readable(struct ev_loop *loop, ev_io *io, int events)
 {
     struct udp_exchange *x = io->data;
@@ -69,6 +74,8 @@ static void on_readable(struct ev_loop *loop, ev_io *io, int events)
         finish(x, CHECK_PASSING, "response received");
 }
 
+/* Called with the connected socket, or a negative error code. Sends the check's `body` and waits for a response. A
+ * failure ends the probe as critical, or without a verdict (CHECK_NONE) if this host lacked resources. */
 static void on_dialled(void *arg, int fd, const char *reason)
 {
     struct udp_exchange *x = arg;

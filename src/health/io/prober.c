@@ -45,6 +45,7 @@ struct prober {
     ev_timer result_timer;
 };
 
+/* Reports and frees the critical results that report_invalid has queued. */
 static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct prober *p = timer->data;
@@ -56,7 +57,8 @@ static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
     }
 }
 
-/* Reports the message in `e` as a critical result. */
+/* Queues the message in `e` as the probe's critical result, which a timer delivers after prober_start has returned.
+ * Returns 0 or ERR_NOMEM. */
 static int report_invalid(struct prober *p, const struct probe_job *job, struct err *e)
 {
     struct queued_result *a = malloc(sizeof(*a));
@@ -72,7 +74,8 @@ static int report_invalid(struct prober *p, const struct probe_job *job, struct 
     return 0;
 }
 
-/* A script makes its own connections, so the guard can judge only the instance's address and port. */
+/* Starts a script probe. An unknown script or a denied address yields a critical result instead of an error. A script
+ * makes its own connections, so the guard can judge only the instance's address and port. */
 static int start_script(struct prober *p, const struct probe_job *job, const struct probe_target *t, struct err *e)
 {
     const struct program *s = program_table_find(p->scripts, job->check_spec->script);

@@ -50,7 +50,8 @@ static int set_origin(struct probe_request *r, const char *scheme, char *host, u
     return 0;
 }
 
-/* Resolves `url` against the current URL. Returns 0, ERR_BADARG or ERR_NOMEM. */
+/* Replaces the current URL with `url`, which may be relative to it, and records the new origin. Returns 0, ERR_BADARG
+ * or ERR_NOMEM. */
 static int set_url(struct probe_request *r, const char *url, unsigned flags)
 {
     char *scheme = NULL, *host = NULL, *port = NULL;
@@ -87,6 +88,7 @@ int request_init(struct probe_request *r)
     return set_url(r, url, CURLU_PATH_AS_IS);
 }
 
+/* Discards the header lists and the response of the previous request. The URL and the redirect state remain. */
 static void reset_exchange(struct probe_request *r)
 {
     curl_slist_free_all(r->headers);
@@ -148,6 +150,7 @@ static bool get_credentials(const struct check_spec *spec, char plain[CHECK_SPEC
 
 /* ── responses ── */
 
+/* Called by libcurl for each line of a response header. It tracks only whether the header is complete. */
 static size_t on_header(char *line, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
@@ -159,6 +162,7 @@ static size_t on_header(char *line, size_t size, size_t len, void *arg)
     return len;
 }
 
+/* Called by libcurl for each part of the body. Keeps the first `keep_len` bytes, and counts all of them. */
 static size_t on_body(char *data, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
@@ -240,6 +244,8 @@ static void format_excerpt(const struct probe_request *r, char out[CHECK_EXCERPT
     mask(r, value, body_len, out);
 }
 
+/* Returns whether an HTTP status makes the check warning. The `warn` option lists such statuses. Without it, only an
+ * unexpected 429 in Consul's mode does. */
 static bool is_warning_status(const struct check_spec *spec, long status, bool is_expected)
 {
     char statuses[CHECK_SPEC_TEXT_MAX];
@@ -290,7 +296,8 @@ static bool append(struct curl_slist **list, const char *line)
     return true;
 }
 
-/* Adds a header unless the check has one of that name. A header without a value suppresses libcurl's own. */
+/* Adds a header unless the check has one of that name. A header without a value suppresses libcurl's own. Returns false
+ * only if out of memory. */
 static bool add_default(struct probe_request *r, const char *line)
 {
     size_t len = strcspn(line, ":");
@@ -300,6 +307,8 @@ static bool add_default(struct probe_request *r, const char *line)
     return append(&r->headers, line);
 }
 
+/* Adds the check's `header` options, except an empty Host, and an Authorization header for the credentials in its URL
+ * unless an option has set one. Returns false if out of memory. */
 static bool add_check_headers(struct probe_request *r)
 {
     char line[CHECK_SPEC_TEXT_MAX];
@@ -322,6 +331,7 @@ static bool add_check_headers(struct probe_request *r)
     return add_default(r, authorization);
 }
 
+/* Adds the headers that Consul sends, unless the check sets them. Returns false if out of memory. */
 static bool add_consul_headers(struct probe_request *r)
 {
     return add_default(r, "User-Agent: Consul Health Check") && add_default(r, "Accept: text/plain, text/*, */*") &&
@@ -340,7 +350,7 @@ static bool get_sni(const struct probe_request *r, char sni[CHECK_SPEC_TEXT_MAX]
     return check_option(r->spec, "sni", sni) > 0;
 }
 
-/* Makes libcurl connect to `address`, whatever host the URL names. */
+/* Makes libcurl connect to `address`, whatever host the URL names. Returns false if out of memory. */
 static bool add_connect_to(struct probe_request *r, const char *address)
 {
     char host[CHECK_HOST_MAX + 2], line[CHECK_HOST_MAX + 32];
@@ -348,6 +358,7 @@ static bool add_connect_to(struct probe_request *r, const char *address)
     return append(&r->connect_to, line);
 }
 
+/* Passes the current URL and any replacement address to libcurl. Returns false if out of memory. */
 static bool apply_url(struct probe_request *r, CURL *easy)
 {
     char *url = NULL;
@@ -358,7 +369,8 @@ static bool apply_url(struct probe_request *r, CURL *easy)
     return is_set;
 }
 
-/* libcurl takes the TLS name from the URL, so `sni` replaces the URL's host, and a Host header restores it. */
+/* Like apply_url, but sends `sni` as the TLS server name. libcurl takes that name from the URL, so `sni` replaces the
+ * URL's host, and a Host header restores it. Returns false on failure. */
 static bool apply_url_with_sni(struct probe_request *r, CURL *easy, const char *sni)
 {
     char host[CHECK_HOST_MAX + 2], line[CHECK_HOST_MAX + 32];
@@ -377,6 +389,8 @@ static bool apply_url_with_sni(struct probe_request *r, CURL *easy, const char *
     return curl_url_set(r->url, CURLUPART_HOST, host, 0) == CURLUE_OK;
 }
 
+/* Passes the URL to libcurl, with the address to connect to and the TLS server name where they differ from the URL's
+ * host. Returns false on failure. */
 static bool set_destination(struct probe_request *r, CURL *easy)
 {
     char sni[CHECK_SPEC_TEXT_MAX];
@@ -391,6 +405,8 @@ static bool set_destination(struct probe_request *r, CURL *easy)
     return apply_url(r, easy);
 }
 
+/* Sets the request body, and suppresses libcurl's own Content-Type and Expect headers. Returns false if out of
+ * memory. */
 static bool set_body(struct probe_request *r, CURL *easy, const char *body, size_t len)
 {
     if (!add_default(r, "Content-Type:") || !add_default(r, "Expect:"))
@@ -398,6 +414,8 @@ static bool set_body(struct probe_request *r, CURL *easy, const char *body, size
     return SET(easy, POSTFIELDSIZE, (long)len) && SET(easy, COPYPOSTFIELDS, body);
 }
 
+/* Sets the method and the body. After a 301, 302 or 303 redirect, any method but HEAD becomes GET without a body. The
+ * body is never sent to another origin. Returns false if out of memory. */
 static bool set_method(struct probe_request *r, CURL *easy)
 {
     char method[CHECK_SPEC_TEXT_MAX];
@@ -421,6 +439,8 @@ static bool set_method(struct probe_request *r, CURL *easy)
     return SET(easy, NOBODY, (long)is_head);
 }
 
+/* Builds the header list. The check's own headers are omitted once a redirect has left the origin. Returns false if out
+ * of memory. */
 static bool add_headers(struct probe_request *r)
 {
     if (!append(&r->headers, CHECK_PROBE_HEADER ": 1"))

@@ -35,7 +35,8 @@ bool request_apply(struct probe_request *r, CURL *easy);
 const char *request_location(const struct probe_request *r, CURL *easy, long status);
 /* Advances to the next request. Returns 0, ERR_NOMEM, or ERR_BADARG if the location is not an HTTP or HTTPS URL. */
 int request_redirect(struct probe_request *r, long status, const char *location) MUST_CHECK;
-/* Evaluates the final response. */
+/* Returns the check status for the final response, whose HTTP status is `status`, and writes the check's output. Unless
+ * the check passes, the output includes an excerpt of the body. */
 enum check_status request_verdict(const struct probe_request *r, long status, char out[CHECK_OUTPUT_MAX]);
 
 #endif

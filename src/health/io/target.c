@@ -10,7 +10,8 @@
 
 #define CONNECT_LATE_S 0.6 /* The second test then follows the first retransmission of a SYN, which takes 1 s. */
 
-/* Like getaddrinfo, accepts short forms such as 127.1. */
+/* Parses an IP address, with IPv4 mapped to IPv6. Returns false for a host name. Like getaddrinfo, accepts short forms
+ * such as 127.1. */
 static bool parse_address(const char *host, struct in6_addr *out)
 {
     struct in_addr v4;
@@ -20,6 +21,7 @@ static bool parse_address(const char *host, struct in6_addr *out)
     return true;
 }
 
+/* Returns whether `host` is an address of this machine, or a loopback name such as localhost. It resolves no names. */
 static bool is_own(const struct probe_target *t, const char *host)
 {
     struct in6_addr a;

@@ -19,6 +19,7 @@ struct probe_target {
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
 };
 
+/* Derives the host and port of a probe from its check and instance, and which addresses it may connect to. */
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard);
 /* Applies guard_denial to a numeric address. Returns NULL for a host name. */
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port);

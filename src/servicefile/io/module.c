@@ -91,6 +91,8 @@ static void log_warnings(struct buf *warnings)
 
 /* ── one file ── */
 
+/* Parses a service file on behalf of an administrator. An instance without an address gets the configured default, or
+ * else this host's address. */
 static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
                  struct buf *warnings, struct err *e)
 {
@@ -150,6 +152,8 @@ static int add_name(struct dir_scan *r, const char *name)
     return 0;
 }
 
+/* Called for each file of the directory. Notes its name and loads it. An unreadable file (`text` is NULL) keeps its
+ * last valid contents, and its error is reported if it is new or the scan is forced. Returns 0 or ERR_NOMEM. */
 static int on_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
 {
     struct dir_scan *r = arg;
@@ -171,6 +175,7 @@ static int compare_names(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
+/* Returns whether the scan `arg` has found a file with this name. */
 static bool has_name(void *arg, const char *name)
 {
     const struct dir_scan *r = arg;
@@ -182,7 +187,8 @@ static void on_file_removed(void *arg, const char *name)
     log_file("removed", name, 0);
 }
 
-/* Logs a missing directory, which is treated as empty. The level is warning if the directory existed before. */
+/* Records whether the directory exists. A missing one is logged as a warning if it existed before, and otherwise only
+ * in a forced scan. */
 static void log_missing_dir(struct services *v, bool exists, bool is_forced)
 {
     const char *path = v->dir;
@@ -194,6 +200,8 @@ static void log_missing_dir(struct services *v, bool exists, bool is_forced)
     v->has_dir = exists;
 }
 
+/* Loads the directory's files into the set, and drops those that are gone. A missing or unconfigured directory counts
+ * as empty. Returns 0, ERR_NOMEM, or the error of a directory that cannot be listed, which it also reports. */
 static int scan_dir(struct dir_scan *r)
 {
     struct services *v = r->v;
@@ -212,6 +220,8 @@ static int scan_dir(struct dir_scan *r)
     return rc;
 }
 
+/* Adds or replaces a static instance in the registry, and executes the effects. Fails with ERR_BADARG if an imported
+ * etcd key defines the instance. */
 static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
@@ -228,6 +238,7 @@ static int on_add(void *arg, const struct service_file_item *item, const char *f
     return rc;
 }
 
+/* Removes a static instance from the registry, executes the effects, and deletes its saved health. */
 static int on_remove(void *arg, const char *service, const char *id)
 {
     struct services *v = arg;
@@ -252,7 +263,8 @@ static struct static_sink sink_of(struct services *v)
     return (struct static_sink){.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
 }
 
-/* Runs STAGE_PLAN or STAGE_FINISH, which do not use the registry. */
+/* Runs STAGE_PLAN, which reads the directory and finds the differences, or STAGE_FINISH, which records what was
+ * applied. Neither uses the registry. The result is in v->rc. */
 static void run_stage(struct services *v)
 {
     if (v->stage == STAGE_FINISH) {
@@ -269,6 +281,7 @@ static void run_stage(struct services *v)
     free(r.names);
 }
 
+/* Runs the current stage in the scan's own thread, and then wakes the control thread. */
 static void *run_thread(void *self)
 {
     struct services *v = self;
@@ -290,6 +303,7 @@ static void enter_stage(struct services *v, enum scan_stage stage)
         run_stage(v);
 }
 
+/* Ends a scan and updates the counts for the metrics. If memory ran out, it logs that and schedules another scan. */
 static void end_scan(struct services *v)
 {
     v->stage = STAGE_IDLE;
@@ -302,7 +316,8 @@ static void end_scan(struct services *v)
     }
 }
 
-/* Applies a part of the plan to the registry. Returns true if more remains. */
+/* Applies a part of the plan to the registry. Returns true if more remains. Until then, the registry asks clients to
+ * retry their writes of static instances. */
 static bool apply_step(struct services *v)
 {
     const struct static_sink sink = sink_of(v);
@@ -339,7 +354,8 @@ static bool is_large_scan(const struct services *v)
     return v->dir != NULL && !services_dir_is_small(v->dir);
 }
 
-/* A forced scan parses unchanged files too. Without `may_wait`, the scan is complete on return. */
+/* Starts a scan with the current configuration, and renews the watch on the directory. A forced scan parses unchanged
+ * files too. Without `may_wait`, the scan is complete on return. */
 static void begin_scan(struct services *v, bool is_forced, bool may_wait)
 {
     const struct config *c = v->config;
@@ -363,6 +379,7 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
     continue_scan(v);
 }
 
+/* Before each run of the core, continues the current scan, and starts another if a change or a reload calls for it. */
 static void on_event(void *self, enum module_event event)
 {
     struct services *v = self;
@@ -375,6 +392,7 @@ static void on_event(void *self, enum module_event event)
     }
 }
 
+/* Asks the event loop not to sleep (0) while steps of a scan remain. Otherwise the module has no deadline. */
 static uint64_t next_ms(const void *self)
 {
     const struct services *v = self;
@@ -383,6 +401,7 @@ static uint64_t next_ms(const void *self)
     return UINT64_MAX;
 }
 
+/* Called when the directory may have changed. on_event then starts a scan. */
 static void on_changed(void *self)
 {
     ((struct services *)self)->is_due = true;
@@ -395,6 +414,7 @@ static bool is_enabled(const struct config *c)
     return !config_is_cluster(c);
 }
 
+/* A services_file_fn that fails for any file. `arg` is the struct err. */
 static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
 {
     return err_set(arg, ERR_BADARG,
@@ -403,7 +423,8 @@ static int reject_file(void *arg, const char *name, const char *text, size_t len
                    name);
 }
 
-/* A cluster node does not read service files, so it rejects them instead of ignoring them. */
+/* Returns an error if the server is a cluster node and its services directory contains a service file or cannot be
+ * listed. A cluster node does not read service files, so it rejects them instead of ignoring them. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (is_enabled(c) || c->registry.services_dir == NULL)
@@ -429,6 +450,7 @@ int servicefile_module_start(struct services *v, const struct servicefile_module
     return rc;
 }
 
+/* Adopts the new configuration, and requests a scan that parses all files again. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct services *v = self;
@@ -436,6 +458,7 @@ static void reloaded(void *self, const struct module_settings *settings)
     v->is_reload_due = true;
 }
 
+/* Reports a reload as unfinished while a forced scan is due or running. */
 static void status(const void *self, struct module_status *out)
 {
     const struct services *v = self;

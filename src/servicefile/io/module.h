@@ -23,6 +23,8 @@ struct servicefile_module_deps {
 };
 
 extern const struct module servicefile_module;
+/* Starts watching the directory, and applies its files before it returns. A failure of that first scan is only logged.
+ * Returns 0 or ERR_NOMEM. */
 int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
                              const struct module_settings *settings, struct err *e) MUST_CHECK;
 

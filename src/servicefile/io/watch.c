@@ -40,7 +40,8 @@
 
 /* ── reading ── */
 
-/* HCL files are included so that the parser reports them. */
+/* A scandir filter that accepts *.json unless the name starts with a dot. It accepts *.hcl too, so that the parser
+ * reports such files. */
 static int is_service_file(const struct dirent *d)
 {
     const char *extension = strrchr(d->d_name, '.');
@@ -202,6 +203,7 @@ struct services_watch {
     int dir_wd, parent_wd; /* watch descriptors of the directory and its parent, or -1 */
 };
 
+/* Cancels the delays of a scheduled rescan, and calls the `changed` callback now. */
 static void report_change(struct services_watch *w)
 {
     ev_timer_stop(w->loop, &w->debounce);
@@ -214,6 +216,8 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
     report_change(timer->data);
 }
 
+/* Schedules the `changed` callback for DEBOUNCE_S after this event, but at most DELAY_MAX_S after the first of a
+ * series. */
 static void schedule_rescan(struct services_watch *w)
 {
     ev_timer_stop(w->loop, &w->debounce);
@@ -273,6 +277,7 @@ static bool is_relevant(const struct services_watch *w, const struct inotify_eve
     return !is_new_entry || is_created_complete(w, ev->name);
 }
 
+/* Reads all pending inotify events, and schedules a rescan if any of them is relevant. */
 static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct services_watch *w = CONTAINER_OF(io, struct services_watch, io);
@@ -332,8 +337,8 @@ void services_watch_free(struct services_watch *w)
     free(w);
 }
 
-/* Points *wd at `path`. inotify reuses the descriptor for the same directory, so remove the old one only if it
- * differs. */
+/* Replaces the inotify watch *wd with one on the directory `path`. *wd becomes -1 if `path` is NULL or cannot be
+ * watched. inotify reuses the descriptor for the same directory, so the old one is removed only if it differs. */
 static void replace_watch(struct services_watch *w, int *wd, const char *path, uint32_t mask)
 {
     int new_wd = -1;
