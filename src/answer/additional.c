@@ -9,7 +9,8 @@
 
 #define TARGETS_MAX 128 /* Records examined per response, which is more than fit in a UDP response. */
 
-/* Returns the target in resp->q, with `node` NULL if the server has no data for it. */
+/* Looks up the target name in resp->q. `node` is NULL in the result if the server has no data for it. Names at or below
+ * a zone cut are found only with `accepts_glue`. */
 static struct selection find_target(const struct response *resp, bool accepts_glue)
 {
     const struct snapshot_domain *d = response_domain(resp);
@@ -23,7 +24,8 @@ static struct selection find_target(const struct response *resp, bool accepts_gl
     return (struct selection){.node = NULL};
 }
 
-/* Writes one address RRset of a target. Returns false if it does not fit. */
+/* Writes a target's A or AAAA RRset as answer records, with the owner name at packet offset `name_at`. Writes nothing
+ * if it has no such RRset or is failing over to another cluster. Returns false only if the records do not fit. */
 static bool put_family(struct response *resp, struct selection *sel, uint16_t type, size_t name_at)
 {
     /* A service starts at a random instance. Advancing its own rotation would make clients that alternate MX and A
@@ -44,7 +46,8 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
     return response_put_set(resp, sel, compression_pointer(name_at));
 }
 
-/* Adds the addresses of the target in resp->q, whose name is at `name_at`. Returns false if they do not fit. */
+/* Adds the addresses of the target in resp->q, whose name is at `name_at`, as additional records. `type` is that of the
+ * record that refers to it. Returns false, and adds none, if they do not all fit. */
 static bool put_target(struct response *resp, uint16_t type, size_t name_at)
 {
     struct selection v4 = find_target(resp, type == DNS_NS);

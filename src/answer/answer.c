@@ -41,6 +41,7 @@ static const uint8_t ede_not_auth[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHO
 
 /* ── response header and OPT record ── */
 
+/* Returns the maximum size of the response in bytes, given the transport and a buffer of `cap` bytes. */
 static size_t response_limit(const struct parsed_query *q, bool is_tcp, size_t cap)
 {
     size_t limit = is_tcp ? DNS_TCP_MAX : query_udp_limit(q);
@@ -53,6 +54,7 @@ static size_t total_room(const struct response *resp)
     return (size_t)(resp->limit - resp->at);
 }
 
+/* Returns true if the response is to carry the EDNS TCP keepalive option. */
 static bool has_keepalive(const struct response *resp)
 {
     return (resp->q->extras & QUERY_KEEPALIVE) != 0 && resp->rq->is_tcp && resp->rq->tcp_keepalive != 0;
@@ -105,6 +107,7 @@ static inline void response_begin(struct response *resp, size_t cap)
     resp->ede_len = resp->n_suffixes = 0;
 }
 
+/* Appends a complete Extended DNS Error option, or omits it if it does not fit. */
 static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
 {
     if (total_room(resp) < len)
@@ -113,6 +116,7 @@ static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
     resp->at += len;
 }
 
+/* Echoes the EDNS Client Subnet option, unless it does not fit, or is untrusted and did not affect the response. */
 static void put_subnet(struct response *resp)
 {
     const struct parsed_query *q = resp->q;
@@ -156,6 +160,7 @@ __attribute__((noinline)) static void put_options(struct response *resp)
     wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
+/* Appends the OPT record with its EDNS options, or omits it if it does not fit. */
 static inline void put_opt(struct response *resp)
 {
     static const uint8_t plain[DNS_OPT_LEN] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff};
@@ -194,8 +199,9 @@ static const struct snapshot *current_snapshot(const struct answer_reader *r)
     return atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
 }
 
-/* The server has no TSIG keys, so a signed query gets NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945
- * section 5.2.1). TSIG must be the last record, so OPT is written first. */
+/* Completes the response to a signed query and returns its length. The server has no TSIG keys, so a signed query gets
+ * NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945 section 5.2.1). TSIG must be the last record, so OPT
+ * is written first. */
 static size_t answer_tsig(struct response *resp)
 {
     uint8_t record[QUERY_BADKEY_MAX];
@@ -212,6 +218,7 @@ static size_t answer_tsig(struct response *resp)
     return response_finish(resp);
 }
 
+/* Sets the RCODE, and the Extended DNS Error option of `len` bytes that the response is to carry. */
 static void set_error(struct response *resp, uint16_t rcode, const uint8_t *ede, uint8_t len)
 {
     resp->rcode = rcode;
@@ -234,15 +241,17 @@ static size_t mark_forwarded(struct response *resp, struct answer_item *item)
     return 0;
 }
 
-/* Passes a query that fails over, or whose response is partial, to the forwarder. */
+/* Rebuilds a query that fails over, or whose response is partial, and marks it for the forwarder. Returns 0 as the
+ * response length. */
 __attribute__((noinline, cold)) static size_t forward_local(struct response *resp, struct answer_item *item)
 {
     item->len = query_rebuild(resp->q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
     return mark_forwarded(resp, item);
 }
 
-/* Answers the query again from the current snapshot. The previous snapshot shares the nodes of registered names with
- * it, so a service that a new static name covers has lost its records in both, and only the new one has that name. */
+/* Discards the response and answers again from the current snapshot, because a reload has replaced that of the batch.
+ * The snapshots share the nodes of registered names, so a service that a new static name covers has lost its records in
+ * both, and only the new one has that name. */
 __attribute__((noinline, cold)) static void answer_after_reload(struct response *resp)
 {
     const struct snapshot *of_batch = resp->snapshot;
@@ -262,7 +271,8 @@ __attribute__((noinline, cold)) static void answer_after_reload(struct response 
     resp->snapshot = of_batch;
 }
 
-/* Completes the response for a local name. Returns its length, or 0 if the forwarder takes over. */
+/* Completes the response for a local name, after writing it again if a reload has replaced the snapshot meanwhile.
+ * Returns its length, or 0 if the forwarder takes over. */
 static inline size_t finish_local(struct response *resp, struct answer_item *item)
 {
     if (resp->snapshot != current_snapshot(resp->reader))
@@ -272,7 +282,8 @@ static inline size_t finish_local(struct response *resp, struct answer_item *ite
     return response_finish(resp);
 }
 
-/* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
+/* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client.
+ * Returns the length of the REFUSED response, or 0 if the query is marked for forwarding. */
 __attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp, struct answer_item *item)
 {
     if (item->out_of_zone == OUT_OF_ZONE_FORWARDED ||
@@ -285,7 +296,8 @@ __attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp
     return response_finish(resp);
 }
 
-/* Handles a query whose name is not in the name table, is occluded, or is an empty non-terminal. */
+/* Answers a query whose name is not in the name table, is hidden by a delegation or DNAME, or is an empty non-terminal.
+ * Returns the length of the response, or 0 if the forwarder takes over. */
 static size_t answer_missing(struct response *resp, struct selection *sel, struct answer_item *item)
 {
     const struct parsed_query *q = resp->q;
@@ -319,6 +331,8 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
     return finish_local(resp, item);
 }
 
+/* Answers an ordinary query after the table lookup, which leaves sel->tmpl NULL if it found no records. Returns the
+ * length of the response, or 0 if the forwarder takes over. */
 static size_t answer_name(struct response *resp, struct selection *sel, struct answer_item *item)
 {
     resp->flags = DNS_AA;
@@ -346,7 +360,8 @@ static bool has_valid_cookie(const struct answer_item *item, const struct parsed
     return (q->extras & QUERY_COOKIE) != 0 && q->cookie_len == COOKIE_LEN && cookie_is_valid(&item->client, q->cookie);
 }
 
-/* Writes the minimal response to a rate-limited query. A genuine client retries with the cookie or over TCP. */
+/* Writes the minimal response to a rate-limited query. A genuine client retries with the cookie or over TCP. Returns
+ * the length of the response. */
 __attribute__((cold, noinline)) static size_t answer_limited(struct response *resp)
 {
     if (has_cookie(resp))
@@ -365,7 +380,8 @@ static uint16_t cookie_query_rcode(const struct response *resp)
     return DNS_NOERROR;
 }
 
-/* Handles everything but ordinary name lookups: errors, TSIG, cookie-only queries and class CH. */
+/* Handles everything but ordinary name lookups: errors, TSIG, cookie-only queries and class CH. Returns the length of
+ * the response. */
 __attribute__((cold, noinline)) static size_t answer_special(struct response *resp)
 {
     const struct parsed_query *q = resp->q;
@@ -388,7 +404,8 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
     return response_finish(resp);
 }
 
-/* Responds while the registry is still loading. An unknown name gets SERVFAIL, because a denial could be wrong. */
+/* Responds while the registry is still loading. An unknown name gets SERVFAIL, because a denial could be wrong. Returns
+ * the length of the response, or 0 if the forwarder takes over. */
 __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp, enum answer_db_view view)
 {
     bool is_answered = false;
@@ -405,7 +422,13 @@ __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *
 
 /* ── batch processing steps ── */
 
-enum pending_kind { PENDING_DROP, PENDING_SPECIAL, PENDING_NAME, PENDING_LIMITED, PENDING_NOT_READY };
+enum pending_kind {
+    PENDING_DROP,      /* The packet is too short or is a response, so it gets no response. */
+    PENDING_SPECIAL,   /* An error or an unusual query, for answer_special. */
+    PENDING_NAME,      /* An ordinary name lookup. */
+    PENDING_LIMITED,   /* The client is over the response rate limit. */
+    PENDING_NOT_READY, /* The data that the query needs may not be loaded yet. */
+};
 
 struct pending {
     enum pending_kind kind;
@@ -440,7 +463,8 @@ __attribute__((noinline)) static bool apply_rate_limit(const struct answer_batch
     return true;
 }
 
-/* A malformed EDNS Client Subnet causes FORMERR if the resolver is trusted, and is ignored otherwise. */
+/* Flags the query's EDNS Client Subnet as untrusted unless the sender is a configured resolver. A malformed EDNS Client
+ * Subnet causes FORMERR if the resolver is trusted, and is ignored otherwise. */
 __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, const struct answer_item *item,
                                                    struct parsed_query *q)
 {
@@ -455,7 +479,8 @@ __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, 
     q->extras &= (uint8_t)~QUERY_SUBNET;
 }
 
-/* Parses a query and sets p->kind to the way in which it is answered. For PENDING_NAME, also hashes its name. */
+/* Parses a query and sets p->kind to the way in which it is answered. For PENDING_NAME, also hashes its name. Charges
+ * the query of an unverified client to the response rate limit. */
 static void parse_item(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
 {
     p->kind = PENDING_DROP;
@@ -491,7 +516,8 @@ static bool is_local_name(const struct snapshot *snap, const struct answer_item 
     return reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q);
 }
 
-/* Marks the batch's responses as stale, and diverts queries for local names while the registry is loading. */
+/* Applies the freshness of the registry data to the batch's name lookups. Marks them as stale unless no data is loaded
+ * (VIEW_NONE), and diverts those for local names to answer_not_ready while the registry is loading. */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
 {
     bool is_loading = b->view == VIEW_SAVED || b->view == VIEW_NONE;
@@ -506,7 +532,8 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
     }
 }
 
-/* Verifies the node that table_guess returned, or looks up the right one, and starts the selection with it. */
+/* Verifies the node that table_guess returned, or looks up the right one, and starts the selection with it. Does
+ * nothing if there was no guess, which means that the name is not in the table. */
 static void match_node(const struct answer_batch *b, struct pending *p)
 {
     const struct parsed_query *q = &p->q;
@@ -578,6 +605,8 @@ static inline void select_rrset(struct answer_batch *b, size_t i)
     response_select(b->resp.reader, &p->sel, p->q.type);
 }
 
+/* Writes the response to query `i` of the batch over that query, sets the item's length and counts the outcome. The
+ * length is 0 if the query is dropped or left to the forwarder. */
 static void write_response(struct answer_batch *b, struct tally *t, size_t i)
 {
     struct answer_item *item = &b->items[i];

@@ -24,6 +24,7 @@ static const struct chaos_name *chaos_find(const struct parsed_query *q)
     return NULL;
 }
 
+/* Returns true if the configuration lets the server reveal its version and ID. */
 static bool may_identify(const struct snapshot *snap)
 {
     return snap != NULL && atomic_load_explicit(&snap->has_chaos, memory_order_relaxed);

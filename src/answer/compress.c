@@ -72,7 +72,8 @@ static void add_suffixes(struct response *resp, size_t at, size_t len)
     }
 }
 
-/* Writes a name, with a pointer in place of its longest suffix that occurred earlier. */
+/* Writes a name, with a pointer in place of its longest suffix that occurred earlier. Records the labels that it spells
+ * out as compression targets for later names. */
 static void put_name(struct response *resp, struct wire_writer *w, const uint8_t *name, size_t len)
 {
     size_t start = (size_t)(w->at - resp->packet);

@@ -38,8 +38,8 @@ static bool mark_failover(struct response *resp, const struct failover_list *tar
     return true;
 }
 
-/* Like mark_failover, with the clusters of a registered name. Instance names identify one specific instance and never
- * fail over. */
+/* Marks the query for failover to the clusters of a registered name, and returns true if it did. A tag name that an
+ * instance ID has taken over (list->owner) identifies one specific instance and never fails over. */
 static bool mark_name_failover(struct response *resp, const struct answer_node *node)
 {
     const struct member_list *list = name_list(node_members(node));
@@ -57,8 +57,9 @@ bool response_try_failover(struct response *resp, const struct selection *sel)
     return mark_name_failover(resp, sel->node);
 }
 
-/* Resolver search lists produce names such as www.example.com.service.local. For an unknown service, therefore, only
- * names that have the form of a service name, or of all.NAME, fail over. */
+/* Returns true if the query name starts with '_', or is NAME or all.NAME directly below the apex. For an unknown
+ * service only these forms fail over, because resolver search lists produce names such as
+ * www.example.com.service.local. */
 static bool is_service_name(const struct parsed_query *q, const struct snapshot_domain *d)
 {
     static const uint8_t all[] = "\3" LABEL_ALL;

@@ -14,6 +14,7 @@
 const struct answer_node instance_node = {.tmpl = &template_registered, .n_loose = 1};
 const struct answer_node pointer_node = {.tmpl = &template_registered};
 
+/* Returns the table node of a name, which is given in both folded forms (dns/name.h), or NULL. */
 static const struct answer_node *find(const struct response *resp, const uint8_t *loose, const uint8_t *exact,
                                       size_t len)
 {
@@ -70,6 +71,7 @@ const struct answer_node *match_member(const struct response *resp, const struct
     return &pointer_node;
 }
 
+/* Returns true if the node is a static name, not a registered one, and has an RRset of this type. */
 static bool has_static_set(const struct answer_node *node, uint16_t type)
 {
     if (!node_is_static(node))

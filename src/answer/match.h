@@ -25,8 +25,9 @@ struct name_match {
 struct name_match match_name(const struct response *resp, const struct snapshot_domain *d);
 /* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
 const struct answer_node *match_suffix(const struct response *resp, size_t at);
-/* Returns instance_node or pointer_node if the name in resp->q without its first `at` bytes is such a name, or else
- * NULL. `d` is the name's domain, or NULL if it is out of zone. Sets `*member` for an instance name. */
+/* Returns instance_node if the name in resp->q without its first `at` bytes is the ID.SERVICE name of an instance,
+ * pointer_node if it is the reverse name of an instance's address, or else NULL. `d` is the name's domain, or NULL if
+ * it is out of zone. Sets `*member` for an instance name. */
 const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
                                        const struct member **member);
 /* Returns true if a delegation or DNAME takes precedence over the node of the name in resp->q. Needs only the `reader`,

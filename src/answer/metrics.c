@@ -10,7 +10,8 @@ struct answer_values {
     uint64_t all_noerror, cached, cache_bytes;
 };
 
-/* Unused types are omitted, except for A, so that the metric always has a series. */
+/* Emits the query count of each transport and query type. Unused types are omitted, except for A, so that the metric
+ * always has a series. */
 static void emit_queries(const void *values, struct metric_sink *sink)
 {
     static const char *const names[ANSWER_TYPES] = {

@@ -44,7 +44,9 @@ static void put_any(struct response *resp, uint16_t owner)
     response_put_record(resp, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
-/* Handles a node that has neither the queried type nor a CNAME. `tmpl` is NULL for an empty non-terminal. */
+/* Responds for a node that has neither the queried type nor a CNAME: normally NODATA, but NXDOMAIN if on_empty asks for
+ * it, HINFO for an ANY query, and SERVFAIL if the template could not be built. `tmpl` is NULL for an empty
+ * non-terminal. A reverse name out of zone is also handed to the forwarder if the client may recurse. */
 __attribute__((noinline)) static void put_no_match(struct response *resp, const struct response_template *tmpl,
                                                    size_t name_at)
 {
@@ -76,7 +78,8 @@ static bool follows_cname(const struct parsed_query *q)
     return q->type != DNS_CNAME && q->type != DNS_ANY;
 }
 
-/* Writes the node's records for the query. Returns true if it wrote a CNAME that must be followed. */
+/* Writes the node's records for the query, or a negative response if it has none, unless the query fails over to remote
+ * clusters. `name_at` is the packet offset of the owner name. Returns true for a CNAME that must be followed. */
 static inline bool put_node(struct response *resp, const struct selection *sel, size_t name_at)
 {
     if (sel->tmpl != NULL && sel->tmpl->ede_len > 0) {
@@ -121,7 +124,8 @@ static void put_ancestor(struct response *resp, const struct name_match *m, size
     response_put_set(resp, &sel, compression_pointer(owner_at));
 }
 
-/* Writes the NS RRset of a zone cut as the authority section. put_ancestor counts its records as answers. */
+/* Writes the NS RRset of a zone cut as the authority section. put_ancestor counts its records as answers. If the client
+ * may recurse, the forwarder takes over to follow the referral. */
 static void put_referral(struct response *resp, const struct name_match *m, size_t name_at)
 {
     uint16_t n_answers = resp->n_answers;
@@ -133,7 +137,7 @@ static void put_referral(struct response *resp, const struct name_match *m, size
     response_continue(resp);
 }
 
-/* Writes the DNAME, unless the chain has used it before. */
+/* Records the DNAME as the chain's current link and writes it, unless the chain has used it before. */
 static void put_dname(struct response *resp, const struct name_match *m, struct chain *c)
 {
     c->dnames[c->n] = m->node;
@@ -143,7 +147,8 @@ static void put_dname(struct response *resp, const struct name_match *m, struct 
     put_ancestor(resp, m, c->name_at, DNS_DNAME);
 }
 
-/* Synthesises the CNAME for a name below a DNAME (RFC 6672 section 3.2). Returns true if it must be followed. */
+/* Synthesises the CNAME for a name below a DNAME (RFC 6672 section 3.2). Returns true if it must be followed. Sets
+ * YXDOMAIN and returns false if its target would be too long. */
 static bool put_substitution(struct response *resp, const struct name_match *m, size_t name_at)
 {
     const struct response_template *tmpl = node_template(m->node);
@@ -185,7 +190,8 @@ static bool is_known_early(const struct name_match *m, const struct selection *s
     return !is_wildcard; /* A registered name would override it. */
 }
 
-/* Writes the records of a name that exists. Returns the CNAME record to follow, or NULL. */
+/* Writes the records of a name that exists, except for a CNAME that would make the chain too long. Returns the CNAME
+ * record to follow, or NULL. May request an EDE that says that a wildcard has answered for an unknown service. */
 static const uint8_t *put_node_link(struct response *resp, const struct name_match *m, const struct selection *sel,
                                     const struct chain *c)
 {
@@ -223,7 +229,8 @@ static void put_missing(struct response *resp, const struct snapshot_domain *d, 
     put_denial(resp, d, name_at);
 }
 
-/* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
+/* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. While the registry is
+ * loading, writes nothing for a name that depends on it, and sets c->needs_registry. */
 static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
 {
     const struct name_match m = match_name(resp, d);
@@ -248,7 +255,9 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     return NULL;
 }
 
-/* Follows the CNAME record that was written at `link`, if any. */
+/* Follows the CNAME record that was written at `link`, if any, and writes the records of each target, whose name
+ * replaces that in resp->q. Stops at a loop, at a record that does not fit, and at a target out of zone, for which the
+ * forwarder takes over if the client may recurse. */
 static void follow_chain(struct response *resp, struct chain *c, const uint8_t *link)
 {
     struct parsed_query *q = resp->q;
@@ -273,6 +282,7 @@ static void follow_chain(struct response *resp, struct chain *c, const uint8_t *
     }
 }
 
+/* Follows a new CNAME chain, whose first record was written at `link`. */
 __attribute__((noinline)) static void answer_chain(struct response *resp, const uint8_t *link)
 {
     follow_chain(resp, &(struct chain){.n = 0}, link);

@@ -3,7 +3,8 @@
 
 #define BALANCED_ANSWERS 8 /* The default of max_answers for balanced responses. */
 
-/* `max_answers` is the service's option, which is 0 if it is not set. */
+/* Returns the rules for an address RRset under an `answer` mode. `max_answers` is the service's option, which is 0 if
+ * it is not set. */
 static struct address_policy policy_of_mode(enum answer_mode mode, uint32_t max_answers)
 {
     switch (mode) {

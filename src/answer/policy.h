@@ -20,7 +20,8 @@ struct address_policy {
     bool is_balanced;     /* The records are selected for each client (answer/db/balance.h). */
 };
 
-/* Returns the policy of a service, tag or named port whose RRset has the members that pass `filter`. */
+/* Returns the policy of a service, tag or named port whose RRset has the members that pass `filter`. ANSWER_AUTO counts
+ * as ANSWER_BALANCED if their weights ask for that. */
 struct address_policy policy_of_service(const struct member_list *list, struct member_filter filter);
 /* Returns the policy of all.NAME and peers.NAME, whose responses have every address. */
 struct address_policy policy_of_complete_name(const struct member_list *list);

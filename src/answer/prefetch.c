@@ -10,7 +10,7 @@
 
 #define MEMBERS_PER_NAME 16 /* Limits the data of a batch to about 100 kB, which fits in the L2 cache. */
 
-/* A member may span two cache lines. See prefetch_lines for the attribute. */
+/* Prefetches the one or two cache lines of a member. See prefetch_lines for the attribute. */
 __attribute__((always_inline)) static inline void prefetch_member(const struct member *m)
 {
     __builtin_prefetch(&m->spec);

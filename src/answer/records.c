@@ -51,7 +51,7 @@ static size_t records_to_fill_response(const struct rrset_builder *b, bool is_tc
 }
 
 /* Adds the RRset of the members that pass the filter, or of one window of them. Members may share addresses, so the
- * window grows until it has enough records. */
+ * window grows until it has enough records. Returns the RRset, and describes the window in `extent`. */
 static struct template_set_source *add_sampled_set(struct rrset_builder *b, struct member_filter filter, bool is_tcp,
                                                    struct records_extent *extent)
 {
@@ -112,7 +112,8 @@ static bool is_ipv6_standby(const struct rrset_builder *b, const struct template
     return region_active_priority(&b->view, region, MEMBER_V6) > region_active_priority(&b->view, region, MEMBER_V4);
 }
 
-/* Makes an address RRset balanced, with an EDE that refers to all.NAME for the omitted addresses. */
+/* Makes an address RRset balanced, with an EDE that refers to all.NAME for the omitted addresses. Does nothing if it
+ * has fewer than two records. */
 static void balance_addresses(const struct rrset_builder *b, struct template_set_source *set, uint8_t region)
 {
     if (set->n < 2)
@@ -174,6 +175,8 @@ static bool is_denied(const struct member_list *list, const struct answer_node *
     return list->is_nxdomain && atomic_load_explicit(&node->may_deny, memory_order_relaxed);
 }
 
+/* Fills the template source for a service, tag or named port: the RRset of the served members in the selected region,
+ * an EDE if none is served or protection mode applies, and the flags for failover and NXDOMAIN. */
 static void fill_service(struct rrset_builder *b, const struct selection *sel, bool is_tcp,
                          struct records_extent *extent)
 {
@@ -199,7 +202,8 @@ static void fill_service(struct rrset_builder *b, const struct selection *sel, b
 
 /* ── other names ── */
 
-/* A peers name ignores health and regions, so it has nothing to balance, explain or fail over. */
+/* Fills the template source for peers.NAME, which has all members whatever their health and region. It therefore has
+ * nothing to balance, explain or fail over. */
 static void fill_peers(struct rrset_builder *b, const struct answer_node *node, bool is_tcp,
                        struct records_extent *extent)
 {
@@ -215,6 +219,7 @@ static void fill_peers(struct rrset_builder *b, const struct answer_node *node, 
     b->source->is_nxdomain = list->n == 0 && is_denied(list, node);
 }
 
+/* Fills the template source for an instance name. Types other than A, AAAA, SRV and TXT get no records (NODATA). */
 static void fill_instance(struct rrset_builder *b, const struct member *instance, struct records_extent *extent)
 {
     const struct member_sample sample = {.members = &instance, .n = 1};
@@ -225,7 +230,8 @@ static void fill_instance(struct rrset_builder *b, const struct member *instance
     extent->n_members = 1;
 }
 
-/* A reverse name has one PTR record per instance at its address. */
+/* Fills the template source for the reverse name in resp->q, with one PTR record per instance at that address, up to
+ * REVERSE_MAX. Other types get no records (NODATA). */
 static void fill_pointer(const struct response *resp, struct template_source *s, uint16_t type,
                          struct records_extent *extent)
 {
@@ -239,7 +245,8 @@ static void fill_pointer(const struct response *resp, struct template_source *s,
     extent->n_members = n;
 }
 
-/* Domains may be nested, so a node's domain is the one with its suffix, not the first that contains the name. */
+/* Returns the local domain of a registered name's node. Domains may be nested, so a node's domain is the one with its
+ * suffix, not the first that contains the name. */
 static const struct snapshot_domain *domain_of(const struct response *resp, const struct answer_node *node)
 {
     if (node == &instance_node)

@@ -73,6 +73,7 @@ uint32_t region_active_priority(const struct member_view *view, uint8_t region, 
     return NO_PRIORITY;
 }
 
+/* Returns the earliest lease expiry of the first EXPIRY_SCAN_MAX served members in a region, or UINT64_MAX. */
 static uint64_t earliest_expiry_ms(const struct member_list *list, uint8_t region)
 {
     struct member_cursor at = {.list = list};

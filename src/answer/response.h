@@ -77,12 +77,14 @@ static inline uint8_t subnet_copy_address(const struct parsed_query *q, uint8_t 
     return is_v4 ? 4 : 16;
 }
 
+/* Returns true if the client may use forwarding and its query has the RD flag. */
 static inline bool response_may_recurse(const struct answer_item *item, const struct parsed_query *q)
 {
     return item->out_of_zone == OUT_OF_ZONE_FORWARDED && (q->flags & DNS_RD) != 0;
 }
 
-/* Declares the response partial (see answer_item.is_partial). If the client may recurse, the forwarder takes over. */
+/* Hands an incomplete local response to the forwarder (see answer_item.is_partial). Does nothing if the client may not
+ * recurse or the query is already marked for forwarding. */
 static inline void response_continue(struct response *resp)
 {
     if (resp->is_forwarded || !response_may_recurse(resp->item, resp->q))
@@ -133,17 +135,20 @@ __attribute__((always_inline)) static inline void prefetch_lines(const void *at,
         __builtin_prefetch((const void *)((uintptr_t)at + 64 * (uintptr_t)i));
 }
 
-/* Selects the RRset for `type` in the template, advances its rotation and prefetches its records. */
+/* Sets sel->set to the template's RRset for `type`, or else to its CNAME, or to NULL. Prefetches the records and,
+ * unless the RRset is balanced, advances its rotation and sets sel->first. */
 void response_select(struct answer_reader *r, struct selection *sel, uint16_t type);
 /* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
  * compression pointer to the owner name. Returns false if the RRset was truncated. */
 bool response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
-/* Copies the records of a TEMPLATE_BALANCED RRset for this client. Returns how many of the `*n_selected` fit. */
+/* Selects the records of a TEMPLATE_BALANCED RRset for this client, advances its rotation and copies them. Returns how
+ * many of the `*n_selected` fit. May lengthen the Client Subnet scope, and requests an EDE if addresses are omitted. */
 uint32_t response_put_balanced(struct response *resp, const struct selection *sel, uint32_t *n_selected);
-/* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Leaves
- * the RRset's owner name in resp->q. */
+/* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Leaves the RRset's
+ * owner name in resp->q. Over UDP, sets TC if the in-domain glue of a referral does not fit. */
 void response_put_targets(struct response *resp, const struct template_set *set, size_t at);
-/* Writes the domain's SOA for a NODATA or NXDOMAIN response. `apex_at` is the offset of the apex name in the packet. */
+/* Writes the domain's SOA for a NODATA or NXDOMAIN response. `apex_at` is the offset of the apex name in the packet.
+ * Sets TC instead if the record does not fit. */
 void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t apex_at);
 /* Writes one answer record, or sets TC if it does not fit. `owner` is a compression pointer. */
 void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
@@ -151,14 +156,17 @@ void response_put_record(struct response *resp, uint16_t owner, uint16_t type, u
 
 /* Marks an eligible query for failover to the clusters of its registered name. Returns true if it did. */
 bool response_try_failover(struct response *resp, const struct selection *sel);
-/* Like response_try_failover, for a name that does not exist in `d`. */
+/* Marks an eligible query for a name that does not exist in `d` for failover to remote clusters: those of the service
+ * above the name, or the domain's for an unknown service. Returns true if it did. */
 bool response_failover_missing(struct response *resp, const struct snapshot_domain *d);
-/* Writes the records for an existing name after response_select, following CNAMEs. */
+/* Writes the records for an existing name after response_select, following CNAMEs. The name may instead get a negative
+ * response, or the query may be marked for the forwarder (resp->is_forwarded). */
 void answer_node(struct response *resp, const struct selection *sel);
-/* Like answer_node, for a name in `d` that a wildcard, delegation or DNAME may cover. */
+/* Looks up the name in resp->q in its domain `d`, where a wildcard, delegation or DNAME may cover it, and writes the
+ * records, referral or negative response, following CNAMEs. May mark the query for the forwarder instead. */
 void answer_search(struct response *resp, const struct snapshot_domain *d);
-/* Like answer_search, for VIEW_SAVED and VIEW_NONE. Returns false if the response needs the current registry; the
- * caller must then discard it. */
+/* Like answer_search, while the registry is loading (VIEW_SAVED or VIEW_NONE). Returns false if the name is out of
+ * zone, the result is NXDOMAIN or the response needs the current registry; the caller must then discard it. */
 bool answer_search_early(struct response *resp, enum answer_db_view view);
 /* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);

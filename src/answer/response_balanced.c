@@ -22,6 +22,7 @@ __attribute__((noinline)) static bool read_subnet(const struct parsed_query *q, 
     return true;
 }
 
+/* Returns the query's source address as a client for load balancing, with all of its bits known. */
 static struct balance_client source_of(const struct cookie_client *c)
 {
     if (c->len == 0)
@@ -29,7 +30,8 @@ static struct balance_client source_of(const struct cookie_client *c)
     return (struct balance_client){balance_address(c->address, c->len), c->len, (uint8_t)(8 * c->len)};
 }
 
-/* Returns the rotation index for this query, and advances the client's rotation. */
+/* Returns the rotation index for this query, and advances the client's rotation. The index is random for ORDER_RANDOM
+ * and for additional records. */
 static uint32_t next_index(const struct response *resp, const struct selection *sel, struct balance_address client)
 {
     const struct template_set *set = sel->set;
@@ -54,7 +56,8 @@ static uint32_t next_index(const struct response *resp, const struct selection *
     return rotation_next(&resp->reader->rotation, &q);
 }
 
-/* Copies runs of records from the ring, and returns how many of the `*n_selected` records fit. */
+/* Appends the selected runs of address records to the response, as far as they fit. Returns the number of records
+ * written, and sets `*n_selected` to the number in all runs. */
 static uint32_t put_runs(struct response *resp, const struct balance_query *b, const struct balance_run *run,
                          uint32_t n_runs, uint32_t *n_selected)
 {

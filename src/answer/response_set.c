@@ -22,7 +22,7 @@
 
 /* ── RRset selection and rotation ── */
 
-/* A static RRset uses the worker's cache only for its rotation counter. */
+/* Finds or creates the cache entry of a static RRset, which uses the worker's cache only for its rotation counter. */
 __attribute__((noinline)) static struct template_entry *static_entry(struct answer_reader *r,
                                                                      const struct selection *sel)
 {
@@ -140,7 +140,8 @@ static bool is_chosen(const uint16_t *chosen, uint32_t n, uint16_t i)
 }
 
 /* Selects distinct records by weight, following the schedule or at random. A heavy member may fill long runs of the
- * schedule, so the number of attempts is bounded and any remaining records are taken in ring order. */
+ * schedule, so the number of attempts is bounded and any remaining records are taken in ring order. Stores their
+ * indexes in `chosen` and returns their number. */
 static uint32_t choose(const struct response *resp, const struct selection *sel, uint16_t chosen[TEMPLATE_PICKED_MAX])
 {
     const struct template_set *set = sel->set;
@@ -163,6 +164,7 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
     return n;
 }
 
+/* Selects the answer records one by one, by weight or at random, and writes them. Returns the number that fit. */
 __attribute__((noinline)) static uint32_t put_chosen(struct response *resp, const struct selection *sel)
 {
     uint16_t chosen[TEMPLATE_PICKED_MAX];
@@ -180,7 +182,8 @@ static inline void patch_serial(struct response *resp)
     wire_put32(resp->at - SOA_NUMBERS_LEN, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
 }
 
-/* Writes the records one by one, with compressed names, until one does not fit. Returns the number written. */
+/* Writes the records one by one, with compressed names, until one does not fit. Returns the number written. An SOA
+ * record gets the current serial, which is then marked as seen by a client. */
 static uint32_t put_compressed(struct response *resp, const struct selection *sel)
 {
     const struct template_group *g = template_groups(sel->tmpl, sel->set);
@@ -208,6 +211,7 @@ __attribute__((noinline)) static uint32_t put_answers_slow(struct response *resp
     return put_groups(resp, sel);
 }
 
+/* Copies the answer records of an RRset that is not balanced, in rotation order. Returns the number that fit. */
 static inline uint32_t put_answers(struct response *resp, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
@@ -221,6 +225,7 @@ static inline uint32_t put_answers(struct response *resp, const struct selection
     return set->n_answers;
 }
 
+/* Overwrites the owner pointer and the TTL of each record from `at` to `end`. */
 __attribute__((noinline)) static void patch_records(uint8_t *at, const uint8_t *end, uint16_t owner, uint32_t ttl_s)
 {
     while (at < end) {
@@ -251,7 +256,8 @@ static uint16_t patch_extra(uint8_t *at, const uint8_t *end, uint16_t pointer, c
     return n;
 }
 
-/* Writes additional records with uncompressed owners, for a target beyond offset 16383 (RFC 1035 section 4.1.4). */
+/* Writes additional records with uncompressed owners, for a target beyond offset 16383 (RFC 1035 section 4.1.4).
+ * Returns false, and writes nothing, if they do not all fit. */
 __attribute__((noinline)) static bool put_extra_uncompressed(struct response *resp, const uint8_t *src,
                                                              const uint8_t *end, size_t target_at,
                                                              const struct extras *x)
@@ -303,7 +309,8 @@ static size_t extra_at(const struct selection *sel, const struct template_group 
     return at[i];
 }
 
-/* Fast path for additional records of uniform length that all fit. Returns false if it does not apply. */
+/* Writes a group's additional records with one copy, and points them to their targets in the answer. Returns false, and
+ * writes nothing, unless the lengths are uniform, all records fit and a pointer can reach every target. */
 static bool put_equal_extras(struct response *resp, const struct template_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {

@@ -55,6 +55,7 @@ void rrl_set_rate(struct rrl *l, uint32_t rate)
 
 /* ── network encoding: the prefix in the high bytes, its length in bytes in the lowest byte ── */
 
+/* Encodes the IPv4 /24 or IPv6 /56 of an address, with the prefix length in bytes as the lowest byte. */
 static uint64_t network_of(const uint8_t *address, size_t len)
 {
     size_t n = len == 4 ? V4_BYTES : V6_BYTES;
@@ -77,7 +78,8 @@ char *rrl_network_text(uint64_t network, char out[RRL_TEXT_MAX])
 
 /* ── tracking of limited networks ── */
 
-/* Records a limited network for logging. Concurrent workers race for the first free entry, and only one wins. */
+/* Records a limited network for logging, or refreshes the time of its entry. Does nothing if the table is full.
+ * Concurrent workers race for the first free entry, and only one wins. */
 static void record_limited(struct rrl_networks *l, uint64_t network, uint64_t now_ms)
 {
     size_t free_at = RRL_NETWORKS_MAX;

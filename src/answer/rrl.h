@@ -37,7 +37,8 @@ int rrl_new(uint64_t key, struct rrl_networks *limited, struct rrl **out) MUST_C
 void rrl_free(struct rrl *l); /* Accepts NULL. */
 /* Sets the responses allowed per second and network, which is also the burst size. `rate` must not be 0. */
 void rrl_set_rate(struct rrl *l, uint32_t rate);
-/* Charges one response to the network of an address (4 or 16 bytes). Returns false if it is over the limit. */
+/* Charges one response to the network of an address (4 or 16 bytes). If the network is over the limit, returns false
+ * instead and records it for rrl_report. */
 bool rrl_permits(struct rrl *l, const uint8_t *address, size_t len, uint64_t now_ms);
 
 #endif

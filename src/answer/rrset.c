@@ -84,7 +84,8 @@ static inline void add_member_addresses(const struct rrset_builder *b, struct de
             add_address(b, seen, a->v6[i], sizeof(a->v6[i]), value);
 }
 
-/* Unless priorities are ignored, the members must be sorted by priority. */
+/* Fills an A or AAAA RRset with the distinct addresses of the members, which must be sorted by priority unless
+ * priorities are ignored. If the policy omits standby members, stops at the first one and sets b->has_all_active. */
 static void add_addresses(struct rrset_builder *b, struct template_set_source *set, const struct member_sample *sample)
 {
     struct template_source *s = b->source;
@@ -187,6 +188,7 @@ static void add_srv_record(const struct rrset_builder *b, const struct member *m
         template_source_extra(s, rr, DNS_AAAA, b->ttl_s, a->v6[i], sizeof(a->v6[i]));
 }
 
+/* Fills an SRV RRset with one record per member that has an address. Errors are sticky in b->source. */
 static void add_srv(const struct rrset_builder *b, struct template_set_source *set, const struct member_sample *sample)
 {
     struct template_source *s = b->source;

@@ -30,7 +30,8 @@ static uint64_t stale_ms_of(const struct response_template *t, const struct reco
     return earliest_ms;
 }
 
-/* Builds the selection's template, continuing from the state in `window`. Returns NULL if out of memory. */
+/* Builds the selection's template, continuing from the state in `window`. Returns NULL if out of memory. Counts a cache
+ * miss. The caller owns the result. */
 static struct cached_template *build(struct response *resp, const struct selection *sel, uint16_t type,
                                      const struct member_window *window)
 {
@@ -50,7 +51,8 @@ static struct cached_template *build(struct response *resp, const struct selecti
     return c;
 }
 
-/* The rotation starts at random in each window, or some members could be skipped in every cycle. */
+/* Prepares a template that was just built for its window of a long member list. In a new window without a fixed part,
+ * the rotation starts at random, or some members could be skipped in every cycle. */
 static void enter_window(struct answer_reader *r, struct template_entry *entry, struct cached_template *c)
 {
     if (c->window.is_new && !c->window.has_fixed_part) {
@@ -95,7 +97,8 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
     sel->tmpl = &c->tmpl;
 }
 
-/* Like source_use_node, for instance_node and pointer_node. They stand for many names, so the hash is the query's. */
+/* Resets the selection for an instance name or a PTR name, with the placeholder template_registered. Their nodes stand
+ * for many names, so the hash is that of the query name. */
 static void use_indexed_name(const struct response *resp, struct selection *sel)
 {
     const struct member *instance = sel->member;

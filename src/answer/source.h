@@ -19,7 +19,8 @@ static inline void source_set_key(struct selection *sel, uint16_t type)
     sel->key = sel->hash + variant * HASH_C1;
 }
 
-/* Reads sel->node, which must be in the name table, and prefetches what the next step needs. Ignores regions. */
+/* Sets sel->tmpl from sel->node, which must be in the name table, and prefetches what the next step needs. For a
+ * registered name, that is the placeholder template_registered, and the cache key is set too, ignoring regions. */
 static inline void source_use_node(const struct answer_reader *r, struct selection *sel, uint16_t type)
 {
     sel->tmpl = node_template(sel->node);
@@ -38,7 +39,8 @@ static inline void source_use_node(const struct answer_reader *r, struct selecti
     __builtin_prefetch(cache_bucket(&r->cache, sel->key));
 }
 
-/* Looks up sel->key and prefetches the cached template. Returns false if there is none. */
+/* Sets sel->entry to the cache entry of sel->key, or NULL, and prefetches its template. Returns false if no template is
+ * cached. */
 static inline bool source_find_entry(const struct answer_reader *r, struct selection *sel)
 {
     sel->entry = cache_find(&r->cache, sel->key);
@@ -72,7 +74,8 @@ static inline bool source_is_current(const struct response *resp, const struct c
     return c != NULL && c->stamp == stamp && c->stale_ms > resp->lease_ms;
 }
 
-/* The part of source_load that handles cache misses and the windows of long lists. */
+/* The slow path of source_load. Creates the cache entry if it is missing, charges the query to the window of a long
+ * list, and builds the template if it is absent or outdated. Sets sel->entry and, unless memory runs out, sel->tmpl. */
 void source_refresh(struct response *resp, struct selection *sel, uint16_t type, uint64_t stamp);
 
 /* Sets sel->tmpl and sel->entry for the registered name in resp->q. The template is valid until the batch ends. If
@@ -91,9 +94,10 @@ static inline void source_load(struct response *resp, struct selection *sel, uin
     sel->tmpl = &c->tmpl;
 }
 
-/* Like source_use_node followed by region_select, for any node. instance_node requires sel->member. */
+/* Starts a selection for any node: sets sel->tmpl, which is the placeholder template_registered for a registered name,
+ * and chooses the regions for such a name. instance_node requires sel->member. */
 void source_begin(struct response *resp, struct selection *sel);
-/* Selects the RRset of the queried type for sel->node, starting with source_begin. */
+/* Finds or builds the template of sel->node, and selects its RRset of the queried type as response_select does. */
 void source_select(struct response *resp, struct selection *sel);
 
 #endif

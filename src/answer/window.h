@@ -27,7 +27,8 @@ struct member_sample {
  * Returns 0, or ERR_NOMEM with an empty sample. */
 int window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
                   struct member_sample *out) MUST_CHECK;
-/* Accounts for one query. Returns false if that moved the window, so that its template must be rebuilt. */
+/* Charges one query to the window of members that a template covers. Returns false if that used up the window's weight;
+ * `w` then describes the next window, for which the template must be rebuilt. */
 bool window_spend(struct member_window *w);
 
 #endif

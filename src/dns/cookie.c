@@ -54,6 +54,7 @@ static inline uint64_t little_endian(const uint8_t *p)
     return le64toh(word);
 }
 
+/* Absorbs one 64-bit word of input into the SipHash-2-4 state. */
 static inline void sip_word(struct sip *s, uint64_t word)
 {
     s->v3 ^= word;
@@ -65,7 +66,7 @@ static inline void sip_word(struct sip *s, uint64_t word)
 /* ── cookies ── */
 
 /* Computes SipHash over the first HASHED_LEN bytes of the cookie and the client address. The final input word holds the
- * remaining bytes and the total length. */
+ * remaining bytes and the total length. `secret` is the index of the secret to use as the key. */
 static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const uint8_t cookie[HASHED_LEN])
 {
     const uint8_t *key = c->cookies->secrets.bytes[secret];

@@ -41,6 +41,7 @@ static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
                ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
 }
 
+/* Appends a section's title and its records in the style of dig, unless it is empty. */
 static void write_section(const char *name, const ldns_rr_list *records, struct buf *out)
 {
     if (ldns_rr_list_rr_count(records) == 0)
@@ -50,6 +51,7 @@ static void write_section(const char *name, const ldns_rr_list *records, struct 
         put(out, ldns_rr2str(ldns_rr_list_rr(records, i)));
 }
 
+/* Writes the mnemonic of an RCODE, or "RCODEn" for an extended one or if memory runs out. */
 static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
 {
     char *text = ldns_pkt_rcode2str((ldns_pkt_rcode)rcode);
@@ -139,6 +141,8 @@ static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
     }
 }
 
+/* Writes the array "answer", with the RDATA text of up to SUMMARY_RECORDS answer records from offset `at`. Stops at one
+ * that is malformed or ends beyond SUMMARY_DATA_MAX bytes. `text` is an empty scratch buffer. */
 static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct writer *w)
 {
     ldns_rr *rr;

@@ -41,13 +41,14 @@ static void block_store(uint8_t *at, block b)
     memcpy(at, &b, sizeof(b));
 }
 
-/* A comparison of blocks gives 0xff in each byte for which it is true. */
+/* Converts ASCII letters to lower case. A comparison of blocks gives 0xff in each byte for which it is true. */
 static block fold_case(block b)
 {
     block is_upper = (block)(b - 'A' <= 'Z' - 'A');
     return b | (is_upper & 0x20);
 }
 
+/* Replaces each '_' by '-'. */
 static block hyphenate(block b)
 {
     block is_underscore = (block)(b == UNDERSCORE);
@@ -63,6 +64,7 @@ static block block_head(block b, size_t n)
     return b & block_load(mask + HASH_BLOCK - n);
 }
 
+/* Stores a block of the name at offset `at`: in lower case in q->exact, and also with '-' for '_' in q->loose. */
 static inline void fold_block(struct parsed_query *q, size_t at, block b)
 {
     block exact = fold_case(b);
@@ -144,7 +146,8 @@ static bool is_opt(const uint8_t *p, size_t len)
     return wire_get16(fixed) == DNS_OPT && wire_get16(fixed + DNS_RR_RDLENGTH_AT) == len - DNS_OPT_LEN;
 }
 
-/* Returns false if the cookie has an invalid length. Only the first cookie option is used (RFC 7873 section 5.2). */
+/* Copies a cookie option into `q`, without the server cookie unless that has the length of ours. Returns false if the
+ * cookie has an invalid length. Only the first cookie option is used (RFC 7873 section 5.2). */
 static bool read_cookie(struct parsed_query *q, const uint8_t *cookie, uint16_t len)
 {
     if ((q->extras & QUERY_COOKIE) != 0)
@@ -239,7 +242,8 @@ struct rr_position {
     bool is_additional, is_last; /* is_last is set for the last record in the packet. */
 };
 
-/* Reads the next record, of which only OPT and TSIG are used. Returns false if it is malformed or misplaced. */
+/* Reads the next record, of which only OPT and TSIG are used. Returns false if it is malformed or misplaced. Stores
+ * their data in `q`. */
 static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
 {
     const uint8_t *record = r->at;
@@ -278,7 +282,8 @@ static void discard_edns(struct parsed_query *q)
     q->tsig_at = 0;
 }
 
-/* Reads all records after the question. Returns false if one is invalid, or if data follows the last. */
+/* Reads all records after the question. Returns false if one is invalid, or if data follows the last. An invalid record
+ * also discards the EDNS and TSIG data read so far. */
 static bool read_records(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
     uint32_t n_before = (uint32_t)dns_answer_count(packet) + dns_authority_count(packet);
@@ -294,7 +299,8 @@ static bool read_records(struct parsed_query *q, const uint8_t *packet, size_t l
     return r.at == r.end;
 }
 
-/* A query without a question is valid only if it requests a cookie (RFC 7873 section 5.4). Returns true if it does. */
+/* Reads the records of a query without a question, which is valid only if it requests a cookie (RFC 7873 section 5.4).
+ * Returns true if it does; otherwise discards its EDNS data. */
 static bool read_cookie_query(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
     q->end = DNS_HEADER_LEN;

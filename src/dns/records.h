@@ -33,7 +33,8 @@ static inline const uint8_t *dns_records_rdata(const struct dns_records *r)
 }
 /* Reads the target of the latest record, a CNAME or NS, in lower case. Returns false if it is malformed. */
 bool dns_records_target(const struct dns_records *r, struct dns_name *target);
-/* Returns true if the server of `zone` may send the latest record (RFC 5452 section 6). */
+/* Returns true if the server of `zone` may send the latest record (RFC 5452 section 6): it is OPT, or its owner is in
+ * that zone. */
 bool dns_records_is_in(const struct dns_records *r, const struct dns_name *zone);
 
 #endif

@@ -8,6 +8,8 @@
 #define DNS_PORT 53
 #define SPACES   " \t\r\n"
 
+/* Adds a name server with port 53, unless the list is full. Text that is not an IP address, apart from the %scope of an
+ * IPv6 one, is stored in r->invalid instead. */
 static void add_server(struct resolv_conf *r, const char *text)
 {
     struct forward_server server = {.port = DNS_PORT};

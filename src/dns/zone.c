@@ -40,7 +40,8 @@ static int no_memory(const struct zone_parser *parser)
     return err_set(parser->e, ERR_NOMEM, "%.80s: %s", parser->source->file_name, err_string(ERR_NOMEM));
 }
 
-/* Adds the file and line to the result of a function from zone_rdata.h. */
+/* Takes the result of a function from zone_rdata.h and sets parser->e for a failure, with the file and line in front of
+ * `reason`. Returns 0, ERR_NOMEM, or ERR_FORMAT for any other error. */
 static int add_location(const struct zone_parser *parser, int rc, const struct err *reason)
 {
     if (rc == ERR_NOMEM)
@@ -57,6 +58,7 @@ static int read_name(const struct zone_parser *parser, const struct zone_word *w
     return add_location(parser, rc, &reason);
 }
 
+/* Parses a record type. Returns ERR_FORMAT if it is unknown or is valid only in queries. */
 static int read_type(const struct zone_parser *parser, const struct zone_word *w, uint16_t *type)
 {
     struct err reason;
@@ -67,6 +69,7 @@ static int read_type(const struct zone_parser *parser, const struct zone_word *w
     return 0;
 }
 
+/* Parses a TTL, or returns ERR_FORMAT. A value above 2^31 - 1 becomes 0. */
 static int read_ttl(const struct zone_parser *parser, const struct zone_word *w, uint32_t *ttl_s)
 {
     if (zone_word_ttl(w, ttl_s) != 0)
@@ -99,6 +102,7 @@ static int check_owner_name(const struct zone_parser *parser, uint16_t type)
     return 0;
 }
 
+/* Returns true if the word names a DNS class, supported or not, by its mnemonic or with the prefix CLASS. */
 static bool is_class(const struct zone_word *w)
 {
     static const char *const others[] = {"CH", "HS", "CS", "NONE", "ANY"};
@@ -145,6 +149,8 @@ static int add_record(struct zone_parser *parser, struct zone_record *record, co
     return add_location(parser, rc, &reason);
 }
 
+/* Parses a logical line as a record and adds it to the zone. Its owner name becomes the default for later records.
+ * Returns 0, ERR_FORMAT or ERR_NOMEM. */
 static int read_record(struct zone_parser *parser, const char *text)
 {
     struct zone_word w;
@@ -187,8 +193,9 @@ static int fetch(const struct zone_parser *parser, const char *base, struct zone
     return parser->source->read(path, text, e);
 }
 
-/* BIND and NSD resolve all relative paths against one directory, and Knot DNS against that of the including file. Both
- * are tried: first the directory of the main file. */
+/* Reads and parses an included file. BIND and NSD resolve all relative paths against one directory, and Knot DNS
+ * against that of the including file. Both are tried: first the directory of the main file. Returns 0, ERR_FORMAT or
+ * ERR_NOMEM. */
 static int include_file(struct zone_parser *parser, struct zone_word name)
 {
     char path[PATH_MAX];
@@ -210,7 +217,8 @@ static int include_file(struct zone_parser *parser, struct zone_word name)
     return rc;
 }
 
-/* The origin and the owner name are restored afterwards (RFC 1035 section 5.1), but $TTL stays in effect. */
+/* Handles $INCLUDE, whose arguments start at `at`, by parsing that file. The origin and the owner name are restored
+ * afterwards (RFC 1035 section 5.1), but $TTL stays in effect. */
 static int read_include(struct zone_parser *parser, const char *at)
 {
     struct zone_word name, origin, more;
@@ -240,6 +248,7 @@ static int read_include(struct zone_parser *parser, const char *at)
     return rc;
 }
 
+/* Applies a $TTL, $ORIGIN or $INCLUDE line. Any other directive is an error. */
 static int read_directive(struct zone_parser *parser, const char *at)
 {
     char apex[DNS_NAME_TEXT_MAX];
@@ -286,6 +295,8 @@ static int read_lines(struct zone_parser *parser, struct zone_text *t)
     }
 }
 
+/* Parses `text`, the contents of the file `name`, and adds its records. `name` becomes the current file for error
+ * messages. */
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len)
 {
     struct zone_text t;

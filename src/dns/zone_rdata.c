@@ -164,7 +164,7 @@ static int check_syntax(ldns_rdf_type field, const char *text)
     return is_match ? 0 : ERR_FORMAT;
 }
 
-/* Converts p->text with ldns, and appends the result to p->out. */
+/* Converts p->text with ldns, and appends the result to p->out. Returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
 static int convert(struct rdata_parser *p, ldns_rdf_type field)
 {
     const char *text = buf_cstr(&p->text);
@@ -185,12 +185,14 @@ static int convert(struct rdata_parser *p, ldns_rdf_type field)
     return 0;
 }
 
+/* Converts the word `w` as a field of this format, and appends its wire form to p->out. */
 static int read_word(struct rdata_parser *p, ldns_rdf_type field, struct zone_word w)
 {
     buf_append(&p->text, w.at, w.len);
     return convert(p, field);
 }
 
+/* Returns 0 if the word is a decimal number up to `max`, or else ERR_FORMAT with p->reason. */
 static int check_number(struct rdata_parser *p, struct zone_word w, uint64_t max)
 {
     uint64_t number;
@@ -199,7 +201,8 @@ static int check_number(struct rdata_parser *p, struct zone_word w, uint64_t max
     return 0;
 }
 
-/* Reads a number up to `max`, which ldns knows as `integer`. If `field` is another format, it also has mnemonics. */
+/* Appends the current word to p->out as a number up to `max` in the ldns format `integer`. If `field` is another
+ * format, such as an algorithm, its mnemonics are accepted too. */
 static int read_number(struct rdata_parser *p, ldns_rdf_type field, ldns_rdf_type integer, uint64_t max)
 {
     if (field != integer && ascii_is_letter(p->word.at[0]))
@@ -209,6 +212,7 @@ static int read_number(struct rdata_parser *p, ldns_rdf_type field, ldns_rdf_typ
     return read_word(p, integer, p->word);
 }
 
+/* Appends the current word, a time in seconds or a duration such as 1h30m, to p->out as 32-bit seconds. */
 static int read_period(struct rdata_parser *p)
 {
     uint32_t period_s;
@@ -219,6 +223,7 @@ static int read_period(struct rdata_parser *p)
     return convert(p, LDNS_RDF_TYPE_INT32);
 }
 
+/* Appends the current word to p->out as an uncompressed name. A relative name gets the origin. */
 static int read_name(struct rdata_parser *p)
 {
     struct dns_name name = {.len = 0};
@@ -227,7 +232,7 @@ static int read_name(struct rdata_parser *p)
     return rc;
 }
 
-/* Reads hexadecimal digits from `at` to the end of the line. */
+/* Decodes the hexadecimal digits from `at` to the end of the line, ignoring spaces, and appends the bytes to p->out. */
 static int read_hex(struct rdata_parser *p, const char *at)
 {
     int high = -1; /* The first digit of the current byte, once it has been read. */
@@ -351,6 +356,7 @@ static int append_param(struct rdata_parser *p, const struct svc_param *param)
     return 0;
 }
 
+/* Returns the number of comma-separated items, which is 1 for an empty word. */
 static size_t count_list_items(struct zone_word list)
 {
     size_t n = 1;
@@ -449,7 +455,7 @@ static int read_string(struct rdata_parser *p, ldns_rdf_type field)
     return read_word(p, field, zone_word_unquote(p->word));
 }
 
-/* Reads a field of up to `n_words` words. */
+/* Joins up to `n_words` words, from the current one, with `separator`, and appends them to p->out as one field. */
 static int read_words(struct rdata_parser *p, ldns_rdf_type field, const char *separator, size_t n_words)
 {
     do {
@@ -485,6 +491,8 @@ static int read_time(struct rdata_parser *p)
     return read_word(p, LDNS_RDF_TYPE_TIME, p->word);
 }
 
+/* Appends one RDATA field of this format to p->out. It starts at the current word and may consume further ones. Returns
+ * 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
 static int read_field(struct rdata_parser *p, ldns_rdf_type field)
 {
     switch (field) {
@@ -561,6 +569,8 @@ static bool is_generic(const struct rdata_parser *p, uint16_t type)
     return type != DNS_TXT || ascii_is_digit(*next);
 }
 
+/* Converts the rest of the line into the RDATA of `type` in p->out, from its fields or from the generic \# syntax.
+ * Returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
 static int read_fields(struct rdata_parser *p, uint16_t type)
 {
     size_t n_fields = 0;

@@ -115,6 +115,7 @@ static int compare_owners(const struct dns_name *a, const struct dns_name *b)
     return 0;
 }
 
+/* Orders records by owner and then by type, so that 0 means the same RRset. */
 static int compare_sets(const struct zone_record *a, const struct zone_record *b)
 {
     int order = compare_owners(&a->owner, &b->owner);
@@ -123,7 +124,8 @@ static int compare_sets(const struct zone_record *a, const struct zone_record *b
     return compare_numbers(a->type, b->type);
 }
 
-/* Names in RDATA are compared without regard to case (RFC 4343). */
+/* Orders records of one type by RDATA length and then by contents. Names in RDATA are compared without regard to case
+ * (RFC 4343). */
 static int compare_rdata(const struct zone_record *a, const struct zone_record *b)
 {
     if (a->len != b->len)
@@ -131,6 +133,7 @@ static int compare_rdata(const struct zone_record *a, const struct zone_record *
     return zone_rdata_compare(a->type, a->rdata, b->rdata, a->len);
 }
 
+/* Orders records by their position in the zone's files. */
 static int by_order(const void *a, const void *b)
 {
     const struct zone_record *x = a;
@@ -157,7 +160,8 @@ static size_t set_end(const struct zone_records *r, size_t from)
     return end;
 }
 
-/* Groups the records into RRsets and removes duplicates. Each RRset stays in file order. */
+/* Groups the records into RRsets and removes duplicates. Each RRset stays in file order. A record keeps the lowest TTL
+ * of its duplicates. */
 static void sort_and_deduplicate(struct zone_records *r)
 {
     if (r->n == 0)
@@ -187,7 +191,8 @@ static bool is_allowed_with_cname(uint16_t type)
            type == LDNS_RR_TYPE_KEY;
 }
 
-/* Checks the CNAME and SOA rules for one owner name, whose records are items[from, end). */
+/* Checks the sorted records items[from, end) of one owner name. Returns ERR_FORMAT for a second SOA or DNAME, or for a
+ * CNAME that has other data or is at the apex. */
 static int check_owner(const struct zone_records *r, size_t from, size_t end, const struct dns_name *apex,
                        struct err *e)
 {
@@ -221,6 +226,8 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
     return 0;
 }
 
+/* Checks the CNAME, SOA and DNAME rules for each owner name of the sorted records. Returns 0 or the first
+ * ERR_FORMAT. */
 static int check_owners(const struct zone_records *r, const struct dns_name *apex, struct err *e)
 {
     for (size_t from = 0, end; from < r->n; from = end) {
@@ -286,6 +293,7 @@ static void fill_sets(struct zone_store *s, const struct zone_records *r)
     }
 }
 
+/* Builds the zone from the sorted records, and takes over r->wire. Returns NULL if out of memory. */
 static struct zone_store *store_new(struct zone_records *r, const struct dns_name *apex)
 {
     struct zone_store *s = calloc(1, sizeof(*s));

@@ -45,7 +45,8 @@ static void skip_comment(struct zone_text *t)
         t->at++;
 }
 
-/* Copies a backslash and the character that it escapes. */
+/* Copies a backslash and the character that it escapes. Returns ERR_FORMAT at the end of the input, or at the end of a
+ * line outside quotes. */
 static int take_escape(struct zone_text *t, bool is_quoted)
 {
     buf_putc(&t->record, *t->at++);
@@ -59,7 +60,8 @@ static int take_escape(struct zone_text *t, bool is_quoted)
     return 0;
 }
 
-/* Copies a quoted string. It is a word of its own, unless it is the value in key="value". */
+/* Copies a quoted string. It is a word of its own, unless it is the value in key="value". Returns ERR_FORMAT if it is
+ * not closed on its line. */
 static int take_quoted(struct zone_text *t)
 {
     const struct buf *r = &t->record;
@@ -82,7 +84,8 @@ static int take_quoted(struct zone_text *t)
     return 0;
 }
 
-/* Consumes a parenthesis, white space or a line break within parentheses, all of which separate words. */
+/* Consumes a parenthesis, white space or a line break within parentheses, all of which separate words. Appends one
+ * space to the logical line. */
 static void take_separator(struct zone_text *t)
 {
     if (*t->at == '\n')
@@ -91,7 +94,8 @@ static void take_separator(struct zone_text *t)
     t->at++;
 }
 
-/* Reads one logical line and consumes its terminating newline. */
+/* Appends one logical line to t->record, without comments and with lines in parentheses joined, and consumes its
+ * newline. Returns 0 or ERR_FORMAT. The caller must check t->record.failed. */
 static int take_line(struct zone_text *t)
 {
     size_t depth = 0;       /* Open parentheses. */

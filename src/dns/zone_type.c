@@ -47,6 +47,7 @@ static const struct layout {
     {LDNS_RR_TYPE_CSYNC, 2, {F(INT32), F(INT16), F(NSEC)}},
 };
 
+/* Returns our correction of the ldns field list of a type, or NULL if that of ldns applies. */
 static const struct layout *find_layout(uint16_t type)
 {
     for (size_t i = 0; i < sizeof(layouts) / sizeof(layouts[0]); i++)
@@ -107,6 +108,7 @@ static bool has_more(const struct wire_reader *r)
     return !r->failed && r->at < r->end;
 }
 
+/* Returns true if the wire-format SvcParams contain the key. */
 static bool has_key(struct wire_reader params, int32_t key)
 {
     while (has_more(&params)) {
@@ -118,7 +120,8 @@ static bool has_key(struct wire_reader params, int32_t key)
     return false;
 }
 
-/* The list must be in ascending order, and name only other keys that `params` contains. */
+/* Checks the value of the SvcParam "mandatory". The list must be in ascending order, and name only other keys that
+ * `params` contains. */
 static bool is_valid_mandatory(struct wire_reader params, struct wire_reader list)
 {
     int32_t previous = MANDATORY;
@@ -131,7 +134,7 @@ static bool is_valid_mandatory(struct wire_reader params, struct wire_reader lis
     return !list.failed;
 }
 
-/* Each item has a length byte, and must not be empty. */
+/* Checks the value of the SvcParam "alpn". Each item has a length byte, and must not be empty. */
 static bool is_valid_alpn(struct wire_reader list)
 {
     while (has_more(&list)) {
@@ -184,6 +187,7 @@ static const char *check_params(struct wire_reader params)
 
 /* ── fields ── */
 
+/* Returns the length of the uncompressed name at `at`, or SIZE_MAX if it is invalid or exceeds `left` bytes. */
 static size_t name_field_len(const uint8_t *at, size_t left)
 {
     size_t len = dns_name_len(at, left);

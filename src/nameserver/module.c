@@ -23,6 +23,7 @@
 
 /* ── worker options ── */
 
+/* Derives the workers' options from the current configuration, forwarding state and cookie secrets. */
 static void fill_options(const struct nameserver *n, struct worker_options *out)
 {
     const struct config *c = n->config;
@@ -50,7 +51,8 @@ static void configure_workers(struct nameserver *n)
         worker_configure(n->workers[i], &o);
 }
 
-/* Cookies that were made with the previous secret stay valid. */
+/* Puts a new random cookie secret in front of the current one. Cookies that were made with the previous secret stay
+ * valid. */
 static void rotate_secret(struct cookie_secrets *s)
 {
     const uint64_t secret[] = {random_u64(), random_u64()};
@@ -70,6 +72,7 @@ static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int
 
 /* ── the addresses of this host ── */
 
+/* Called for each address of this host, which it appends to a buffer of struct balance_source. */
 static void add_source(void *sources, const struct config_network *network, const uint8_t *address)
 {
     const struct balance_source s = {balance_address(address, network->is_v6 ? 16 : 4), network->prefix_len,
@@ -77,7 +80,8 @@ static void add_source(void *sources, const struct config_network *network, cons
     buf_append(sources, &s, sizeof(s));
 }
 
-/* Tells the workers which addresses belong to this host. */
+/* Tells the workers which addresses belong to this host. On failure, logs a warning and leaves the previous ones in
+ * use. */
 static void update_host(struct nameserver *n)
 {
     struct buf sources;
@@ -108,12 +112,14 @@ static void log_rate_limit(uint64_t network, bool is_limited)
     }
 }
 
+/* Periodically logs the networks for which response rate limiting has started or ended. */
 static void on_rrl_review(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     rrl_report(&((struct nameserver *)timer->data)->limited, clock_mono_ms(), log_rate_limit);
 }
 
-/* A stalled worker delays the RCU grace period, and with it new snapshots and the replies to writes. */
+/* Logs once that publishing has been stalled for STALL_WARN_MS, and once that it has resumed. A stalled worker delays
+ * the RCU grace period, and with it new snapshots and the replies to writes. */
 static void log_stall(struct nameserver *n)
 {
     uint64_t since_ms = publish_stalled_since_ms(n->deps.publisher);
@@ -133,6 +139,7 @@ static void log_stall(struct nameserver *n)
 
 /* ── module ── */
 
+/* Returns ERR_BADARG if server.cpu_affinity lists a CPU that this process cannot use. */
 static int check_processors(const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->server.n_cpus; i++) {
@@ -160,6 +167,8 @@ static int load_cookie_secrets(const char *path, struct cookie_secrets *out, str
     return 0;
 }
 
+/* Checks the CPU affinity, and reads the cookie secret file, if any, into a new struct cookie_secrets in `*files`. The
+ * module's unload function frees it. */
 static int load(struct config *c, void **files, struct err *e)
 {
     int rc = check_processors(c, e);
@@ -171,7 +180,8 @@ static int load(struct config *c, void **files, struct err *e)
     return load_cookie_secrets(c->dns.cookie_secret_file, *files, e);
 }
 
-/* An address may have more socket pairs than there are workers, and every pair must be served. */
+/* Gives a worker its share of each address's UDP/TCP socket pairs, in turn with the others. An address may have more
+ * socket pairs than there are workers, and every pair must be served. */
 static int assign_sockets(struct nameserver *n, unsigned worker)
 {
     const struct sockets *all = n->deps.sockets;
@@ -194,6 +204,8 @@ static int cpu_of_worker(const struct config *c, unsigned i)
     return c->server.cpus[i % c->server.n_cpus];
 }
 
+/* Creates each worker, registers it with the forwarding module, gives it its sockets and starts its thread. After an
+ * error, the workers created so far remain in n->workers. */
 static int start_workers(struct nameserver *n, struct err *e)
 {
     struct worker_deps deps = {
@@ -252,6 +264,8 @@ static void reloaded(void *self, const struct module_settings *settings)
     configure_workers(n);
 }
 
+/* Logs publishing stalls after the core has run. When the upstreams change, passes the host's addresses and the current
+ * options to the workers. */
 static void on_event(void *self, enum module_event event)
 {
     struct nameserver *n = self;
@@ -263,6 +277,8 @@ static void on_event(void *self, enum module_event event)
     }
 }
 
+/* Reports the server as reloading while names are published in the background, and as not ready while publishing is
+ * stalled, unless another reason is already set. */
 static void status(const void *self, struct module_status *out)
 {
     const struct nameserver *n = self;

@@ -22,6 +22,8 @@ struct nameserver_module_deps {
 };
 
 extern const struct module nameserver_module;
+/* Starts the worker threads, and the timers for the cookie secret and for the logging of rate limits. After an error,
+ * the module's stop function releases what was started. */
 int nameserver_module_start(struct nameserver *n, const struct nameserver_module_deps *deps,
                             const struct module_settings *settings, struct err *e) MUST_CHECK;
 

@@ -85,6 +85,8 @@ static void arm_idle_timer(struct tcp *t)
     ev_timer_start(t->deps.loop, &t->idle_timer);
 }
 
+/* Closes the connections whose idle timeout has passed, except those that await a forwarded response, whose timeout
+ * restarts. Then sets the timer again. */
 static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct tcp *t = CONTAINER_OF(timer, struct tcp, idle_timer);
@@ -122,7 +124,8 @@ static bool close_oldest(struct tcp *t)
 
 /* ── accepting connections ── */
 
-/* Starts serving an accepted socket, or closes it if the client is at its limit or memory has run out. */
+/* Starts serving an accepted socket, or closes it if the client is at its limit or memory has run out. At the limit of
+ * all connections, first closes the longest idle one. */
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
     struct config_network remote;
@@ -171,6 +174,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     tcp_conn_start(c);
 }
 
+/* Stops watching the listening sockets, and cancels the timer that would end a pause. */
 static void stop_accepting(struct tcp *t)
 {
     for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
@@ -192,6 +196,8 @@ static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int event
         ev_io_start(loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
 }
 
+/* Accepts up to ACCEPT_BATCH connections. If descriptors or memory run out, closes the longest idle connection, or
+ * pauses accepting if there is none. */
 static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp *t = CONTAINER_OF(io, struct tcp_listener, io)->tcp;

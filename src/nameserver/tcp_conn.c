@@ -32,6 +32,7 @@ enum conn_state {
     CONN_CLOSED,
 };
 
+/* Makes the connection wait for exactly these events (EV_READ or EV_WRITE). */
 static void watch(struct tcp_conn *c, int events)
 {
     struct ev_loop *loop = c->tcp->deps.loop;
@@ -58,7 +59,8 @@ static int save_bytes(uint8_t **saved, size_t *saved_len, const uint8_t *data, s
     return 0;
 }
 
-/* Sends the responses, and saves any bytes that the socket does not accept. */
+/* Sends the responses. Returns CONN_OPEN if all were sent, CONN_BLOCKED after saving the bytes that the socket does not
+ * accept in c->out, or CONN_CLOSED on an error. The caller closes the connection. */
 static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, size_t len)
 {
     size_t at = 0;
@@ -78,8 +80,9 @@ static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, s
     return CONN_OPEN;
 }
 
-/* Writes the length-prefixed response to `out` and returns its total size. Returns 0 if there is no response now;
- * `item` then shows whether the query was forwarded. */
+/* Answers a query or submits it to the forwarder. Logs the response, writes it to `out` with its length prefix and
+ * returns the total size. Returns 0 if there is no response now; item->forward_len is then nonzero if it was
+ * forwarded. */
 static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len, uint8_t *out, struct answer_item *item)
 {
     struct answer_request rq = {
@@ -105,7 +108,9 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
     return item->len + 2;
 }
 
-/* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. */
+/* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. Stops
+ * early and returns CONN_BLOCKED if the socket is full, or CONN_CLOSED on an error or an unanswerable message. A query
+ * restarts the idle timeout and, during shutdown, marks the connection as closing. */
 static enum conn_state process(struct tcp_conn *c, size_t len)
 {
     struct tcp *t = c->tcp;
@@ -160,7 +165,8 @@ static enum conn_state process_saved(struct tcp_conn *c)
     return process(c, c->in_len);
 }
 
-/* Reads from the socket once and answers the complete queries. */
+/* Reads from the socket once and answers the complete queries. Returns the next state. At end of file, that is
+ * CONN_OPEN with c->is_closing set, so that forwarded queries still get their responses. */
 static enum conn_state read_queries(struct tcp_conn *c)
 {
     struct tcp *t = c->tcp;
@@ -178,7 +184,8 @@ static enum conn_state read_queries(struct tcp_conn *c)
     return process(c, len + (size_t)n);
 }
 
-/* Sends the buffered output. Once all of it is sent, processes the saved input. */
+/* Sends the buffered output. Once all of it is sent, processes the saved input. Returns the next state, which is
+ * CONN_BLOCKED while output remains. */
 static enum conn_state write_responses(struct tcp_conn *c)
 {
     ssize_t n = send(c->io.fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -195,6 +202,8 @@ static enum conn_state write_responses(struct tcp_conn *c)
     return process_saved(c);
 }
 
+/* Waits for the event that `state` needs, or closes and frees the connection. An open connection with is_closing set
+ * reads no more: it is closed at once, unless forwarded queries are pending. */
 static void apply_state(struct tcp_conn *c, enum conn_state state)
 {
     if (state == CONN_OPEN && c->is_closing) /* No more queries will be read. */
@@ -215,6 +224,8 @@ static void apply_state(struct tcp_conn *c, enum conn_state state)
     }
 }
 
+/* Called when the socket is ready. Sends the unsent output if there is any, and reads queries otherwise. May close and
+ * free the connection. */
 static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp_conn *c = CONTAINER_OF(io, struct tcp_conn, io);
@@ -224,7 +235,8 @@ static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
         apply_state(c, read_queries(c));
 }
 
-/* Appends a response to the unsent output. Returns CONN_CLOSED if the backlog would exceed TCP_OUTPUT_MAX. */
+/* Appends a response to the unsent output, and returns CONN_BLOCKED. Returns CONN_CLOSED if the backlog would exceed
+ * TCP_OUTPUT_MAX or memory runs out. */
 static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t len)
 {
     size_t rest = c->out_len - c->out_at;
@@ -242,7 +254,8 @@ static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t l
     return CONN_BLOCKED;
 }
 
-/* Callback that delivers the response to a forwarded query. */
+/* Called with the response to a forwarded query. Logs it, and sends it or queues it behind the unsent output. Closes
+ * and frees the connection on an error, or if it is closing and has nothing left to send. */
 static void on_forwarded(struct forwarder_client *client, uint8_t *packet, size_t len)
 {
     struct tcp_conn *c = CONTAINER_OF(client, struct tcp_conn, forward_client);

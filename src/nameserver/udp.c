@@ -94,6 +94,7 @@ static uint32_t prepare_control(struct msghdr *h)
     return hash;
 }
 
+/* Returns the peer's port in network byte order. */
 static uint16_t port_of(const struct sockaddr_storage *peer)
 {
     if (peer->ss_family == AF_INET6)
@@ -101,7 +102,9 @@ static uint16_t port_of(const struct sockaddr_storage *peer)
     return ((const struct sockaddr_in *)peer)->sin_port;
 }
 
-/* Describes the datagram in slot `i` for answer_batch: its length, its client, and what that client may do. */
+/* Describes the datagram in slot `i` for answer_batch: its length, its client, and what that client may do. An
+ * oversized datagram is cut to its header, so that it gets FORMERR, and one from port 0 is emptied, so that it is
+ * dropped. */
 static void prepare_slot(struct udp *u, int i, struct answer_item *item)
 {
     struct msghdr *h = &u->msgs[i].msg_hdr;
@@ -120,7 +123,8 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
         item->path.server += prepare_control(h);
 }
 
-/* Reads datagrams into the slots. Returns their number, or -1 with errno set. */
+/* Reads datagrams into the slots. Returns their number, or -1 with errno set. After a batch of one on a socket that is
+ * not a wildcard, the next SINGLES calls use the cheaper recvfrom. */
 static int receive(struct udp *u)
 {
     if (u->singles_left == 0) {
@@ -224,6 +228,8 @@ static bool drain(struct udp *u, int min_batch)
     return true;
 }
 
+/* Called in every event loop iteration while the socket is busy-polled. Answers queries, and goes back to waiting for
+ * readability after a batch of fewer than BUSY_MIN. */
 static void on_busy(struct ev_loop *loop, struct ev_idle *idle, int events)
 {
     struct udp *u = CONTAINER_OF(idle, struct udp, busy);
@@ -233,6 +239,7 @@ static void on_busy(struct ev_loop *loop, struct ev_idle *idle, int events)
     }
 }
 
+/* Answers the waiting queries. If every batch was full, switches from watching the socket to busy polling. */
 static void on_readable(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct udp *u = CONTAINER_OF(io, struct udp, io);

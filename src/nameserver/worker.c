@@ -60,13 +60,15 @@ static void apply_options(struct worker *w)
     w->cookies.secrets = w->o.cookie_secrets;
 }
 
+/* Runs before each poll. Leaves the RCU read section, so that a sleeping worker does not delay the freeing of data. */
 static void on_release(struct ev_loop *loop) EV_NOEXCEPT
 {
     struct worker *w = ev_userdata(loop);
     answer_reader_offline(w->reader);
 }
 
-/* Runs after each poll. Reads the wall clock for the cookies and the query log; a time of 0 turns the log off. */
+/* Runs after each poll. Reads the wall clock for the cookies and the query log, for which a time of 0 turns logging
+ * off, and enters the RCU read section again. */
 static void on_acquire(struct ev_loop *loop) EV_NOEXCEPT
 {
     struct worker *w = ev_userdata(loop);
@@ -75,12 +77,15 @@ static void on_acquire(struct ev_loop *loop) EV_NOEXCEPT
     answer_reader_online(w->reader);
 }
 
+/* Publishes the worker's shutdown progress and wakes the control thread. */
 static void enter_stage(struct worker *w, enum worker_stage stage)
 {
     atomic_store(&w->stage, stage);
     w->wake(w->wake_arg);
 }
 
+/* Begins a graceful shutdown: stops reading UDP queries and accepting connections, and lets on_prepare detect when the
+ * pending work is done. */
 static void start_draining(struct worker *w)
 {
     for (size_t i = 0; i < w->n_udp; i++)
@@ -90,6 +95,7 @@ static void start_draining(struct worker *w)
     enter_stage(w, WORKER_DRAINING);
 }
 
+/* Runs on the worker thread when another thread has sent it new options, or a request to drain or to stop. */
 static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
 {
     struct worker *w = async->data;
@@ -120,6 +126,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
         enter_stage(w, WORKER_DONE);
 }
 
+/* Periodically frees the worker's cached response templates that have been idle. */
 static void on_sweep(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     answer_reader_sweep(CONTAINER_OF(timer, struct worker, sweep)->reader, clock_mono_ms());

@@ -12,6 +12,7 @@
 
 #include "dns/reverse.h"
 
+/* Stores the two options that a reload may change in a snapshot that workers are reading. */
 static void set_options(struct snapshot *snap, const struct answer_options *options)
 {
     atomic_store_explicit(&snap->is_ra_always, options->is_ra_always, memory_order_relaxed);
@@ -76,7 +77,8 @@ static void reinstall(struct publisher *p, struct pub_name *n)
     pub_name_mark(p, n);
 }
 
-/* A static name may shadow a registered name or lie below it, so that name is installed again by the next flush. */
+/* Called for a static node. Makes the next flush install the nodes of the registered name with the same DNS name again,
+ * if there is one, because a static name may shadow a registered name or lie below it. */
 static void mark_overlapped(void *arg, struct answer_node *node)
 {
     const struct sharing *s = arg;
@@ -91,7 +93,8 @@ static void mark_overlapped(void *arg, struct answer_node *node)
     }
 }
 
-/* Inserts a registered node of the old snapshot into the new one. A static node may have shadowed a registered name. */
+/* Called for each node of the old snapshot. Inserts a registered node into the new one, keeping the first error in
+ * s->rc. For a static node, queues the registered name that it may have shadowed to be installed again. */
 static void share_node(void *arg, struct answer_node *node)
 {
     struct sharing *s = arg;
@@ -118,6 +121,7 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
     return s.rc;
 }
 
+/* Creates the table nodes of all registered names in a new snapshot. Returns 0 or ERR_NOMEM. */
 static int create_nodes(struct publisher *p, struct snapshot *snap)
 {
     MAP_FOR_EACH (struct pub_name, n, &p->names, node)
@@ -147,7 +151,8 @@ static void switch_regions(struct publisher *p, struct snapshot *snap)
     }
 }
 
-/* A name that the new zone files uncover must exist as soon as the snapshot is visible. */
+/* Publishes the dirty names into a snapshot that is not visible yet, because a name that the new zone files uncover
+ * must exist as soon as it is. The names stay dirty, and errors are left to the next flush. */
 static void prepare_names(struct publisher *p, struct snapshot *snap)
 {
     if (pub_sync(p) != 0)
@@ -189,6 +194,7 @@ static int replace_snapshot(struct publisher *p, const struct publish_options *o
     return 0;
 }
 
+/* Returns true if the current snapshot was built from the options that `key` serialises. */
 static bool is_current_key(const struct publisher *p, const struct buf *key)
 {
     if (publisher_snapshot(p) == NULL || key->len != p->reload_key.len)
@@ -196,7 +202,8 @@ static bool is_current_key(const struct publisher *p, const struct buf *key)
     return memcmp(key->data, p->reload_key.data, key->len) == 0;
 }
 
-/* Replaces the snapshot if the options require that, which `*is_replaced` reports. */
+/* Replaces the snapshot if the options that it is built from have changed, and sets `*is_replaced` accordingly.
+ * Otherwise updates only its RA and CHAOS options. After an error, the old snapshot remains in use. */
 static int update_snapshot(struct publisher *p, const struct publish_options *o, bool *is_replaced)
 {
     struct buf key;

@@ -14,6 +14,7 @@ struct failed_service {
     uint64_t until_ms;
 };
 
+/* Forgets and frees a failed service. A wildcard may now cover its name, so the SOA serial must advance. */
 static void remove_failed(struct publisher *p, struct failed_service *s)
 {
     struct id_filter *filter = p->db->failed_services;
@@ -25,6 +26,8 @@ static void remove_failed(struct publisher *p, struct failed_service *s)
     free(s);
 }
 
+/* Remembers the service with this hash as failed for FAILED_MS, so that no wildcard covers its name. Does nothing if
+ * out of memory. */
 static void add_failed(struct publisher *p, uint32_t hash)
 {
     struct id_filter *filter = p->db->failed_services;

@@ -20,6 +20,8 @@ static uint64_t expiry_of(const struct instance *i)
     return i->deadline_ms;
 }
 
+/* Returns the weight of the instance's SRV record: its registered weight, or its warning weight in the warning state,
+ * raised to at least 1. A weight override takes precedence. */
 static uint16_t srv_weight_of(const struct instance *i)
 {
     uint16_t weight = i->spec->weight;
@@ -78,6 +80,7 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     return m;
 }
 
+/* Called just before a retired member is freed. */
 static void release_member(struct retired *member)
 {
     spec_unref(CONTAINER_OF(member, struct member, retired)->spec);
@@ -110,6 +113,8 @@ static unsigned family_flags(const struct member *m)
     return flags;
 }
 
+/* Returns the member_flag bits for the instance's health. MEMBER_EXPECTED means healthy now or earlier, and
+ * MEMBER_OTHER neither healthy nor failed. */
 static unsigned health_flags(const struct instance *i)
 {
     unsigned flags = MEMBER_OTHER;
@@ -226,7 +231,8 @@ struct name_walk { /* The arguments of pub_member_names, and the name of the mem
     pub_name_fn *each;
 };
 
-/* Calls walk->each for the name of one tag or port, unless the label cannot be part of a DNS name. */
+/* Calls walk->each for the name of one tag or port, unless the label cannot be part of a DNS name. A missing name is
+ * created with walk->may_create, and skipped otherwise. Returns the callback's result, ERR_NOMEM, or 0 if it skips. */
 static int visit_label(struct publisher *p, const struct name_walk *walk, enum member_name_kind kind, const char *label)
 {
     if (!tag_is_name(label))
@@ -274,7 +280,8 @@ int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub
 }
 
 /* Sets `*found` to the name's latest slot with the member's key, or to 0. Outdated regions are assigned first, so that
- * the slot can be compared and subtracted from the regional weights. */
+ * the slot can be compared and subtracted from the regional weights. That gives the name a draft and queues it for the
+ * next flush, and may fail with ERR_NOMEM. */
 static int find_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot *found)
 {
     if (n->has_old_regions) {
@@ -286,7 +293,8 @@ static int find_slot(struct publisher *p, struct pub_name *n, const struct membe
     return 0;
 }
 
-/* Replaces the slot `old` of the member's key by `next` in the name's draft. Either may be 0. */
+/* Replaces the slot `old` of the member's key by `next` in the name's draft. Either may be 0. Queues the name for the
+ * next flush and updates its regional weights. Returns 0 or ERR_NOMEM. */
 static int replace_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot old,
                         member_slot next)
 {
@@ -325,14 +333,16 @@ static int unlink_name(struct publisher *p, struct pub_name *n, member_slot slot
     return replace_slot(p, n, slot_member(slot), old, 0);
 }
 
+/* A callback for pub_member_names that queues each name for the next flush. */
 static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
     pub_name_mark(p, n);
     return 0;
 }
 
-/* Marks the member's service, and the tag that has its ID as its label, if any, because that name serves the member. */
-static void mark_owned_tag(struct publisher *p, const struct member *m)
+/* Queues the member's service for the next flush, and also the tag whose label equals the member's ID, if any, because
+ * that name serves the member. */
+static void mark_service_and_id_tag(struct publisher *p, const struct member *m)
 {
     char id[INSTANCE_ID_MAX + 1];
     struct pub_name *head = CONTAINER_OF(m->service, struct pub_name, shared);
@@ -342,7 +352,8 @@ static void mark_owned_tag(struct publisher *p, const struct member *m)
         pub_name_mark(p, n);
 }
 
-/* Removes the members in p->unlinking from the drafts. On ERR_NOMEM some remain. */
+/* Removes the former members in p->unlinking from the drafts of their names, and retires them. On ERR_NOMEM some
+ * remain. */
 static int unlink_former(struct publisher *p)
 {
     while (p->unlinking != NULL) {
@@ -357,7 +368,8 @@ static int unlink_former(struct publisher *p)
 
 /* ── instances ── */
 
-/* Makes `next`, which may be NULL, the instance's member. On ERR_NOMEM nothing has changed. */
+/* Makes `next`, which may be NULL, the instance's member in i->publish and in the index, and queues its service for the
+ * next flush. The old member waits in p->unlinking to leave the lists. On ERR_NOMEM, `next` is retired instead. */
 static int replace_member(struct publisher *p, struct instance *i, struct member *next)
 {
     struct member *old = i->publish;
@@ -365,7 +377,7 @@ static int replace_member(struct publisher *p, struct instance *i, struct member
         pub_member_retire(&p->replaced, next); /* A worker may have found it in the index. */
         return ERR_NOMEM;
     }
-    mark_owned_tag(p, next != NULL ? next : old);
+    mark_service_and_id_tag(p, next != NULL ? next : old);
     i->publish = next;
     if (old != NULL) {
         old->retired.next = (struct retired *)p->unlinking;
@@ -412,7 +424,7 @@ void pub_instance_renewed(struct publisher *p, const struct instance *i)
     if (!is_shortened)
         return;
     must(pub_member_names(p, member_slot_new(m, 0, 0), false, mark_name) == 0);
-    mark_owned_tag(p, m);
+    mark_service_and_id_tag(p, m);
 }
 
 /* ── recovery ── */

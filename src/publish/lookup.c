@@ -56,7 +56,8 @@ static bool skip_label(char **text, const char *label)
     return true;
 }
 
-/* Splits "_PORT._tcp" or "_PORT._tcp.peers", which stood in front of `service`. */
+/* Splits "_PORT._tcp" or "_PORT._tcp.peers", which stood in front of `service`. Modifies `text`. The result's `service`
+ * is NULL if the text has another form. */
 static struct name_parts split_port(char *text, const char *service)
 {
     const char *protocol = cut_label(text);
@@ -69,7 +70,8 @@ static struct name_parts split_port(char *text, const char *service)
     return (struct name_parts){service, kind, text + 1, is_peers};
 }
 
-/* Splits text in one of the forms of plan_nodes (service.c). The result points into `text`. */
+/* Splits dotted text in one of the forms of plan_nodes (service.c) into its service and its tag, ID or port. The result
+ * points into `text`, which is modified. Its `service` is NULL if no registration produces such a name. */
 static struct name_parts split_text(char *text)
 {
     bool is_peers = skip_label(&text, LABEL_PEERS);
@@ -89,6 +91,7 @@ static struct name_parts split_text(char *text)
     return (struct name_parts){.service = NULL};
 }
 
+/* Returns the service, tag or named port that the parts of a DNS name refer to, or NULL. */
 static struct pub_name *find_parts(const struct publisher *p, struct name_parts parts)
 {
     if (parts.service == NULL)
@@ -107,7 +110,8 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
     return find_parts(p, split_text(text));
 }
 
-/* A and AAAA responses are balanced separately. */
+/* Returns true if the weights of the served members in a region (0 for all) cause A or AAAA responses to be
+ * balanced. */
 static bool is_weighted_in(const struct member_list *list, uint8_t region)
 {
     const struct member_filter v4 = {.states = list->states, .families = MEMBER_V4, .region = region};
@@ -168,6 +172,7 @@ static void copy_service_label(const char *text, char out[DNS_NAME_MAX])
         strcpy(out, last);
 }
 
+/* Sets out->at_address to the instances at the address of a reverse name. Any other name has none. */
 static void lookup_reverse(const struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
     const struct member *found[REVERSE_MAX];

@@ -105,7 +105,8 @@ struct pub_name *pub_service_get(struct publisher *p, struct service *s)
     return head;
 }
 
-/* Publishes `list`, which may be NULL, in place of the name's current list. */
+/* Publishes `list` in place of the name's current list, which is retired, and advances the versions that invalidate
+ * cached templates. `list` is NULL for a name that is being removed; its pointer to the retired list then remains. */
 static void swap_list(struct publisher *p, struct pub_name *n, struct member_list *list)
 {
     struct member_list *old = atomic_load_explicit(&n->shared.list, memory_order_relaxed);
@@ -151,7 +152,8 @@ static uint64_t upper_case_of(const char *name)
     return mask;
 }
 
-/* Copies what workers need to know about the service into the draft of one of its names. */
+/* Copies what workers need to know about the service into the draft of one of its names. That includes the member
+ * states to serve, which depend on protection mode and on_empty. */
 static void set_policy(struct member_list *list, const struct service *s)
 {
     const struct service_policy *policy = &s->policy;
@@ -208,7 +210,8 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
     return layout;
 }
 
-/* The name of a service lasts as long as the service, and that of a tag or port as long as it has members. */
+/* Returns true if the name has ceased to exist. The name of a service lasts as long as the service, and that of a tag
+ * or port as long as it has members. */
 static bool is_removed(const struct pub_name *n)
 {
     if (pub_head(n)->service == NULL)
@@ -220,7 +223,7 @@ static bool is_removed(const struct pub_name *n)
 }
 
 /* Swaps in the name's draft, and updates its nodes if its layout has changed. With `is_add_only`, no node is removed,
- * so the nodes must be installed again later. */
+ * so the nodes must be installed again later. Returns 0 or ERR_NOMEM. */
 static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
     int rc = pub_name_edit(p, n);

@@ -27,6 +27,8 @@ static bool name_of(const struct owner *node, const struct dns_name *apex, struc
     return true;
 }
 
+/* Builds a template with one A record, or one AAAA record if `a` is not IPv4. The caller owns it. Returns 0 or
+ * ERR_NOMEM. */
 static int address_template(struct publisher *p, const struct address *a, uint32_t ttl_s,
                             struct response_template **out)
 {
@@ -52,7 +54,8 @@ static bool address_of(const struct owner *node, struct address *out)
     return out->host == NULL;
 }
 
-/* Publishes a static name with one address. The caller retires the template that it replaces. */
+/* Publishes the name of a cluster node as a static name with one address. The caller retires the template that it
+ * replaces. Returns 0 or ERR_NOMEM. */
 static int publish_address(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
                            const struct dns_name *name, const struct address *a)
 {
@@ -70,7 +73,8 @@ static int publish_address(struct publisher *p, struct snapshot *snap, const str
     return 0;
 }
 
-/* Adds, updates or removes the name of a cluster node in one domain. A name from a zone file takes precedence. */
+/* Adds, updates or removes the name of a cluster node in one domain. A name from a zone file takes precedence. Reverse
+ * zones and invalid names are skipped. Returns 0 or ERR_NOMEM. */
 static int build_name(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
                       const struct owner *node)
 {
@@ -144,7 +148,8 @@ static bool is_own_address(const struct publisher *p, const struct instance_spec
 }
 
 /* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
- * and an instance with neither a health check nor a lease has only its node as a sign of life. */
+ * and an instance with neither a health check nor a lease has only its node as a sign of life. `fallback` is the
+ * service's default check, or NULL. */
 static bool depends_on_host(const struct instance_spec *d, const struct check_spec *fallback)
 {
     for (size_t k = 0; k < d->n_checks; k++)

@@ -30,6 +30,7 @@ struct candidates {
     uint16_t weight; /* That of the first one. */
 };
 
+/* Returns true if the instance has the requested ID and named port, as far as the request has them. */
 static bool matches_request(const struct candidates *c, const struct instance *i)
 {
     if (c->only != NULL && c->only != i)
@@ -37,6 +38,7 @@ static bool matches_request(const struct candidates *c, const struct instance *i
     return c->port == NULL || spec_any_port(i->spec, c->port) != NULL;
 }
 
+/* Returns true if the instance is in c->region or has no region, or if c->region is 0, which means all regions. */
 static bool is_in_region(const struct candidates *c, const struct instance *i)
 {
     if (c->region == 0)
@@ -111,7 +113,8 @@ static uint8_t region_of_client(const struct regions *r, const struct pick_reque
     return region;
 }
 
-/* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
+/* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing.
+ * Otherwise c->region is reset to 0, which means all regions. */
 static void collect_regional(struct publisher *p, struct candidates *c, const struct pick_request *rq)
 {
     const struct member_list *list = name_list(&c->name->shared);
@@ -132,7 +135,8 @@ static void collect_regional(struct publisher *p, struct candidates *c, const st
     }
 }
 
-/* Chooses a slot by the service's order policy. Each candidate has weight / divisor slots. */
+/* Chooses a slot by the service's order policy. Each candidate has weight / divisor slots. Returns a slot number below
+ * c->sum / c->divisor. Rotation advances the name's PICK counter. */
 static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
     uint64_t slots = c->sum / c->divisor;
@@ -168,6 +172,7 @@ static const struct instance *instance_at(const struct candidates *c, uint64_t s
     return NULL;
 }
 
+/* Sets `e` to a message that says how many matching instances are registered, and returns ERR_NOTFOUND. */
 static int no_candidates(const struct candidates *c, const struct pick_request *rq, struct err *e)
 {
     char which[TAG_MAX + PORT_NAME_MAX + 32] = "";

@@ -122,17 +122,18 @@ static inline const struct member_list *pub_list(const struct pub_name *n)
 /* Looks up a name by its normalised label. `head` is the name of its service, or NULL for NAME_SERVICE. */
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                                const char *label);
-/* Like pub_name_find, but creates a missing name. Returns NULL if out of memory. */
+/* Like pub_name_find, but creates a missing name and queues it for the next flush. Returns NULL if out of memory. */
 struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
                               const char *label);
-/* Like pub_name_get, for the name of a service. */
+/* Returns the name of a service, which it creates and links to the service if necessary, or NULL if out of memory. */
 struct pub_name *pub_service_get(struct publisher *p, struct service *s);
 /* Queue one name, or a service's name and all its other names, for the next flush. */
 void pub_name_mark(struct publisher *p, struct pub_name *n);
 void pub_name_mark_all(struct publisher *p, struct pub_name *head);
-/* Queues a name in the background, unless it is already queued. */
+/* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
 void pub_name_defer(struct publisher *p, struct pub_name *n);
-/* Marks the name and makes sure that it has a draft with the current regions. Returns 0 or ERR_NOMEM. */
+/* Queues the name for the next flush, and makes sure that it has a draft of its member list with the current regions.
+ * Returns 0 or ERR_NOMEM. */
 int pub_name_edit(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Publishes a dirty name, and frees it if it has ceased to exist. On ERR_NOMEM it stays dirty. */
 int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n) MUST_CHECK;
@@ -144,12 +145,16 @@ void pub_name_retire(struct publisher *p, struct pub_name *n);
 /* instances.c: the members of those names. */
 /* Makes the published state of an instance match the registry. After ERR_NOMEM, call it again later. */
 int pub_instance_update(struct publisher *p, struct pub_name *head, struct instance *i) MUST_CHECK;
-/* Removes an instance, which need not have a spec any more. */
+/* Removes an instance, which need not have a spec any more. If memory runs out, the next flush completes the
+ * removal. */
 void pub_instance_remove(struct publisher *p, struct instance *i);
-/* Publishes the new lease deadline of an instance. */
+/* Publishes the new lease deadline of an instance. If it is earlier than before, queues the instance's names for the
+ * next flush. */
 void pub_instance_renewed(struct publisher *p, const struct instance *i);
-/* Updates all instances of the services that need it, and empties p->unlinking. Returns 0 or ERR_NOMEM. */
+/* Recovers from allocation failures and applies deferred updates, if p->needs_sync is set: removes former members from
+ * the drafts, and updates all instances of the services that need it. Returns 0 or ERR_NOMEM. */
 int pub_sync(struct publisher *p) MUST_CHECK;
+/* Queues a member to be freed with `batch`, which also releases its reference to the spec. */
 void pub_member_retire(struct retire_batch *batch, struct member *m);
 /* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
@@ -166,17 +171,20 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
 /* regions.c: answers that depend on the client's region. */
 /* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
 uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
-/* Accounts for a slot that replaces `old` in the name's draft. Either may be 0. */
+/* Updates the name's common region and its weights per region for a slot that replaces `old` in its draft. Either may
+ * be 0. */
 void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot);
 /* Returns the slot with the member's current region. `regions` is a struct regions, or NULL. */
 member_slot pub_slot_with_region(const void *regions, member_slot slot);
 /* Gives all slots of the name's draft their current region. Returns 0 or ERR_NOMEM. */
 int pub_regions_assign(struct publisher *p, struct pub_name *n) MUST_CHECK;
-/* Updates the spillover plan of the name's draft. Returns 0 or ERR_NOMEM. */
+/* Gives the name's draft a new spillover plan, or none unless its members have been in different regions. Also updates
+ * its baselines and, for a service, the spillover state that is reported. Returns 0 or ERR_NOMEM. */
 int pub_regions_plan(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Sums a name's weights per region, multiplied by the number of regions. */
 void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions);
-/* Applies the name's baselines to those sums, and runs spillover_plan. */
+/* Replaces the expected weights in `regions` by the name's baselines, if it has any, and stores the resulting
+ * spillover_plan in `shares`. */
 void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions,
                        uint8_t *shares);
 /* Lowers the baseline weights when an instance is deregistered, so that a deliberate removal causes no spillover. */
@@ -197,18 +205,24 @@ uint64_t pub_spillover_next_ms(const struct publisher *p); /* Time of the next r
 
 /* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
-/* Infers NODE, BOUND and CLIENT for `d`, which was built from `in`. Returns true if it changed `in`. */
+/* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
+ * its health (BOUND). Stores them in `in`, where it may also clear the client and restore the previous author. Returns
+ * false, with `in` unchanged, for an instance that needs no node. */
 bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
                     struct spec_input *in);
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 
-/* failed.c: records why a service has left the registry, and drops old records. Without memory, none is added. */
+/* failed.c: called when a service leaves the registry. Forgets any earlier failure, and remembers this one for a day if
+ * the last instance expired or was removed and a zone has wildcards. Without memory, nothing is remembered. */
 void pub_failed_update(struct publisher *p, const char *folded, enum change_kind kind);
+/* Forgets the failed services whose time has passed, and the oldest ones while there are too many. */
 void pub_failed_expire(struct publisher *p, uint64_t now_ms);
 
-/* serial.c: publishes the SOA serial after a flush, and after a reload with publish_options.serial_clock. */
+/* serial.c: publishes the SOA serial, which is the time of the latest change or else the registry's revision. */
 void pub_serial_update(struct publisher *p, uint64_t mono_ms);
+/* Bases the serial on `clock` and publishes it, or bases it on the registry's revision if `clock` is NULL.
+ * `has_changed` says that the reload has changed the zone. */
 void pub_serial_configure(struct publisher *p, const struct loop_time *clock, bool has_changed);
 
 /* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the

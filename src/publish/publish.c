@@ -43,6 +43,7 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     return 0;
 }
 
+/* Detaches a service and its instances from the publisher, and queues their members in p->replaced to be freed. */
 static void retire_members(struct publisher *p, struct service *s)
 {
     LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
@@ -89,6 +90,8 @@ static void request_sync(struct publisher *p, struct pub_name *head)
     head->needs_sync = true;
 }
 
+/* Applies a change of one instance to the member lists. A deregistration also lowers its region's baseline weight. If
+ * memory runs out, the next flush catches up. */
 static void effect_instance(struct publisher *p, struct pub_name *head, const struct effect *x)
 {
     struct instance *i = x->u.change.instance;
@@ -100,7 +103,8 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
         request_sync(p, head);
 }
 
-/* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. */
+/* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. Queues the
+ * service's names to be published again. */
 static void effect_service(struct publisher *p, struct pub_name *head, const struct effect *x)
 {
     const struct member_list *list = name_list(&head->shared);
@@ -116,6 +120,8 @@ static void effect_service(struct publisher *p, struct pub_name *head, const str
         request_sync(p, head);
 }
 
+/* Applies a change of an instance or a service. If the service leaves the registry with it, records whether it failed
+ * and queues its names for removal. If memory runs out, the next flush catches up. */
 static void effect_change(struct publisher *p, const struct effect *x)
 {
     struct service *service = x->u.change.service;
@@ -150,6 +156,7 @@ void publish_effect(struct publisher *p, const struct effect *x)
 
 /* ── flush ── */
 
+/* Publishes the first name of a queue that is not empty, which takes it off the queue. Returns 0 or ERR_NOMEM. */
 static int publish_first(struct publisher *p, struct list *queue)
 {
     return pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(queue->next, struct pub_name, dirty));
@@ -184,12 +191,14 @@ bool publish_is_catching_up(const struct publisher *p)
     return !list_is_empty(&p->background);
 }
 
+/* Returns true if a flush has work to do, including that in the background. */
 static bool has_dirty(const struct publisher *p)
 {
     return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p);
 }
 
-/* Returns true if work is pending but too much retired memory is waiting to be freed. Updates stalled_since_ms. */
+/* Frees the retired memory that no worker can still read. Returns true if work is pending but too much is still waiting
+ * to be freed. Updates stalled_since_ms. */
 static bool check_stall(struct publisher *p, uint64_t mono_ms)
 {
     struct answer_db *db = p->db;

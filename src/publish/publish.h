@@ -50,6 +50,7 @@ void publisher_free(struct publisher *p);
  * records), plus a pass over the names if those changed. In a large registry, new policies and regions reach some names
  * only in later flushes; publish_is_catching_up returns true until then. */
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
+/* Returns true while names that a reload has outdated are still waiting to be published in the background. */
 bool publish_is_catching_up(const struct publisher *p);
 /* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), and ignores other effects. If memory runs out,
  * a later flush catches up. */

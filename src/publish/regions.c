@@ -46,7 +46,8 @@ static const char *registered_region(const struct publisher *p, const char *serv
     return attribute_text(i->spec, ATTRIBUTE_REGION);
 }
 
-/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. */
+/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. The
+ * default is the instance's previously registered region, or else this server's. */
 static const char *default_region(const struct publisher *p, const char *service, const struct instance_spec *d)
 {
     if (p->regions == NULL || p->regions->local == 0)
@@ -94,6 +95,8 @@ const char *publish_region_of(const struct publisher *p, const struct instance *
 
 /* ── weights ── */
 
+/* Adds `weight` to the region's expected weight, and also to its healthy weight if the member is healthy. A negative
+ * amount is passed modulo 2^64. */
 static void add_to_region(struct pub_region *r, member_slot slot, uint64_t weight)
 {
     r->expected += weight;
@@ -120,6 +123,7 @@ static void add_weight(struct pub_region *by_region, size_t n, member_slot slot,
         add_to_region(&by_region[k], slot, weight);
 }
 
+/* Adds the weights of all members of a list, which may be NULL, to the totals of the `n` regions. */
 static void add_weights(struct pub_region *by_region, size_t n, const struct member_list *list)
 {
     if (list == NULL)
@@ -184,6 +188,8 @@ void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, stru
                                                p->regions->list[k].fallback, p->regions->list[k].n_fallback};
 }
 
+/* A callback for pub_member_names that subtracts a deregistered member's weight from the baseline (normal weight) of
+ * its region, if the name has baselines. The slot must have a region. Always returns 0. */
 static int lower_baseline(struct publisher *p, struct pub_name *n, member_slot slot)
 {
     if (n->regions == NULL)

@@ -14,6 +14,7 @@ static void put_u32(struct buf *out, uint32_t n)
     buf_append(out, &n, sizeof(n));
 }
 
+/* Appends the bytes with a length prefix. */
 static void put_bytes(struct buf *out, const void *bytes, size_t len)
 {
     put_u32(out, (uint32_t)len);

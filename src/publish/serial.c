@@ -6,7 +6,8 @@
 /* Serials that are more than 2^31 ms (24 days) apart compare wrongly, so an unchanged zone gets a new one weekly. */
 #define REFRESH_MS (7 * 86400 * UINT64_C(1000))
 
-/* Advances the serial's time after a change, or if it is REFRESH_MS old. */
+/* Advances the serial's time after a change, or if it is REFRESH_MS old. It becomes the wall time, but never goes back,
+ * and grows by at least 1 if a client has queried the SOA since the last change. */
 static void advance_time(struct publisher *p, uint64_t wall_ms)
 {
     if (!p->serial.is_outdated && wall_ms < p->serial.time_ms + REFRESH_MS)

@@ -57,7 +57,8 @@ static bool underscored(char out[DNS_LABEL_MAX + 2], const char *label)
     return len <= DNS_LABEL_MAX && strchr(label, '.') == NULL;
 }
 
-/* `labels` starts with the one next to the apex. */
+/* Describes the node whose name is `labels` below the apex. `labels` ends with NULL, and starts with the one next to
+ * the apex. An invalid name makes the node neither valid nor needed. */
 static void plan_node(struct node_plan *plan, const struct dns_name *apex, uint8_t role, bool is_needed,
                       const char *const *labels)
 {
@@ -87,7 +88,8 @@ static bool needs_aliases(const struct pub_name *n, const struct snapshot_domain
     return name_is_port(&n->shared) && d->has_wildcards;
 }
 
-/* NAME, _NAME._tcp, _NAME._udp, all.NAME and peers.NAME. */
+/* Plans the nodes of a service: NAME, all.NAME, peers.NAME, and the SRV aliases _NAME._tcp and _NAME._udp, which are
+ * needed only with `has_aliases`. */
 static void plan_service(const char *service, const struct dns_name *apex, bool has_aliases, struct node_plan *plans)
 {
     plan_node(&plans[PLAN_NAME], apex, NODE_PLAIN, true, LABELS(service));
@@ -100,7 +102,8 @@ static void plan_service(const char *service, const struct dns_name *apex, bool 
     plan_node(&plans[PLAN_UDP_ALIAS], apex, NODE_SRV_ONLY, has_aliases, LABELS("_udp", under_service));
 }
 
-/* TAG.NAME, _NAME._TAG, all.TAG.NAME and peers.TAG.NAME. */
+/* Plans the nodes of a tag: TAG.NAME, all.TAG.NAME, peers.TAG.NAME, and the SRV alias _NAME._TAG, which is needed only
+ * with `has_alias`. The tags "all" and "peers" have no TAG.NAME, and "tcp" and "udp" no alias. */
 static void plan_tag(const struct member_name *name, const struct dns_name *apex, bool has_alias,
                      struct node_plan *plans)
 {
@@ -118,7 +121,8 @@ static void plan_tag(const struct member_name *name, const struct dns_name *apex
         plan_node(&plans[PLAN_ALIAS], apex, NODE_SRV_ONLY, has_alias, LABELS(under_tag, under_service));
 }
 
-/* _PORT._tcp.NAME and _PORT._tcp.peers.NAME, or the same with _udp. */
+/* Plans the nodes of a named port: _PORT._tcp.NAME, which is needed only with `has_alias`, and _PORT._tcp.peers.NAME,
+ * or the same with _udp. Plans none if _PORT is not a valid label. */
 static void plan_port(const struct member_name *name, const struct dns_name *apex, bool has_alias,
                       struct node_plan *plans)
 {
@@ -180,6 +184,8 @@ static int install_node(const struct installation *in, const struct node_plan *p
     return 0;
 }
 
+/* Creates, updates or removes the nodes of a name in one domain, as its enum pub_layout requires. Skips those in the
+ * subdomain of a remote cluster. On ERR_NOMEM some nodes are left as they were. */
 static int install_in_domain(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
                              struct pub_name *n, unsigned layout)
 {

@@ -7,7 +7,7 @@
  * While no region has healthy instances there is nowhere to spill over to, and the state is left unchanged. */
 #include "publish/private.h"
 
-/* `region` is a zero-based index. */
+/* Tests the bit of a region, given as a zero-based index, in a mask of regions. */
 static bool has_region(uint64_t mask, size_t region)
 {
     return (mask >> region & 1) != 0;

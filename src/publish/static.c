@@ -45,6 +45,7 @@ static bool is_rotated(uint16_t type)
     return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
 }
 
+/* Adds a record to the RRset that was last started in the publisher's template source. Errors are sticky. */
 static void add_rr(struct builder *b, const void *rdata, size_t len)
 {
     struct template_rr *rr = template_source_rr(&b->p->source);
@@ -106,6 +107,7 @@ static const struct zone_rrset *find_at_apex(const struct builder *b, uint16_t t
     return zone_find(b->zone, &b->domain->apex, type);
 }
 
+/* Writes the five numbers that end SOA RDATA. The serial is 0, because each response gets the current one. */
 static void write_soa_numbers(struct wire_writer *w, const struct publish_options *o)
 {
     const uint32_t numbers[] = {0, SOA_REFRESH_S, SOA_RETRY_S, SOA_EXPIRE_S, o->negative_ttl_s};
@@ -113,7 +115,8 @@ static void write_soa_numbers(struct wire_writer *w, const struct publish_option
         wire_write_u32(w, numbers[i]);
 }
 
-/* Adds a default SOA record. Its primary server is the first of `ns`, or ns.DOMAIN if that is NULL. */
+/* Adds a default SOA record. Its primary server is the first of `ns`, or ns.DOMAIN if that is NULL. Also prepares it as
+ * the domain's SOA for negative responses. */
 static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
 {
     uint8_t rdata[2 * DNS_NAME_MAX + SOA_NUMBERS_LEN];
@@ -146,6 +149,7 @@ static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
     snapshot_soa_set(b->domain, rdata->wire, rdata->len, ttl_s);
 }
 
+/* Adds a default NS record, which points to ns.DOMAIN. */
 static void synthesise_ns(struct builder *b)
 {
     struct template_set_source *set = template_source_set(&b->p->source, DNS_NS, b->o->ttl_s);
@@ -181,6 +185,7 @@ static void add_addresses(struct builder *b, uint16_t type, const void *addresse
         add_rr(b, (const uint8_t *)addresses + i * len, len);
 }
 
+/* Publishes ns.DOMAIN with the server's addresses. Returns 0 or ERR_NOMEM. */
 static int publish_ns_name(struct builder *b)
 {
     const struct publish_options *o = b->o;
@@ -232,6 +237,7 @@ static int publish_owners(struct builder *b, const struct zone_rrset *const *set
     return 0;
 }
 
+/* Publishes all names of the zone file, if any, except the apex. Returns 0 or ERR_NOMEM. */
 static int publish_below_apex(struct builder *b)
 {
     if (b->zone == NULL || b->zone->n == 0)
@@ -247,6 +253,7 @@ static int publish_below_apex(struct builder *b)
     return rc;
 }
 
+/* Publishes the apex with its records from the zone file, and a default SOA and NS if the file lacks them. */
 static int publish_apex(struct builder *b)
 {
     template_source_reset(&b->p->source);
@@ -265,6 +272,8 @@ static bool zone_has_name(const struct zone *z, const struct dns_name *name)
     return false;
 }
 
+/* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor that
+ * name. Returns 0, ERR_NOMEM, or ERR_SPACE if ns.DOMAIN is too long. */
 static int publish_domain(struct builder *b)
 {
     b->ns = b->domain->apex;

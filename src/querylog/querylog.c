@@ -86,7 +86,8 @@ static void service_of(const struct querylog *q, const struct dns_name *name, ch
         copy_loosely(out, previous + 2, previous[0] - 1U);
 }
 
-/* Parses querylog_request.name. */
+/* Parses "*" (all queries), a service name, or a domain name if it has a dot. A domain name that belongs to a service
+ * also sets out->service. Returns 0, or an error with its message in `e`. */
 static int filter_parse(const struct querylog *q, const char *name, struct querylog_filter *out, struct err *e)
 {
     *out = (struct querylog_filter){.suffix.len = 1}; /* The root. */
@@ -111,6 +112,7 @@ static int filter_parse(const struct querylog *q, const char *name, struct query
     return 0;
 }
 
+/* Returns true if a lower-case query name belongs to the filter's service, if any, and lies at or below its suffix. */
 static bool matches(const struct querylog *q, const struct querylog_filter *f, const struct dns_name *name)
 {
     if (f->service[0] != '\0') {
@@ -184,7 +186,8 @@ void querylog_expire(struct querylog *q, uint64_t now_ms)
             reader_free(q, r);
 }
 
-/* Clients do not close their readers, so a new one replaces the least recently polled of the token with the most. */
+/* Frees the least recently polled reader of the access token that has the most. Clients do not close their readers, so
+ * this makes room for a new one. */
 static void evict_reader(struct querylog *q)
 {
     struct query_reader *victim = CONTAINER_OF(q->readers.next, struct query_reader, link);
@@ -201,6 +204,8 @@ static void evict_reader(struct querylog *q)
     reader_free(q, victim);
 }
 
+/* Adds a reader with a new cursor to the log, with rankings if rq->is_top and a ring of entries otherwise. The caller
+ * sets its filter. Returns NULL if out of memory. */
 static struct query_reader *reader_new(struct querylog *q, const struct querylog_request *rq, uint64_t token_hash)
 {
     struct query_reader *r = malloc(sizeof(*r));
@@ -259,6 +264,7 @@ static void write_entry(void *w, const struct query_entry *entry)
     writer_close_map(w);
 }
 
+/* Writes the TOP_ROWS most frequent keys of a ranking, with their counts, as a named array. */
 static void write_ranking(struct writer *w, const struct ranking *r, enum ranking_kind kind)
 {
     static const char *const titles[RANKING_KINDS] = {"names", "clients", "nxdomains"};
@@ -300,7 +306,8 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
     writer_close_map(w);
 }
 
-/* The queries for one service need its read scope. Any other filter needs the admin scope. */
+/* Returns 0, or ERR_NOPERM if the client may not read these queries. The queries for one service need its read scope.
+ * Any other filter needs the admin scope. */
 static int authorize(const struct access_client *client, const struct querylog_filter *filter, struct err *e)
 {
     bool has_service = filter->service[0] != '\0';

@@ -34,7 +34,8 @@ static inline bool is_below(struct balance_address a, struct balance_address b)
     return a.low < b.low;
 }
 
-/* Distinguishes the scopes (RFC 6724 section 3.1) and the rows of the default policy table (section 2.1). */
+/* Returns the class of an IPv6 address, which distinguishes the scopes (RFC 6724 section 3.1) and the rows of the
+ * default policy table (section 2.1). Only equality of the results matters. */
 static uint8_t kind_of_v6(struct balance_address a)
 {
     static const struct {
@@ -57,6 +58,8 @@ static uint8_t kind_of_v6(struct balance_address a)
     return KIND_GLOBAL;
 }
 
+/* Returns the class of an address of `len` bytes. Addresses of one class have the same RFC 6724 scope and
+ * precedence. */
 static inline uint8_t kind_of(struct balance_address a, size_t len)
 {
     if (len == 16)
@@ -113,7 +116,8 @@ static int compare_inputs(const void *a, const void *b)
     return x != y;
 }
 
-/* Workers sort on the first query for a name. Most sets are small, and qsort would then take a fifth of the time. */
+/* Sorts by group, then by address. Small sets use an insertion sort, because workers sort on the first query for a name
+ * and qsort would take a fifth of that time. */
 static void sort_inputs(struct balance_input *inputs, uint32_t n)
 {
     if (n > BALANCE_MIXED_MAX) {
@@ -162,7 +166,8 @@ struct proximity {   /* The relation of an address to the nearest source address
     int subnet_bits; /* The address is in the source's subnet if `bits` is at least this. */
 };
 
-/* Finds the address of this host that shares the longest prefix with `a`, by binary search. */
+/* Finds the address of this host that shares the longest prefix with `a`, by binary search. Returns the length of that
+ * prefix, or -1 if the host has no address of the family, and that of its subnet. */
 static inline struct proximity match_host(const struct balance_host *host, struct balance_address a, size_t len)
 {
     const struct balance_source *s = host->sources[len == 16];
@@ -188,7 +193,8 @@ struct location {    /* What is known about a client's place in the network. */
     int subnet_bits; /* Prefix length of its subnet, or a lower bound. Unused if is_local. */
 };
 
-/* A client in a directly connected subnet is assumed to have the same netmask as this host. */
+/* Determines whether the client runs on this host, and estimates the prefix length of its subnet. A client in a
+ * directly connected subnet is assumed to have the same netmask as this host. */
 static inline struct location locate(const struct balance_host *host, const struct balance_client *c)
 {
     struct location at = {.is_local = true, .kind = kind_of(c->address, c->len)};
@@ -253,8 +259,9 @@ static inline uint32_t select_window(const struct balance_query *q, int bits, st
     return 2;
 }
 
-/* Like select_window, but skips the members that are too light. If `is_routed`, the class consists of all IPv4
- * addresses outside the client's subnets, which tie whatever their prefix. `m` is the proximity of the first member. */
+/* Stores up to q->max members that tie with the first one in the client's address sorting as runs in `out`, and returns
+ * the number of runs. Skips those whose weight is at most q->level. If `is_routed`, all IPv4 addresses outside the
+ * client's subnets tie, whatever their prefix. `m` is the proximity of the first member. */
 static inline uint32_t select_filtered(const struct balance_query *q, struct location at, struct proximity m,
                                        bool is_routed, struct balance_run *out)
 {

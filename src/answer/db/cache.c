@@ -22,7 +22,8 @@ static struct template_entry *free_way(struct template_entry *bucket)
     return NULL;
 }
 
-/* Moves the entries to a table of n buckets. Returns false if out of memory. */
+/* Moves the entries to a table of n buckets. Returns false if out of memory. The old table stays readable until
+ * cache_collect. */
 static bool resize(struct template_cache *c, uint32_t n)
 {
     const struct template_cache old = {.entries = c->entries, .mask = c->mask, .memory = c->memory};
@@ -94,7 +95,8 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
 }
 
 /* Evicts templates, oldest first, until `size` more bytes fit in the budget. Within the budget, examines at most
- * `n_checks` templates and evicts those that have been idle. */
+ * `n_checks` templates and evicts those that have been idle. A template that was used since its last check gets a
+ * second chance at the end of the list. */
 static void make_room(struct template_cache *c, size_t size, unsigned n_checks, uint64_t now_ms)
 {
     for (unsigned i = 0; !list_is_empty(&c->templates); i++) {

@@ -86,7 +86,8 @@ static inline struct template_entry *cache_find(const struct template_cache *c, 
     return NULL;
 }
 
-/* Creates the entry for a key that has none, if necessary in place of a random one. */
+/* Creates the entry for a key that has none, if necessary in place of a random one. Doubles the table first if the
+ * bucket is full and the table may still grow. The rotation position starts at random. */
 struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct rng *rng);
 /* Takes ownership of `t` and makes it the template of `e`. If `e` is NULL, `t` lasts only until cache_collect. Evicts
  * templates that are idle or exceed the budget. */

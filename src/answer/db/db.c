@@ -27,6 +27,7 @@ static int reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
     return cache_init(&r->cache, MAX(cache_bytes, CACHE_BYTES_MIN));
 }
 
+/* Sets up a zeroed database and its readers. After ERR_NOMEM, answer_db_free releases whatever was allocated. */
 static int db_init(struct answer_db *db, unsigned n_readers, uint64_t seed)
 {
     rcu_init(&db->rcu);

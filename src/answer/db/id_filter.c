@@ -56,6 +56,7 @@ static struct id_filter *copy(const struct id_filter *old, uint32_t n)
     return f;
 }
 
+/* Makes `next`, which may be NULL, the filter. The old one is freed after an RCU grace period. */
 static void replace(struct id_filter **f, struct id_filter *next, struct retire_batch *batch)
 {
     if (*f != NULL)

@@ -20,18 +20,21 @@ struct address_search {
     size_t n, max, n_scanned;
 };
 
+/* Returns true if the member's service is published and is not hidden from DNS, as one with a reserved name is. */
 static bool is_visible(const struct member *m)
 {
     const struct member_list *list = name_list(m->service);
     return list != NULL && !list->is_hidden;
 }
 
+/* Compares a wire-format label with a string, ignoring case. */
 static bool is_label(const uint8_t *label, const char *text)
 {
     return strlen(text) == label[0] && strncasecmp((const char *)label + 1, text, label[0]) == 0;
 }
 
-/* Returns false, which ends the search, once the instance is found. */
+/* Called for each member with the hash of the instance name. Stores a visible one with the wanted ID and service in
+ * s->found, and then returns false to end the search. */
 static bool on_instance(void *arg, const struct member *m)
 {
     struct instance_search *s = arg;
@@ -61,7 +64,8 @@ static bool has_address(const struct instance_spec *d, const uint8_t *address, s
     return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
 }
 
-/* Inserts the member into s->found if it has the address and is among the `max` earliest registered so far. */
+/* Inserts the member into s->found if it is visible, has the address and is among the `max` earliest registered so
+ * far. */
 static void add_candidate(struct address_search *s, const struct member *m)
 {
     size_t at = s->n;
@@ -78,7 +82,8 @@ static void add_candidate(struct address_search *s, const struct member *m)
     s->found[at] = m;
 }
 
-/* Returns false to end the search. */
+/* Called for each member with the hash of the address, which it offers to the result. Returns false to end the search
+ * after SCAN_MAX members, or at the first match if only one is wanted. */
 static bool on_address(void *arg, const struct member *m)
 {
     struct address_search *s = arg;

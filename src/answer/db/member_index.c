@@ -28,6 +28,7 @@ struct index_block {
 
 /* ── packing a key and a pointer into a word ── */
 
+/* Packs a key, a 16-byte-aligned pointer and `flags` (0 or IS_OVERFLOW) into one word of the table. */
 static uint64_t word_of(uint32_t key, const void *to, unsigned flags)
 {
     uint64_t pointer = (uintptr_t)to;
@@ -65,6 +66,7 @@ static uint64_t load(const _Atomic uint64_t *word)
 
 /* ── hash table blocks ── */
 
+/* Returns the slot at which the probe sequence of a key starts. */
 static uint32_t home_slot(const struct index_block *b, uint32_t key)
 {
     return (uint32_t)((uint64_t)key * b->cap >> KEY_BITS);
@@ -180,7 +182,8 @@ static void link_overflow(_Atomic uint64_t *word, const struct index_block *over
     atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
 }
 
-/* Adds a member to the overflow block that `word` points to. */
+/* Adds a member to the overflow block that `word` points to. The block may be replaced by a larger one. Returns 0 or
+ * ERR_NOMEM. */
 static int overflow_add(_Atomic uint64_t *word, const struct member *m, struct retire_batch *batch)
 {
     struct index_block *overflow = block_reserve(pointer_of(load(word)), batch);
@@ -191,7 +194,8 @@ static int overflow_add(_Atomic uint64_t *word, const struct member *m, struct r
     return 0;
 }
 
-/* Replaces or removes a member of the overflow block. Returns false if the block became empty and was retired. */
+/* Replaces `old` by `next` in the overflow block that `word` points to, or removes it if `next` is NULL. Returns false
+ * if the block became empty and was retired. */
 static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, const struct member *next,
                              struct retire_batch *batch)
 {

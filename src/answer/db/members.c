@@ -53,6 +53,7 @@ static struct member_cursor member_seek(const struct member_list *list, uint64_t
     return at;
 }
 
+/* Returns true if the flags include one of the filter's states and, if it names any, one of its address families. */
 static bool has_flags(uint8_t flags, struct member_filter f)
 {
     if ((flags & f.states) == 0)
@@ -60,6 +61,7 @@ static bool has_flags(uint8_t flags, struct member_filter f)
     return f.families == 0 || (flags & f.families) != 0;
 }
 
+/* Returns true if the slot passes the filter. Region 0, in the filter or in the slot, matches every region. */
 static bool passes(member_slot slot, struct member_filter f)
 {
     if (!has_flags(slot_flags(slot), f))
@@ -140,7 +142,9 @@ member_slot member_find(const struct member_list *list, uint64_t key)
 
 /* ── weights ── */
 
-/* In Consul, weights affect only SRV records, so a definition in its format does not ask for fewer addresses. */
+/* Returns true if the member's weight is an override, or differs from 1 and was not registered in Consul's format,
+ * which META_WARNING_WEIGHT marks. In Consul, weights affect only SRV records, so they do not ask for fewer
+ * addresses. */
 static bool asks_for_balancing(const struct member *m)
 {
     if (m->has_extra && m->extra->is_weight_overridden)
@@ -148,7 +152,8 @@ static bool asks_for_balancing(const struct member *m)
     return m->spec->weight != 1 && spec_meta(m->spec, META_WARNING_WEIGHT) == NULL;
 }
 
-/* For a given sum, the sum of the squares is smallest if all terms are equal. The list must not be empty. */
+/* Returns true if all members have the same weight. For a given sum, the sum of the squares is smallest if all terms
+ * are equal. The list must not be empty. */
 static bool are_weights_equal(const struct member_list *list)
 {
     uint64_t sum = list->weight;
@@ -252,6 +257,7 @@ static void merge_neighbour(struct edit *e, const struct member_list *list)
     }
 }
 
+/* Copies `n` slots into a new chunk that belongs to the draft alone. Returns NULL if out of memory. */
 static struct member_chunk *chunk_new(const struct member_list *draft, const member_slot *slots, uint32_t n)
 {
     struct member_chunk *c = malloc(sizeof(*c) + n * sizeof(*slots));
@@ -277,8 +283,9 @@ static void release_chunk(const struct member_list *draft, struct member_chunk *
         retire(replaced, &c->retired);
 }
 
-/* Stores the first `cut` slots of the edit in one chunk and the others in a second. Empty chunks are left out. `cut` is
- * 0 only if the edit is empty. */
+/* Replaces the edited chunks of the draft, which may move: the first `cut` slots of the edit go into one new chunk and
+ * the others into a second. Empty chunks are left out; `cut` is 0 only if the edit is empty. On ERR_NOMEM the draft is
+ * unchanged. */
 static int apply_edit(struct member_list **draft, const struct edit *e, uint32_t cut, struct retire_batch *replaced)
 {
     struct member_list *list = *draft;

@@ -47,6 +47,7 @@ static inline uint64_t member_key(const struct member *m)
     return (uint64_t)m->priority << 48 | (uint64_t)m->order;
 }
 
+/* Returns the member's load balancing weight, which includes any override. */
 static inline uint16_t member_weight(const struct member *m)
 {
     if (m->has_extra)
@@ -54,6 +55,7 @@ static inline uint16_t member_weight(const struct member *m)
     return m->spec->weight;
 }
 
+/* Returns the weight for the member's SRV record, which includes any override and reflects the warning state. */
 static inline uint16_t member_srv_weight(const struct member *m)
 {
     if (m->has_extra)
@@ -179,7 +181,8 @@ member_slot member_next(struct member_cursor *at, struct member_filter filter);
 /* Like member_next, but stores up to `max` members in `out`. Returns their number. */
 size_t member_collect(struct member_cursor *at, struct member_filter filter, const struct member **out, size_t max);
 /* Returns true if ANSWER_AUTO balances the members that pass the filter and have the lowest priority value. Their
- * weights must be unequal, and at least one must be an override or be registered in a format other than Consul's. */
+ * weights must be unequal, and at least one must be an override or be registered in a format other than Consul's.
+ * Always returns false with ORDER_FIXED. */
 bool member_list_is_weighted(const struct member_list *list, struct member_filter filter);
 struct member_slots {
     const member_slot *slots;

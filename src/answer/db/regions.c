@@ -118,7 +118,7 @@ static void close_subnets(struct flattening *f, const struct subnet *next)
     }
 }
 
-/* Converts n subnets into at most 2n + 1 disjoint ranges. Returns the number of ranges. */
+/* Converts n subnets into at most 2n + 1 disjoint ranges. Returns the number of ranges. Sorts the subnets in place. */
 static uint32_t flatten(struct subnets *s, struct region_range *out)
 {
     struct flattening f = {.ranges = out};
@@ -136,6 +136,7 @@ static uint32_t flatten(struct subnets *s, struct region_range *out)
     return f.n;
 }
 
+/* Replaces the contents of `s` by all regions' subnets of one family, each with its region number as its value. */
 static void gather_clients(const struct regions *r, const struct regions_options *o, bool is_v6, struct subnets *s)
 {
     s->n = 0;
@@ -145,6 +146,7 @@ static void gather_clients(const struct regions *r, const struct regions_options
                 subnets_add(s, &o->regions[i].subnets[k], regions_find(r, o->regions[i].name));
 }
 
+/* Replaces the contents of `s` by the trusted resolver networks of one family, each with the value 1. */
 static void gather_resolvers(const struct regions_options *o, bool is_v6, struct subnets *s)
 {
     s->n = 0;
@@ -158,6 +160,8 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct region *)a)->name, ((const struct region *)b)->name);
 }
 
+/* Fills r->list in name order, which numbers the regions from 1, and resolves the names of the fallback regions and of
+ * the local region. Also copies the spillover threshold. */
 static void number_regions(const struct regions_options *o, struct regions *r)
 {
     r->n = (uint8_t)o->n;

@@ -25,6 +25,7 @@ int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out)
     return 0;
 }
 
+/* Returns the table hash of a name, which ignores case and the difference between '_' and '-'. */
 static uint64_t name_hash(const struct answer_db *db, const struct dns_name *name)
 {
     struct dns_name loose = *name;
@@ -72,6 +73,7 @@ static void node_drop(struct answer_db *db, struct snapshot *snap, const struct 
     }
 }
 
+/* Publishes a node's state to the workers. `tmpl` is stored last, because it tells them whether `members` is valid. */
 static void node_set(struct answer_node *n, const struct node_state *state)
 {
     if (state->members != NULL) /* Otherwise keep the pointer for a worker that has already read the old `tmpl`. */
@@ -158,6 +160,8 @@ struct static_search {
     bool or_empty, found;
 };
 
+/* Called for each node with the hash of s->loose. Sets s->found if it is a static name that matches loosely. An empty
+ * non-terminal counts only with s->or_empty. */
 static void static_each(void *arg, struct answer_node *n)
 {
     struct static_search *s = arg;
@@ -183,6 +187,7 @@ bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap
 
 /* ── snapshot replacement ── */
 
+/* Queues a static node and its template to be freed after an RCU grace period. Ignores registered names. */
 static void retire_static(void *batch, struct answer_node *n)
 {
     struct response_template *tmpl = atomic_load_explicit(&n->tmpl, memory_order_relaxed);
@@ -193,6 +198,7 @@ static void retire_static(void *batch, struct answer_node *n)
     retire(batch, &n->retired);
 }
 
+/* Queues a node to be freed after an RCU grace period, together with its template if it is static. */
 static void retire_any(void *batch, struct answer_node *n)
 {
     if (!node_is_static(n))
@@ -254,6 +260,7 @@ void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t le
 
 /* ── domain lookup ── */
 
+/* Returns true if a label of the wire-format name begins at offset `at`. */
 static bool is_label_start(const uint8_t *name, size_t at)
 {
     size_t i = 0;

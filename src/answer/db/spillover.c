@@ -23,6 +23,7 @@ struct spillover_plan {
     uint32_t flow[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX]; /* Load by [from * n + to]. */
 };
 
+/* Assigns `amount` of the unassigned load of the clients in region `from` to the instances in region `to`. */
 static void add_flow(struct spillover_plan *p, size_t from, size_t to, uint64_t amount)
 {
     p->flow[from * p->n + to] += (uint32_t)amount;
@@ -111,7 +112,7 @@ static void fill_fallback(struct spillover_plan *p, const struct spillover_regio
 
 /* Distributes the load `rest` by raising the least loaded regions to a common level. Each takes level * healthy - load,
  * where level = (rest + their total load) / their total healthy weight. Regions above the level take nothing and are
- * excluded, which lowers the level for the others. */
+ * excluded, which lowers the level for the others. Stores each region's amount in `takes`. */
 static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t takes[SPILLOVER_REGIONS_MAX])
 {
     bool is_excluded[SPILLOVER_REGIONS_MAX] = {false};

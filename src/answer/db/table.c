@@ -166,6 +166,7 @@ static bool slots_put(struct table_slots *s, struct answer_node *n)
     return was_empty;
 }
 
+/* Returns an empty slot array that is sized for `n_live` nodes, or NULL if out of memory. */
 static struct table_slots *slots_new(uint32_t n_live)
 {
     uint32_t cap = SLOTS_MIN;
@@ -177,7 +178,8 @@ static struct table_slots *slots_new(uint32_t n_live)
     return s;
 }
 
-/* Replaces the shard's slots by a copy without tombstones that has room for one more node. */
+/* Replaces the shard's slots by a copy without tombstones that has room for one more node. Retires the old slots to
+ * `batch`. Returns 0 or ERR_NOMEM. */
 static int shard_grow(struct table_shard *shard, struct retire_batch *batch)
 {
     struct table_slots *old = atomic_load_explicit(&shard->slots, memory_order_relaxed);

@@ -55,7 +55,8 @@ static uint32_t offset_in(const struct template_layout *layout, const void *at)
     return (uint32_t)((const uint8_t *)at - layout->base);
 }
 
-/* Plans a group of `n` records of the source, from index `first`. `weights` is scratch space for `n` values. */
+/* Plans a group of `n` records of the source, from index `first`. `weights` is scratch space for `n` values. Appends it
+ * to p->groups with its weighted rotation schedule. Returns 0 or ERR_NOMEM. */
 static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
 {
     struct group_plan *g = &p->groups[p->n_groups];
@@ -106,6 +107,7 @@ static int plan_set(struct template_plan *p, const struct template_set_source *s
     return 0;
 }
 
+/* Plans each RRset of the source that is not empty. `weights` is scratch space. Returns 0 or ERR_NOMEM. */
 static int plan_sets(struct template_plan *p, uint32_t *weights)
 {
     for (size_t i = 0; i < p->source->n_sets; i++) {
@@ -125,11 +127,13 @@ static size_t offset_table_words(size_t n)
     return 2 * n + 1;
 }
 
+/* Returns the size of the RRset's load balancing data in 32-bit words, rounded up. */
 static size_t balance_words(const struct template_set_source *set)
 {
     return (set->balance_len + sizeof(uint32_t) - 1) / sizeof(uint32_t);
 }
 
+/* Computes the byte offset of each part of the planned template. `end` is its total size. */
 static struct template_offsets plan_offsets(const struct template_plan *p)
 {
     size_t n_words = 0;
@@ -217,7 +221,7 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
     double_ring(layout, ring, at, plan->n);
 }
 
-/* Like fill_ring, for the additional records. */
+/* Writes a group's additional records, if any, twice in a row, with an offset table if their lengths vary. */
 static void fill_extra(struct template_group *g, const struct template_plan *p, const struct group_plan *plan,
                        struct template_layout *layout)
 {
@@ -243,6 +247,7 @@ static void fill_extra(struct template_group *g, const struct template_plan *p, 
     double_ring(layout, extra, at, plan->n);
 }
 
+/* Writes a priority group into the template: its rotation schedule, its records and their additional records. */
 static void fill_group(struct template_group *g, const struct template_plan *p, const struct set_plan *set,
                        const struct group_plan *plan, struct template_layout *layout)
 {
@@ -270,6 +275,7 @@ static bool is_picked(const struct template_set *set, const struct template_grou
     return set->order == ORDER_ROTATE && set->n_answers < set->n && is_weighted;
 }
 
+/* Chooses how the RRset's records are copied into responses. `first` is its first priority group. */
 static enum template_shape shape_of(const struct template_set *set, const struct template_group *first)
 {
     if (template_compressible_names(set->type) > 0)
@@ -291,6 +297,7 @@ unsigned template_compressible_names(uint16_t type)
     return names[type];
 }
 
+/* Writes an RRset into the template, with its priority groups and any load balancing data, and advances `layout`. */
 static void fill_set(struct template_set *set, const struct template_plan *p, const struct set_plan *plan,
                      struct template_layout *layout)
 {
@@ -327,7 +334,8 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
     }
 }
 
-/* Allocates and writes the planned template. See template_new_in for the parameters. */
+/* Allocates `*block` of `*size` bytes, which the caller frees, and writes the planned template `offset` bytes into it.
+ * Returns ERR_NOMEM if out of memory or the template would exceed 4 GiB. */
 static int template_fill(const struct template_plan *p, size_t offset, void **block, size_t *size)
 {
     const struct template_offsets at = plan_offsets(p);

@@ -183,12 +183,14 @@ bool template_source_reserve(struct template_source *s, size_t n, size_t len) MU
 /* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
  * calls template_source_end. */
 struct template_rr *template_source_rr(struct template_source *s);
+/* Completes a record by setting its RDATA length. Does nothing if `rr` is NULL or the source has failed. */
 void template_source_end(struct template_source *s, struct template_rr *rr);
 /* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end. */
 void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
                            const void *rdata, uint16_t len);
 /* Makes an A or AAAA RRset TEMPLATE_BALANCED, which reorders its first group. Call it after all address records have
- * been added. `ede_text` explains the responses that omit addresses. */
+ * been added. `ede_text` explains the responses that omit addresses. Limits max_answers to what balancing can select,
+ * and does nothing else with ORDER_FIXED. Ignores an RRset of fewer than two records. */
 void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,
                              const char *ede_text);
 

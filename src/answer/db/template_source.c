@@ -51,6 +51,7 @@ struct template_set_source *template_source_set(struct template_source *s, uint1
     return set;
 }
 
+/* Enlarges s->rrs so that at least `n_more` further records fit. Returns false if out of memory. */
 static bool grow_records(struct template_source *s, size_t n_more)
 {
     size_t cap = 2 * s->n_rrs + n_more + RRS_SPARE;

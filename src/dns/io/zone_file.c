@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 
+/* Appends the whole file to `text`. Returns 0, ERR_IO, ERR_NOMEM, or ERR_LIMIT if it exceeds ZONE_TEXT_MAX. */
 static int read_file(const char *path, struct buf *text, struct err *e)
 {
     FILE *f = fopen(path, "re");
@@ -30,7 +31,8 @@ static int read_file(const char *path, struct buf *text, struct err *e)
     return rc;
 }
 
-/* Reads a file for $INCLUDE, which must be a regular one. Opening a FIFO would block the control thread. */
+/* Reads a file for $INCLUDE, which must be a regular one. Opening a FIFO would block the control thread. Returns
+ * ERR_NOTFOUND if it does not exist. */
 static int read_included(const char *path, struct buf *text, struct err *e)
 {
     struct stat status;

@@ -51,6 +51,7 @@ static void check_name(struct region_log *s, const char *service, const char *id
               last_key, suggestion, NULL);
 }
 
+/* Warns about each region that the instance names, as its own or for an address, but that is not configured. */
 static void check_instance(struct region_log *s, const char *service, const struct instance_spec *d)
 {
     const struct spec_extra *r = spec_extra(d);
@@ -64,6 +65,7 @@ static void check_instance(struct region_log *s, const char *service, const stru
                    "the region has no [region NAME] section, so the instance's ADDR for it is unused");
 }
 
+/* Called for each registry change. If regions are configured, warns about unknown ones in the instance's new spec. */
 static void on_change(void *self, const struct effect *change)
 {
     struct region_log *s = self;
@@ -72,6 +74,7 @@ static void on_change(void *self, const struct effect *change)
         check_instance(s, change->u.change.service->name, d);
 }
 
+/* Forgets which unknown regions were logged and, if regions are configured, checks all instances again. */
 static void check_all(struct region_log *s)
 {
     s->n = 0;
@@ -105,6 +108,7 @@ static const char *spillover_reason(const struct publish_shares *now, size_t reg
     return "healthy capacity is below region_threshold";
 }
 
+/* Logs that a service has started or stopped spilling over from a region, which is a zero-based index. */
 static void on_spillover(void *self, const struct service *service, size_t region, const struct publish_shares *now)
 {
     struct region_log *s = self;
@@ -142,6 +146,7 @@ static bool has_same_regions(const struct config *a, const struct config *b)
     return true;
 }
 
+/* Adopts the new configuration, and checks all instances for unknown regions again if the region names have changed. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct region_log *s = self;

@@ -40,6 +40,7 @@ static void relative_text(const struct dns_name *owner, const struct dns_name *a
     out[strlen(out) - 1] = '\0';
 }
 
+/* Adds each owner name of the zone, except the apex, to the names that services cannot have. Returns 0 or ERR_NOMEM. */
 static int reserve_zone(struct zones *n, const struct zone *z)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -59,7 +60,8 @@ static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
     return z == NULL || zone_find(z, apex, DNS_NS) == NULL;
 }
 
-/* Loads the zone file of domain i, if it has one, and reserves its static names. */
+/* Loads the zone file of domain i, if it has one, and reserves its static names. Adds the domain to `n`, and logs a
+ * warning if the zone is signed. */
 static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
 {
     struct dns_name apex = c->dns.domains[i];
@@ -92,6 +94,8 @@ static size_t parent_domain(const struct config *c, const struct dns_name *clust
     return i;
 }
 
+/* Sets `e` to say that the local name `owner` lies in a remote cluster's subdomain, and returns ERR_BADARG. `file` is
+ * the zone file that defines the name, or NULL. */
 static int cluster_conflict(const struct dns_name *cluster, const struct dns_name *owner, const char *file,
                             struct err *e)
 {

@@ -89,6 +89,7 @@ int dnstap_check(const char *target, struct err *e)
 
 enum { TYPE_VARINT = 0, TYPE_BYTES = 2, TYPE_FIXED32 = 5 };
 
+/* Writes a Protocol Buffers base-128 integer. Returns the position after it. */
 static uint8_t *put_varint(uint8_t *at, uint64_t n)
 {
     for (; n >= 0x80; n >>= 7)
@@ -97,7 +98,7 @@ static uint8_t *put_varint(uint8_t *at, uint64_t n)
     return at + 1;
 }
 
-/* Writes a field number below 16, followed by its value or length. */
+/* Writes a field number below 16, followed by its value or length. Returns the position after them. */
 static uint8_t *put_field(uint8_t *at, unsigned number, unsigned type, uint64_t n)
 {
     *at++ = (uint8_t)(number << 3 | type);
@@ -153,7 +154,8 @@ static bool has_contents(const char *path)
     return st.st_size > 0;
 }
 
-/* A file holds one stream, so an existing one is renamed. During an upgrade, the old process is still writing it. */
+/* The libfstrm callback that opens a file target. A file holds one stream, so an existing one is renamed. During an
+ * upgrade, the old process is still writing it. */
 static fstrm_res file_open(void *arg)
 {
     struct dnstap *d = arg;
@@ -175,6 +177,7 @@ static fstrm_res file_close(void *arg)
     return fstrm_res_success;
 }
 
+/* The libfstrm callback that writes to a file target, with one write for all parts. A short write is a failure. */
 static fstrm_res file_write(void *arg, const struct iovec *parts, int n)
 {
     struct dnstap *d = arg;
@@ -189,6 +192,7 @@ static fstrm_res file_write(void *arg, const struct iovec *parts, int n)
     return fstrm_res_success;
 }
 
+/* Returns a libfstrm writer for the socket or file target, which is not open yet, or NULL on failure. */
 static struct fstrm_writer *writer_new(struct dnstap *d)
 {
     struct fstrm_writer *w;
@@ -261,6 +265,8 @@ static size_t write_batch(struct dnstap *d)
     return n;
 }
 
+/* The dnstap thread. Writes the queued entries, and reopens the target when necessary, until it is told to stop and the
+ * queue is empty. */
 static void *run(void *arg)
 {
     struct dnstap *d = arg;

@@ -12,7 +12,9 @@ struct dnstap;
 int dnstap_check(const char *target, struct err *e) MUST_CHECK;
 /* Starts the thread; the strings are copied. Returns ERR_NOMEM or ERR_IO. The thread retries a target that fails. */
 int dnstap_start(const char *target, const char *identity, struct dnstap **out, struct err *e) MUST_CHECK;
+/* Queues a copy of the entry for the thread, or drops and counts it if the queue is full. */
 void dnstap_add(struct dnstap *d, const struct query_entry *entry);
+/* Returns the number of entries lost so far, because the queue was full or they could not be written. */
 uint64_t dnstap_dropped(const struct dnstap *d);
 /* Writes the remaining entries and frees `d`. Abandons a thread that is still blocked after two seconds. */
 void dnstap_stop(struct dnstap *d);

@@ -33,6 +33,7 @@ static const struct metric rows[] = {
 };
 const struct metric_table querylog_metrics = METRIC_TABLE(INFO_DNS, rows);
 
+/* Called for each entry that is drained from a worker's ring. */
 static void on_entry(void *self, const struct query_entry *entry)
 {
     struct querylog_state *s = self;
@@ -54,7 +55,8 @@ static void drain(struct querylog_state *s, size_t max_per_worker)
 }
 
 /* Turns logging in the workers on or off, as the readers and dnstap require. It runs before replies are sent, so every
- * query that follows a reader's first reply is logged. */
+ * query that follows a reader's first reply is logged. A switch also drains the rings and starts or stops the periodic
+ * drain. */
 static void update_workers(struct querylog_state *s)
 {
     bool is_on = s->log.n_readers > 0 || s->dnstap != NULL;
@@ -67,6 +69,8 @@ static void update_workers(struct querylog_state *s)
     drain(s, SIZE_MAX);
 }
 
+/* At the start of an event loop iteration, drains the rings and expires idle readers if that is due. After the core has
+ * run, turns the workers' logging on or off. */
 static void on_event(void *self, enum module_event event)
 {
     struct querylog_state *s = self;
@@ -80,11 +84,13 @@ static void on_event(void *self, enum module_event event)
     }
 }
 
+/* Returns the monotonic time of the next drain, or UINT64_MAX while logging is off. */
 static uint64_t next_ms(const void *self)
 {
     return ((const struct querylog_state *)self)->next_ms;
 }
 
+/* Only validates [dns] dnstap; this module has no files to load. Returns 0 or ERR_BADARG. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (c->dns.dnstap == NULL)
@@ -94,6 +100,7 @@ static int load(struct config *c, void **files, struct err *e)
     return err_set(e, ERR_BADARG, "[dns] dnstap is set, but this server was built without libfstrm");
 }
 
+/* Copies the local domains, in lower case, for the readers' filters. Also called at startup. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct querylog_state *s = self;
@@ -142,6 +149,7 @@ static void collect(const void *self, struct metric_sink *sink)
     metrics_emit(sink, &querylog_metrics, self);
 }
 
+/* Frees all readers and rings. With dnstap, first passes the remaining entries to it and stops its thread. */
 static void stop(void *self)
 {
     struct querylog_state *s = self;
