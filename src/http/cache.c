@@ -74,6 +74,7 @@ bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
 
 /* ── cache keys ── */
 
+/* Returns true for a query parameter that is left out of the cache key, because it does not affect the response. */
 static bool is_ignored_param(const char *name)
 {
     static const char *const names[] = {"index", "wait", "token", "dc"};
@@ -83,6 +84,7 @@ static bool is_ignored_param(const char *name)
     return false;
 }
 
+/* Appends `text` and its NUL. If it does not fit, sets key->len to 0, which marks the key as unusable for good. */
 static void key_append(struct http_cache_key *key, const char *text)
 {
     size_t size = strlen(text) + 1;

@@ -15,7 +15,8 @@ void http_cache_free(struct http_cache *c); /* accepts NULL */
 uint64_t http_cache_version(const struct service *s, uint64_t index);
 /* Looks for a response to an equivalent request at this version. On a hit, sets call->response and returns true. */
 bool http_cache_find(struct http_call *call, uint64_t version);
-/* Adds call->response, which holds at most the first slice of a list, to the cache. */
+/* Adds call->response, which holds at most the first slice of a list, to the cache and evicts the entry in its slot.
+ * Does nothing if the cache key is too long or the body is incomplete for lack of memory. */
 void http_cache_put(struct http_call *call, uint64_t version);
 /* Returns true if `r` was added to the cache and its body may grow. Evicts unused responses to make room. */
 bool http_cache_has_room(struct http_cache *c, const struct http_response *r);

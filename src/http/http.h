@@ -176,7 +176,8 @@ struct http_server {
     struct http_app app;
 };
 
-/* Call after every registry change. Returns true if the change also affects TOPIC_CATALOG. */
+/* Call after every registry change. Updates the revisions behind the indexes, the protection log and the ID index.
+ * Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct effect *change);
 /* Converts a revision to an X-Consul-Index, which is positive and below 10^14. Each revision adds 2. */
 uint64_t http_index(const struct http_server *s, uint64_t revision);
@@ -226,7 +227,9 @@ extern const struct http_route *const http_routes[];
 
 /* Routes and authorizes a request. Returns true if http_call_run may follow, or false with an error response. */
 bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request) MUST_CHECK;
-/* Runs the handler once. `result` is the core's reply to the previous HTTP_EVENT, or NULL. */
+/* Runs the handler once. `result` is the core's reply to the previous HTTP_EVENT, or NULL. Before a ?consistent read or
+ * an override, returns HTTP_EVENT with an EVENT_SYNC instead. Until a cluster node has loaded the registry, the routes
+ * with blocking queries and most Consul routes get 503. */
 enum http_outcome http_call_run(struct http_call *call, const struct effect *result, bool is_timed_out);
 /* Checks the call against the current tokens, for example after a reload. If access is denied, returns false and sets a
  * 403 response, unless the call is already streaming. */
@@ -237,9 +240,10 @@ void http_event_release(struct event *ev); /* drops the references that call->ev
 
 /* ── for handlers ── */
 
-/* Sets a plain-text response, which is Consul's format for errors. Returns HTTP_RESPONDED. */
+/* Replaces call->response with a plain-text one, which is Consul's format for errors. Returns HTTP_RESPONDED. */
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...) PRINTF_LIKE(3, 4);
-/* Creates an empty call->response. Returns false if out of memory; the handler must then return HTTP_RESPONDED. */
+/* Replaces call->response with an empty one, which has Consul's common headers on a Consul route. Returns false if out
+ * of memory; the handler must then return HTTP_RESPONDED. */
 bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
 /* Returns true if the client has the given permission for the service. */
 bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service);
@@ -248,10 +252,12 @@ bool http_is_host_trusted(const struct http_call *call); /* false if the request
 const char *http_param(const struct http_call *call, const char *name);
 /* Returns ?index, or 0 if the request is not a blocking query. */
 uint64_t http_client_index(const struct http_call *call);
-/* Implements a blocking query. Returns true if the handler must return HTTP_WAIT because `index`, the last change of
- * the requested data, is not newer than ?index. http_call_begin has already validated ?index and ?wait. */
+/* Implements a blocking query. Returns true, with call->wait prepared, if the handler must return HTTP_WAIT because
+ * `index`, the last change of the requested data, is not newer than ?index. Returns false once the wait has timed out,
+ * and for an ?index that is 0 or ahead of this server. http_call_begin has already validated ?index and ?wait. */
 bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index);
-/* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. */
+/* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. The
+ * first call sets the deadline from ?wait, with jitter, unless the handler has set one. */
 bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char *service);
 
 #endif

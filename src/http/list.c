@@ -21,7 +21,8 @@ struct list_writer {
     uint64_t last_order; /* Instances that were registered after this one are omitted. */
     uint64_t cursor;     /* for http_list_kind.other */
     unsigned pass;       /* becomes http_call.list_pass */
-    bool is_done, is_one_service;
+    bool is_done;
+    bool lists_chosen_services; /* visits only the caller's service and those from kind->next, not all services */
 };
 
 struct list_stream {
@@ -34,7 +35,7 @@ struct list_stream {
 
 /* ── writing ── */
 
-/* Starts the walk at the first instance of `s`, which may be NULL. */
+/* Starts the walk at the first instance of `s`, which may be NULL, and notes its newest instance in w->last_order. */
 static void visit(struct list_writer *w, struct registry *r, struct service *s)
 {
     registry_walk(r, s, &w->walk);
@@ -49,7 +50,8 @@ static void writer_copy(struct list_writer *to, const struct list_writer *from)
     registry_walk_copy(&to->walk, &from->walk);
 }
 
-/* Writes the next instance of the current service. Returns false if there is none. */
+/* Passes the next instance of the current service to kind->instance. Returns false if there is none, or no such
+ * callback. A list of chosen services stops before the instances that were registered after it entered the service. */
 static bool write_instance(struct list_writer *w, struct http_call *call)
 {
     if (w->kind->instance == NULL)
@@ -57,13 +59,14 @@ static bool write_instance(struct list_writer *w, struct http_call *call)
     struct instance *i = registry_walk_instance(&w->walk);
     if (i == NULL)
         return false;
-    if (w->is_one_service && i->order > w->last_order)
+    if (w->lists_chosen_services && i->order > w->last_order)
         return false;
     w->kind->instance(call, &w->json, i);
     return true;
 }
 
-/* Moves a list of one service to the service that kind->next chooses. Returns false at the end. */
+/* Starts the next pass with the service that kind->next chooses, which may be the same one again. Returns false if
+ * there is no such callback or it chooses none. */
 static bool enter_chosen_service(struct list_writer *w, struct http_call *call)
 {
     struct service *s = w->kind->next != NULL ? w->kind->next(call, &w->json) : NULL;
@@ -75,7 +78,8 @@ static bool enter_chosen_service(struct list_writer *w, struct http_call *call)
     return true;
 }
 
-/* Moves a list of all services to the next one, and writes it unless it is omitted. Returns false at the end. */
+/* Moves a list of all services to the next one, and passes it to kind->service. Skips an unreadable or unwanted empty
+ * service with its instances. Returns false only if no service is left. */
 static bool enter_next_service(struct list_writer *w, struct http_call *call)
 {
     struct service *s = registry_walk_service(&w->walk);
@@ -90,22 +94,24 @@ static bool enter_next_service(struct list_writer *w, struct http_call *call)
     return true;
 }
 
-/* Writes the next instance of the current service, or advances to the next service. */
+/* Advances the list by one step, which may write nothing, and sets w->is_done at its end. A step handles the next
+ * instance of the current service or, if there is none, enters the next service. */
 static void write_next(struct list_writer *w, struct http_call *call)
 {
-    if (w->kind->other != NULL) {
+    if (w->kind->other != NULL) { /* The list has other elements, such as overrides, and its own iterator. */
         w->is_done = !w->kind->other(call, &w->json, &w->cursor);
         return;
     }
     if (write_instance(w, call))
         return;
-    if (w->is_one_service)
+    if (w->lists_chosen_services)
         w->is_done = !enter_chosen_service(w, call);
     else
         w->is_done = !enter_next_service(w, call);
 }
 
-/* Appends about `budget` bytes. */
+/* Continues the list in `out` until it has grown by about `budget` bytes or the slice's work limit is reached. At the
+ * end of the list, also closes the registry cursor and writes the closing part. */
 static void write_slice(struct list_writer *w, struct http_call *call, struct buf *out, size_t budget)
 {
     size_t end = out->len + budget;
@@ -163,7 +169,8 @@ static void free_stream(struct http_stream *s)
     free(l);
 }
 
-/* Adds a slice to the shared head. If the cache has no room, the stream leaves the head and continues alone. */
+/* Adds a slice to the head, the cached start of the list that streams share. If the head is not cached or the cache has
+ * no room, the stream instead copies the writer, releases the head and sets l->head to NULL, to continue alone. */
 static void extend_head(struct list_stream *l, struct http_cache *cache, struct buf *out, size_t budget)
 {
     struct http_response *head = l->head;
@@ -179,6 +186,8 @@ static void extend_head(struct list_stream *l, struct http_cache *cache, struct 
     l->head = NULL;
 }
 
+/* Copies up to `budget` unsent bytes of the head, the stored start of the list, to `out`. Returns HTTP_PUMP_END once
+ * the head holds the whole list and all of it has been copied. */
 static enum http_pump send_head(struct list_stream *l, struct buf *out, size_t budget)
 {
     const struct http_response *head = l->head;
@@ -190,6 +199,8 @@ static enum http_pump send_head(struct list_stream *l, struct buf *out, size_t b
     return is_complete ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
+/* Appends the next part of a streamed list to `out`: from the shared head while the stream has one, extending it if
+ * necessary, and otherwise from the stream's own writer. */
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
 {
@@ -203,7 +214,8 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
-/* Replaces an incomplete or long response with one that has the same headers and streams the body. */
+/* Returns HTTP_RESPONDED if call->response holds a complete, short list, or if memory runs out. Otherwise replaces it
+ * with a response that has the same headers and streams the body, and returns HTTP_STREAM. */
 enum http_outcome http_list_respond(struct http_call *call)
 {
     struct http_response *head = call->response;
@@ -237,7 +249,7 @@ enum http_outcome http_list(struct http_call *call, const struct http_list_kind 
 
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s)
 {
-    struct list_writer w = {.kind = kind, .is_one_service = true};
+    struct list_writer w = {.kind = kind, .lists_chosen_services = true};
     visit(&w, call->server->deps->registry, s);
     write_first(call, &w);
 }

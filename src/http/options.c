@@ -7,6 +7,8 @@
 #define AT(field)      .offset = offsetof(struct config_http, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_http, n_##field)
 
+/* Validates [http]: a listener that other machines can reach needs authentication or insecure = yes, and HTTPS needs a
+ * certificate and a key. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_http *http = s->values;

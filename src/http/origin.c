@@ -48,7 +48,8 @@ static bool is_untrusted_host(const struct http_server *s, const char *host)
     return !is_server_name(s, name);
 }
 
-/* A page that was loaded over HTTPS cannot be the result of DNS rebinding. */
+/* Returns true if the Origin header is "null", or names a plain HTTP page on a host that an attacker could own. A page
+ * that was loaded over HTTPS cannot be the result of DNS rebinding. */
 static bool is_untrusted_origin(const struct http_server *s, const char *origin)
 {
     static const char http[] = "http://";

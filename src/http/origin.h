@@ -4,7 +4,8 @@
 
 #include "http/http.h"
 
-/* Sets an error response and returns true if a cross-origin page may have sent the request. Needs call->token. */
+/* Returns true after setting an error response: 403 for a write that a cross-origin page or a health check may have
+ * sent, or 421 for a Host that may come from DNS rebinding. The call must have been authorized. */
 bool http_origin_reject(struct http_call *call) MUST_CHECK;
 
 #endif

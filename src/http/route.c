@@ -212,6 +212,7 @@ bool http_call_authorize(struct http_call *call)
 
 /* ── routing ── */
 
+/* Appends `name` to the comma-separated list in `out` if `methods` includes `method`. */
 static void append_method(char *out, size_t cap, unsigned methods, unsigned method, const char *name)
 {
     size_t len = strlen(out);
@@ -219,7 +220,8 @@ static void append_method(char *out, size_t cap, unsigned methods, unsigned meth
         (void)snprintf(out + len, cap - len, "%s%s", len > 0 ? "," : "", name);
 }
 
-/* Responds with the allowed methods when the path exists but does not support the request's method. */
+/* Responds to a method that the path does not support, with an Allow header that lists `methods` and OPTIONS. The
+ * status is 200 for an OPTIONS request, and otherwise 405. */
 static void refuse_method(struct http_call *call, unsigned methods)
 {
     char allow[64] = "";
@@ -266,7 +268,8 @@ static const struct http_route *match_route(struct http_call *call, unsigned *me
     return NULL;
 }
 
-/* Sets call->route, or returns false with an error response. */
+/* Sets call->route and returns true. An unsupported Consul feature gets a route that explains it. Otherwise returns
+ * false with a response: 404, 405, or the reply to OPTIONS. */
 static bool find_route(struct http_call *call)
 {
     unsigned methods;
@@ -366,6 +369,7 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         call->step++;
     call->is_timed_out = is_timed_out;
     enum http_outcome outcome = call->route->run(call);
+    /* An override is decided on the registry's contents, so this node must first see the writes of all nodes. */
     if (outcome == HTTP_EVENT && call->event.type == EVENT_OVERRIDE && !call->is_synced)
         call->event = (struct event){.type = EVENT_SYNC}; /* The handler then repeats this step. */
     return outcome;

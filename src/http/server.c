@@ -28,12 +28,14 @@ uint64_t http_latest_index(const struct http_server *s)
     return http_index(s, revision);
 }
 
-/* A cluster resync delivers revisions out of order, but an index must never decrease. */
+/* Raises *index to `revision` if it is lower. A cluster resync delivers revisions out of order, but an index must never
+ * decrease. */
 static void raise_to(uint64_t *index, uint64_t revision)
 {
     *index = MAX(*index, revision);
 }
 
+/* Logs that the service has entered or left protection mode. A full ring loses its oldest entry. */
 static void record_protection(struct http_protection_log *g, const struct service *s)
 {
     char *name = g->services[g->n++ % HTTP_PROTECTION_LOG_LEN];

@@ -20,7 +20,8 @@ static int escaped_byte(const char *escape)
     return 16 * high + low;
 }
 
-/* Percent-decodes a string in place. In a query string, '+' means a space. */
+/* Percent-decodes a string in place. In a query string, '+' means a space. Returns 0, or ERR_BADARG for an invalid
+ * escape or %00. */
 static int decode(char *text, bool is_query)
 {
     char *to = text;

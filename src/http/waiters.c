@@ -55,6 +55,7 @@ static struct http_group *find_or_create(struct http_waiters *w, const char *nam
     return g;
 }
 
+/* Drops one waiter's reference to the group, and frees the group after the last. */
 static void leave_group(struct http_waiters *w, struct http_group *g)
 {
     g->n--;

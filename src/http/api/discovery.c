@@ -19,7 +19,8 @@
 
 /* ── Prometheus ── */
 
-/* Surrounds each tag with commas, so that a relabeling rule can match ",v2,". */
+/* Writes all tags as one Prometheus label, or nothing if there are none. Commas surround each tag, so that a relabeling
+ * rule can match ",v2,". */
 static void write_tags(struct json *j, const struct instance_spec *d)
 {
     struct buf tags;
@@ -32,7 +33,7 @@ static void write_tags(struct json *j, const struct instance_spec *d)
     buf_fini(&tags);
 }
 
-/* Replaces characters that are invalid in a Prometheus label name with '_'. */
+/* Writes a metadata pair as a Prometheus label. Characters that are invalid in a label name become '_'. */
 static void write_meta(struct json *j, const struct meta *m)
 {
     char name[META_PAIR_MAX + 32] = "__meta_rollcall_metadata_";
@@ -51,7 +52,8 @@ static bool has_tag(const struct instance_spec *d, const char *tag)
     return false;
 }
 
-/* Selects the port to scrape. Returns false if the instance lacks the port or tag that the request asks for. */
+/* Sets *port to the port to scrape: the one that ?port names, or the main port. Returns false if the instance lacks the
+ * requested port or tag, or if the port is 0 and the request has no ?portless. */
 static bool select_port(const struct http_call *call, const struct instance_spec *d, uint16_t *port)
 {
     const char *port_name = http_param(call, "port");
@@ -96,6 +98,7 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     json_close(j, '}');
 }
 
+/* GET /v1/prometheus[/SERVICE]: lists the instances of one service, or of all readable ones, as scrape targets. */
 enum http_outcome api_targets(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_target};
@@ -164,7 +167,9 @@ static struct service *find_readable(const struct http_call *call, const char *n
     return s;
 }
 
-/* Writes an instance with a port and an IP address in the pass of its priority. The last rank takes all that remain. */
+/* Writes the instance if it has this pass's priority, and first opens that priority's group if necessary. A higher
+ * priority value is only noted for the next pass, except at the last rank, which takes all that remain. Instances
+ * without a port or an IP address are omitted. */
 static void list_endpoint(struct http_call *call, struct json *j, struct instance *i)
 {
     struct discovery *d = call->state;
@@ -217,7 +222,8 @@ static struct service *next_assignment(struct http_call *call, struct json *j)
     return s;
 }
 
-/* Starts the pass for the next priority, or else the assignment of the next cluster. */
+/* Ends a pass over a service's instances. Returns the same service if it has another priority to list, and otherwise
+ * the service of the next Envoy cluster, whose assignment it opens. Returns NULL after the last cluster. */
 static struct service *next_pass(struct http_call *call, struct json *j)
 {
     struct discovery *d = call->state;
@@ -234,7 +240,8 @@ static struct service *next_pass(struct http_call *call, struct json *j)
     return next_assignment(call, j);
 }
 
-/* Duplicates are rejected because repeating a large service a thousand times in a response would waste time. */
+/* Returns true if two of the names, at most CLUSTERS_MAX, refer to the same readable service. Such a request is
+ * rejected, because repeating a large service a thousand times would waste time. */
 static bool has_duplicates(const struct http_call *call, const json_t *names)
 {
     const struct service *seen[CLUSTERS_MAX];
@@ -283,6 +290,8 @@ static void free_discovery(void *discovery)
     free(discovery);
 }
 
+/* POST /v3/discovery:endpoints: responds with the endpoints of the services that Envoy names, or with 304 if Envoy
+ * already has their current version. */
 enum http_outcome api_endpoints(struct http_call *call)
 {
     static const struct http_list_kind kind = {

@@ -56,11 +56,13 @@ static void write_id(struct sse_output *o, uint64_t revision)
     buf_printf(o->out, "id: %" PRIu64 "\n", revision);
 }
 
+/* Writes a server-sent event whose only data is a revision. */
 static void write_marker(struct sse_output *o, const char *type, uint64_t revision)
 {
     buf_printf(o->out, "event: %s\ndata: {\"revision\":%" PRIu64 "}\n\n", type, revision);
 }
 
+/* Writes one instance of a snapshot as a server-sent event. It has no ID, because a snapshot cannot be resumed. */
 static void write_present(void *output, const struct instance *i)
 {
     struct sse_output *o = output;
@@ -87,12 +89,14 @@ static void write_override(void *output, const struct change *c)
     end_event(o);
 }
 
+/* Tells the client that it is up to date with `revision`, from which it can later resume. */
 static void write_live(void *output, uint64_t revision)
 {
     write_id(output, revision);
     write_marker(output, "live", revision);
 }
 
+/* Writes an event with the service's current protection mode and instance counts. The service may no longer exist. */
 static void write_protection(struct sse_output *o, const char *service)
 {
     const struct service *s = registry_service(o->context.registry, service);
@@ -107,6 +111,7 @@ static void write_protection(struct sse_output *o, const char *service)
 
 /* ── stream ── */
 
+/* Catches the stream up with the log of protection mode changes, and writes those that the client may see. */
 static void write_new_protections(struct sse_stream *sse, const struct http_protection_log *log, struct sse_output *o)
 {
     for (; sse->protection_seq < log->n; sse->protection_seq++) {
@@ -116,12 +121,15 @@ static void write_new_protections(struct sse_stream *sse, const struct http_prot
     }
 }
 
+/* Returns true if the change log or the protection log has dropped entries that this stream has not sent yet. */
 static bool has_missed_events(const struct sse_stream *sse, const struct http_server *server)
 {
     bool has_missed_protection = server->protection_log.n - sse->protection_seq > HTTP_PROTECTION_LOG_LEN;
     return has_missed_protection || change_cursor_is_lost(&sse->changes, server->deps->changelog);
 }
 
+/* Appends the next slice of events to `out`, starting over with "reset" and a snapshot if events were missed. Returns
+ * HTTP_PUMP_MORE until the client is up to date. Then it schedules the next keepalive and returns HTTP_PUMP_IDLE. */
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
 {
@@ -187,6 +195,7 @@ static uint64_t first_revision(const struct http_call *call)
     return MIN(from, before_last);
 }
 
+/* GET /v1/events: starts an endless stream of server-sent events about ?service, or about all readable services. */
 enum http_outcome api_events(struct http_call *call)
 {
     const char *service = http_param(call, "service");

@@ -8,6 +8,7 @@
 
 #define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
 
+/* GET /v1/history: responds with the latest ?count alerts and recoveries that the client may read, oldest first. */
 enum http_outcome api_history(struct http_call *call)
 {
     const struct render_context context = api_context(call);
@@ -41,6 +42,7 @@ enum http_outcome api_history(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
+/* GET /v1/queries: responds with entries of the DNS query log or, with ?top, with its rankings. */
 enum http_outcome api_queries(struct http_call *call)
 {
     const char *name = http_param(call, "name");

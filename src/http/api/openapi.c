@@ -27,6 +27,7 @@ static void format_path(const char *pattern, char out[PATH_SIZE])
     out[len] = '\0';
 }
 
+/* Writes an OpenAPI parameter whose name is the first `len` bytes of `name`. `in` is "path" or "query". */
 static void write_parameter(struct json *j, const char *name, size_t len, const char *in)
 {
     char text[NAME_MAX_LEN];
@@ -41,6 +42,7 @@ static void write_parameter(struct json *j, const char *name, size_t len, const 
     json_close(j, '}');
 }
 
+/* Writes an OpenAPI parameter for each of the space-separated `names`, which may be NULL. */
 static void write_query_parameters(struct json *j, const char *names)
 {
     while (names != NULL && *names != '\0') {
@@ -93,6 +95,7 @@ static bool is_first(const struct http_route *row)
     return true;
 }
 
+/* Writes the OpenAPI entry for the path of `row`, with the operations of all routes that have the same pattern. */
 static void write_path_item(struct json *j, const struct http_route *row)
 {
     static const struct {

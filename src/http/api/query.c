@@ -67,7 +67,8 @@ static size_t write_query(struct query *q)
     return (size_t)(w.at - q->packet);
 }
 
-/* Returns the length of the DNS response, or 0 if the query would be forwarded. */
+/* Answers the query from the published snapshot, and leaves the DNS response in q->packet. Returns its length, or 0 if
+ * the query would be forwarded. */
 static size_t run_query(struct http_call *call, struct query *q)
 {
     struct answer_reader *reader = call->server->reader;
@@ -81,7 +82,8 @@ static size_t run_query(struct http_call *call, struct query *q)
 
 /* ── explanation ── */
 
-/* Completes the open JSON object, or replaces the response with an error. */
+/* Adds the explanation of `name` and the `notes`, each of which may be NULL, to the open JSON object and closes it. On
+ * failure, replaces the response with an error. */
 static enum http_outcome explain(struct http_call *call, const char *const notes[2], const char *name, struct json *j)
 {
     const struct core_deps *deps = call->server->deps;
@@ -114,7 +116,8 @@ enum http_outcome api_explain(struct http_call *call)
     return explain(call, (const char *[2]){NULL}, call->args[0], &j);
 }
 
-/* Returns false if `word` is an absolute name that the client may not read. */
+/* Returns false if `word` is an absolute DNS name that the client may not read, or if its lookup runs out of memory.
+ * Any other word is allowed. */
 static bool may_read_word(struct http_call *call, const char *word, size_t len)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -159,7 +162,8 @@ static const char *no_data_note(const uint8_t *response, const char *rcode)
     return "The name is delegated to other name servers.";
 }
 
-/* Responds with the DNS response of `len` bytes in q->packet, and its explanation. */
+/* Responds with the DNS response of `len` bytes in q->packet, and its explanation. Responds with 403 instead if the
+ * records name a service that the client may not read. */
 static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
 {
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
@@ -191,6 +195,8 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
     return HTTP_RESPONDED;
 }
 
+/* GET /v1/query: answers the DNS query for ?name and ?type, and explains the response. A query that would be forwarded
+ * is repeated without the RD flag, to show the local data. */
 enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)

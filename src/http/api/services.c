@@ -39,7 +39,8 @@ static void list_service(struct http_call *call, struct json *j, struct service 
     render_service(&w, &context, s);
 }
 
-static void list_down(struct http_call *call, struct json *j)
+/* Appends the services that are no longer registered because their last instance failed. */
+static void list_vanished(struct http_call *call, struct json *j)
 {
     const struct render_context context = api_context(call);
     struct writer w = writer_json(j);
@@ -49,7 +50,7 @@ static void list_down(struct http_call *call, struct json *j)
 enum http_outcome api_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {
-        .bracket = '[', .service = list_service, .last = list_down, .has_empty = true};
+        .bracket = '[', .service = list_service, .last = list_vanished, .has_empty = true};
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
@@ -63,6 +64,7 @@ static void write_instance(struct http_call *call, struct json *j, struct instan
     render_instance(&w, &context, i);
 }
 
+/* Writes the summary of the service that the path names, even an unknown one, and opens its array of instances. */
 static void open_service(struct http_call *call, struct json *j)
 {
     const struct render_context context = api_context(call);
@@ -72,6 +74,7 @@ static void open_service(struct http_call *call, struct json *j)
     writer_open_array(&w, "instances");
 }
 
+/* Closes the array of instances, and appends the service's routing by region. */
 static void close_service(struct http_call *call, struct json *j)
 {
     const struct render_context context = api_context(call);
@@ -80,6 +83,7 @@ static void close_service(struct http_call *call, struct json *j)
     render_regions(&w, "regions", &context, registry_service(context.registry, call->args[0]));
 }
 
+/* GET /v1/services/SERVICE: responds with the service and its instances. A blocking query waits for a change first. */
 enum http_outcome api_service(struct http_call *call)
 {
     static const struct http_list_kind kind = {
@@ -95,6 +99,7 @@ enum http_outcome api_service(struct http_call *call)
     return http_list_service(call, &kind, s);
 }
 
+/* Writes the instance if it is on the host that api_host has stored in call->state. */
 static void write_if_on_host(struct http_call *call, struct json *j, struct instance *i)
 {
     if (!override_host_has(call->state, i))
@@ -104,6 +109,7 @@ static void write_if_on_host(struct http_call *call, struct json *j, struct inst
     render_host_instance(&w, &context, i);
 }
 
+/* GET /v1/host-instances/HOST: lists the readable instances on a host. */
 enum http_outcome api_host(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_if_on_host};
@@ -120,6 +126,7 @@ enum http_outcome api_host(struct http_call *call)
     return http_list(call, &kind);
 }
 
+/* Advances to the next override, and writes it if the client may read it. Returns false when none is left. */
 static bool write_next_override(struct http_call *call, struct json *j, uint64_t *cursor)
 {
     const struct override *o = registry_next_override(call->server->deps->registry, cursor);
@@ -151,7 +158,9 @@ static uint16_t status_of(int code)
     return 400;
 }
 
-/* The first run submits the event for the instance or host in the path. The second run responds with the result. */
+/* Runs a write in two steps. The first checks the client's rights and returns HTTP_EVENT to submit `ev`. The second
+ * responds with the error, with the seconds until it is safe to stop ("safe_s"), or with whether something was
+ * removed. */
 static enum http_outcome modify(struct http_call *call, struct event ev)
 {
     struct json j;
@@ -190,6 +199,7 @@ static enum http_outcome fail_params(struct http_call *call)
     return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
 }
 
+/* PUT /v1/services/SERVICE: overrides the service's DNS answer mode, or removes that override with ?reset=yes. */
 enum http_outcome api_set_answer(struct http_call *call)
 {
     static const char *const known[] = {"answer", "reset", "token", "pretty", NULL};
@@ -225,6 +235,7 @@ static enum http_outcome fail_override(struct http_call *call)
     return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
 }
 
+/* Overrides the weight and priority of the instance in the path, or removes that override with ?reset=yes. */
 static enum http_outcome override_instance(struct http_call *call)
 {
     const char *reset = http_param(call, "reset");
@@ -253,6 +264,8 @@ enum http_outcome api_modify_instance(struct http_call *call)
     return modify(call, ev);
 }
 
+/* PUT /v1/hosts/HOST: starts or ends the drain of a host, which the registry stores as an override without a
+ * service. */
 enum http_outcome api_drain_host(struct http_call *call)
 {
     static const char *const known[] = {"drain", "reason", "weight", "priority", "reset", "token", "pretty", NULL};

@@ -18,6 +18,7 @@ struct service_values {
     uint64_t omitted;
 };
 
+/* Emits the instance count of each selected service in each state. A service that has vanished gets zeros. */
 static void emit_services(const void *values, struct metric_sink *sink)
 {
     const struct service_values *v = values;
@@ -36,6 +37,7 @@ static const struct metric rows[] = {
 };
 const struct metric_table service_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
 
+/* Appends a borrowed name, or drops it if the list is full. */
 static void add_name(struct service_names *names, const char *name)
 {
     if (names->n < LABELLED_MAX)
@@ -48,7 +50,9 @@ static void add_names(struct service_names *names, const struct service_names *m
         add_name(names, more->items[i]);
 }
 
-/* Services that are down come first and degraded ones next, so that alert rules still work above the limit. */
+/* Appends the instance counts of up to LABELLED_MAX readable or vanished services to the response, and the number of
+ * omitted ones. Services that are down come first and degraded ones next, so that alert rules still work above the
+ * limit. */
 static void collect_services(const struct http_call *call)
 {
     struct service_values v = {.registry = call->server->deps->registry};
@@ -92,7 +96,8 @@ enum http_outcome api_metrics(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
-/* A response shows that the control thread is running. Stalled workers are reported by the metrics. */
+/* GET /healthz: always responds with 200; http_fail only supplies the plain-text format. A response shows that the
+ * control thread is running. Stalled workers are reported by the metrics. */
 enum http_outcome api_alive(struct http_call *call)
 {
     return http_fail(call, 200, "ok\n");
@@ -104,6 +109,7 @@ static const char *not_ready_reason(const struct http_app *app)
     return app->not_ready_reason != NULL ? app->not_ready_reason(app->arg) : NULL;
 }
 
+/* GET /readyz: responds in plain text with 200 if the server is ready, and otherwise with 503 and the reason. */
 enum http_outcome api_ready(struct http_call *call)
 {
     const char *reason = not_ready_reason(&call->server->app);

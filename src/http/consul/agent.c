@@ -37,6 +37,7 @@ static void write_service(const struct http_call *call, struct json *j, const ch
     json_close(j, '}');
 }
 
+/* Writes the instance under its ServiceID, if it was registered at this node and passes ?filter. */
 static void list_service(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
@@ -54,7 +55,8 @@ enum http_outcome consul_agent_services(struct http_call *call)
     return consul_list(call, 0, &kind);
 }
 
-/* With ?hash, the request blocks until the instance's ContentHash differs from that value. */
+/* GET /v1/agent/service/ID: responds with one instance and a hash of its members. With ?hash, the request blocks until
+ * the instance's ContentHash differs from that value. */
 enum http_outcome consul_agent_service(struct http_call *call)
 {
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
@@ -88,6 +90,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
 
 /* ── checks ── */
 
+/* Writes each check that passes ?filter under its CheckID, if the instance was registered at this node. */
 static void list_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     struct consul_check check;
@@ -130,6 +133,7 @@ static void write_health_entry(struct json *j, const struct http_call *call, con
     json_close(j, '}');
 }
 
+/* Returns true if ?format or the Accept header requests plain text instead of JSON. */
 static bool wants_text(const struct http_call *call)
 {
     const char *format = http_param(call, "format");
@@ -154,6 +158,7 @@ static bool health_begin(struct http_call *call, enum check_status worst, struct
     return false;
 }
 
+/* Responds with 404. The body is JSON null or, in plain text, `what` and the name from the path. */
 static enum http_outcome respond_not_found(struct http_call *call, const char *what)
 {
     struct json j;
@@ -184,6 +189,8 @@ static enum check_status worst_status_on_agent(const struct http_server *server,
     return worst;
 }
 
+/* GET /v1/agent/health/service/name/NAME: lists the service's instances that were registered at this node. The HTTP
+ * status reflects the worst of them, and is 404 if there are none. */
 enum http_outcome consul_agent_health_name(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
@@ -199,6 +206,8 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     return http_list_service(call, &kind, s);
 }
 
+/* GET /v1/agent/health/service/id/ID: responds with one instance and its checks. The HTTP status reflects its
+ * health. */
 enum http_outcome consul_agent_health_id(struct http_call *call)
 {
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);

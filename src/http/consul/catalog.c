@@ -6,7 +6,7 @@
 
 /* ── instances of one service ── */
 
-/* Returns false, and writes nothing, if ?filter excludes the instance. */
+/* Writes an instance as an element of catalog/service. Returns false, and writes nothing, if ?filter excludes it. */
 static bool write_entry(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
@@ -32,6 +32,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     return consul_filter(call, j, &mark);
 }
 
+/* Writes the instance if it passes ?tag, ?node-meta and ?filter, and belongs to the current pass of ?near. */
 static void list_instance(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
@@ -86,6 +87,7 @@ static void list_tags(struct http_call *call, struct json *j, struct instance *i
     }
 }
 
+/* Closes the array of tags that list_tags has opened, if any, and frees the set of written tags in call->state. */
 static void close_tags(struct http_call *call, struct json *j)
 {
     if (call->state != NULL)
@@ -94,11 +96,13 @@ static void close_tags(struct http_call *call, struct json *j)
     call->state = NULL;
 }
 
+/* Called before the instances of each service, to end the tags of the previous one. */
 static void next_service(struct http_call *call, struct json *j, struct service *s)
 {
     close_tags(call, j);
 }
 
+/* GET /v1/catalog/services: maps each service's name to the tags of its instances. Supports blocking queries. */
 enum http_outcome consul_catalog_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {
@@ -121,7 +125,8 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
     consul_filter(call, j, &mark);
 }
 
-/* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
+/* Writes the instance's external node (from catalog/register), unless a cluster node has that name. Such nodes exist
+ * only in instance metadata, so each is written once, at its newest instance. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
     const char *node = spec_meta(i->spec, META_NODE);
@@ -142,6 +147,7 @@ static void list_servers(struct http_call *call, struct json *j)
     consul_each_node(call, j, write_server);
 }
 
+/* GET /v1/catalog/nodes: lists the rollcall servers and then the external nodes. Supports blocking queries. */
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
@@ -161,6 +167,7 @@ static bool lists_services_in_array(const struct http_call *call)
     return strstr(call->route->pattern, "node-services") != NULL;
 }
 
+/* Writes the instance if it is on the node that the path names and passes ?filter. */
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
@@ -198,6 +205,8 @@ static bool node_exists(const struct http_server *s, const char *name)
            http_ids_node_instance(s->ids, name) != NULL;
 }
 
+/* GET /v1/catalog/node/NODE and node-services/NODE: responds with a node and its instances. An unknown node yields null
+ * values with status 200. Supports blocking queries. */
 enum http_outcome consul_catalog_node(struct http_call *call)
 {
     static const struct http_list_kind kind = {

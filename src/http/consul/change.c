@@ -20,7 +20,8 @@ static enum http_outcome respond_with_result(struct http_call *call)
 
 /* ── agent/service ── */
 
-/* As in Consul, deregistering an unknown ID succeeds. */
+/* Deregisters the instance whose ServiceID is in the path, and responds when it runs again with the result. As in
+ * Consul, deregistering an unknown ID succeeds. */
 enum http_outcome consul_deregister(struct http_call *call)
 {
     if (call->step > 0)
@@ -34,8 +35,8 @@ enum http_outcome consul_deregister(struct http_call *call)
     return HTTP_EVENT;
 }
 
-/* Drains this node by its address in step 0. A cluster node is also drained by name in step 1, which covers local
- * instances with other addresses. */
+/* Returns HTTP_EVENT to start or end the drain of this node's host, or responds with 403. Step 0 names the host by its
+ * address. A cluster node repeats this by name in step 1, which covers local instances with other addresses. */
 static enum http_outcome set_node_maintenance(struct http_call *call, bool is_enabled)
 {
     const struct http_server *s = call->server;
@@ -48,6 +49,8 @@ static enum http_outcome set_node_maintenance(struct http_call *call, bool is_en
     return HTTP_EVENT;
 }
 
+/* Returns HTTP_EVENT to start or end the drain of the instance whose ServiceID is in the path, or responds with an
+ * error. */
 static enum http_outcome set_service_maintenance(struct http_call *call, bool is_enabled)
 {
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
@@ -60,7 +63,8 @@ static enum http_outcome set_service_maintenance(struct http_call *call, bool is
     return HTTP_EVENT;
 }
 
-/* Handles both agent/maintenance, for the node, and agent/service/maintenance/ID. */
+/* Starts or ends a drain, as ?enable says: of this node for agent/maintenance, or of one instance for
+ * agent/service/maintenance/ID. Runs again after each event, and responds after the last one or the first failure. */
 enum http_outcome consul_maintenance(struct http_call *call)
 {
     const struct http_server *s = call->server;
@@ -89,7 +93,8 @@ static enum http_outcome fail_without_ttl(struct http_call *call)
     return http_fail(call, 500, "CheckID \"%.200s\" does not have associated TTL", call->args[0]);
 }
 
-/* Responds to the result of a report. As in Consul, an unknown check is an error about its TTL. */
+/* Responds to the result of a TTL check update. As in Consul, every failure except an unavailable store or node is
+ * reported as a check without a TTL. */
 static enum http_outcome finish_report(struct http_call *call)
 {
     int code = call->result->u.reply.code;
@@ -98,7 +103,8 @@ static enum http_outcome finish_report(struct http_call *call)
     return respond_with_result(call);
 }
 
-/* Sets the status of the TTL check that the path names. `note` may be NULL, and must outlive the event. */
+/* Returns HTTP_EVENT to set the status of the TTL check that the path names, and responds when it runs again with the
+ * result. `note` may be NULL, and must outlive the event. */
 static enum http_outcome report(struct http_call *call, enum check_status status, const char *note)
 {
     if (call->step > 0)
@@ -141,6 +147,7 @@ enum http_outcome consul_check_fail(struct http_call *call)
     return report(call, CHECK_CRITICAL, http_param(call, "note"));
 }
 
+/* PUT /v1/agent/check/update/ID: sets a TTL check to the Status and Output in the request body. */
 enum http_outcome consul_check_update(struct http_call *call)
 {
     if (call->step > 0)

@@ -7,8 +7,8 @@
 
 #include "base/minmax.h"
 
-/* A check without a result takes the instance's status: critical, unless saved health was restored after a restart.
- * A check with a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
+/* Returns the status to show for check `k`. One without a result takes the instance's status. One that only controls a
+ * tag always passes, because clients would otherwise drop every instance that lacks the tag. */
 static enum check_status status_at(const struct instance *i, uint16_t k)
 {
     if (http_check_spec(i, k)->has_tag)
@@ -23,6 +23,7 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
     return status;
 }
 
+/* Returns the output of check `k`: that of its last run here, else the one that catalog/register stored, else "". */
 static const char *output_at(const struct instance *i, uint16_t k)
 {
     if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
@@ -46,6 +47,7 @@ static const char *consul_type_name(enum check_type type)
     }
 }
 
+/* Describes the instance's configured check `k`, as opposed to a synthetic one. `out` borrows from the instance. */
 static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
 {
     const char *name = spec_check_meta(i->spec, META_CHECKNAME, k);
@@ -112,6 +114,7 @@ bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *
 
 /* ── JSON ── */
 
+/* Writes the first members of a check into the object that the caller has opened. */
 static void write_head(struct json *j, const char *node, const struct consul_check *c)
 {
     json_text(j, "Node", node);
@@ -122,6 +125,7 @@ static void write_head(struct json *j, const char *node, const struct consul_che
     json_text(j, "Output", c->output);
 }
 
+/* Writes the last members of a check, mostly placeholders, and closes its object. */
 static void write_tail(struct json *j, const char *type, uint64_t index)
 {
     json_text(j, "Type", type);

@@ -22,8 +22,10 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
 /* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
  * queries and caches the response. */
 enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind);
-/* With ?near, such a list has two passes. These are its `next` callback and the test for its `instance` callback. */
+/* With ?near, such a list has two passes. This is its `next` callback: it returns the service again after the first
+ * pass, and otherwise NULL. */
 struct service *consul_next_pass(struct http_call *call, struct json *j);
+/* Returns true if the current pass must list the instance. Without ?near, that is every instance. */
 bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
  * mode ends, because that reduces the served instances without a new revision. */
@@ -73,7 +75,8 @@ bool consul_has_tags(const struct http_call *call, const struct instance *i);
 bool consul_has_node_meta(const struct http_call *call, const struct instance *i);
 /* Returns true if `node` is the name or the ID of the instance's node. */
 bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
-/* Applies ?filter to the element written since `mark`; see http_filter_apply. */
+/* Applies ?filter to the element written since `mark`: returns true if it is kept, or discards it and returns false.
+ * Adds the effort to call->filter_cost, which shortens the current slice of the list. */
 bool consul_filter(struct http_call *call, struct json *j, const struct http_mark *mark);
 
 /* ── unsupported.c ── */
@@ -90,7 +93,8 @@ struct consul_check {
 };
 /* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
-/* Writes a check object. `key` is its member name, or NULL inside an array. */
+/* Writes a check object. `key` is its member name, or NULL inside an array. A client that may not write the service
+ * sees only the public part of the output. */
 void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                   const struct consul_check *c, uint64_t index);
 void consul_node_check(struct json *j, const char *node, bool is_down); /* writes the serfHealth check */

@@ -132,7 +132,8 @@ static const struct instance *find_old(const struct consul_draft *d, const struc
     return NULL;
 }
 
-/* Returns true if the registration may take over the checks of `old`, the instance that it replaces. */
+/* Returns true if the registration may take over the checks of `old`, the instance that it replaces. It may not if a
+ * service file defines `old`, or if `old` is another client's instance of a different service. */
 static bool may_inherit_checks(const struct consul_draft *d, const struct http_call *call, const struct instance *old)
 {
     const struct registry *registry = call->server->deps->registry;
@@ -142,7 +143,8 @@ static bool may_inherit_checks(const struct consul_draft *d, const struct http_c
     return access_is_author(&call->access, old->spec) || old->service == registry_service(registry, d->service);
 }
 
-/* The existing checks come first, so that repeating a registration yields an equal spec and needs no write. */
+/* The existing checks come first, so that repeating a registration yields an equal spec and needs no write. A
+ * registration without an address and port on this agent is marked with META_NO_ADDRESS. */
 int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address, bool replaces_checks)
 {
     struct definition *def = &d->definition;
@@ -254,8 +256,9 @@ static bool is_inherited(const struct check_spec *c, const struct spec_input *in
     return false;
 }
 
-/* A probe that the request does not repeat may be another client's. It must not gain privileges, so the input keeps the
- * less privileged author. Only an administrator may divert its secrets to another address or port. */
+/* Restricts a registration that keeps probes of the old instance, which may be another client's. They must not gain
+ * privileges, so in->author becomes the less privileged author. Returns ERR_BADARG if a client other than an
+ * administrator would divert their secrets to another address or port. */
 static int restrict_inherited_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
     const struct instance_spec *old = d->old->spec;
@@ -275,7 +278,8 @@ static int restrict_inherited_checks(struct consul_draft *d, const struct http_c
     return 0;
 }
 
-/* Records where the registration comes from. In a cluster, publish_spec_new infers a NULL node; "" means none. */
+/* Sets the node and the remote client that the spec records as its origin. `client` is NULL for a local client. In a
+ * cluster, publish_spec_new infers a NULL in->node; "" means that the instance has no node. */
 static void set_origin(const struct consul_draft *d, const struct http_server *server, const char *client,
                        struct spec_input *in)
 {

@@ -48,11 +48,11 @@ int consul_text(const json_t *object, const char *key, const char **out, struct 
 /* Parses the body as a JSON object; free it with consul_free_json. On error, sets a 400 response and returns NULL. */
 json_t *consul_body(struct http_call *call);
 void consul_free_json(void *json);
-/* Runs a request that ends in a registration. `prepare` fills the draft from the body, which is NULL for
- * CONSUL_NO_BODY, and is called again after a conflict. If it sets no service, the request succeeds without a
- * change. */
+/* Fills the draft from the body, which is NULL for CONSUL_NO_BODY. Returns 0, or an error with a message in `d`. */
 typedef int consul_prepare_fn(struct http_call *call, json_t *body, struct consul_draft *d);
 enum consul_write_kind { CONSUL_AGENT, CONSUL_NO_BODY, CONSUL_CATALOG };
+/* Runs one step of a request that ends in a registration: returns HTTP_EVENT while events remain, and then responds.
+ * `prepare` is called again after a conflict. If it sets no service, the request succeeds without a change. */
 enum http_outcome consul_write(struct http_call *call, enum consul_write_kind kind, consul_prepare_fn *prepare);
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d); /* responds with d->error */
 /* These respond to a failed and to a successful event. The success body is `true` if is_catalog, otherwise empty. */

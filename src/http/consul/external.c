@@ -19,12 +19,15 @@ struct catalog_fields {
 #name, FIELD_STRING, .arg = offsetof(struct catalog_fields, name)                                              \
     }
 
-/* Clients send back what they have read, including indexes and other fields that the server generates. */
+/* Tells the decoder to ignore every unknown member. Clients send back what they have read, including indexes and other
+ * fields that the server generates. */
 static bool skip_all(struct decoder *d, const struct json_pos *p)
 {
     return true;
 }
 
+/* Decodes the members of a catalog request, or of one of its checks, into `out`. The status defaults to "critical".
+ * From then on, the draft's decoder ignores unknown members. */
 static int read_fields(struct consul_draft *d, json_t *json, struct catalog_fields *out)
 {
     static const struct field rows[] = {
@@ -165,8 +168,8 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     return definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, node_address);
 }
 
-/* Makes sure that the draft is that of the instance `service_id`. Without a service in the request, the first check
- * selects the instance to update. */
+/* Returns 0 if the draft is that of the instance `service_id`, and otherwise an error. A draft that has no service yet
+ * is first filled with a copy of that instance, so that a request with only checks updates it. */
 static int select_instance(const struct http_call *call, const char *node, const char *service_id,
                            struct consul_draft *d)
 {
@@ -200,7 +203,8 @@ static int set_output(struct consul_draft *d, const char *text, struct definitio
     return rc;
 }
 
-/* Adds one check of a catalog request to the draft. */
+/* Adds one check of a catalog request to the draft. A check without a ServiceID is ignored if it passes, and is an
+ * error otherwise. */
 static int add_check(const struct http_call *call, const char *node, json_t *json, struct consul_draft *d)
 {
     struct catalog_fields f;
@@ -231,6 +235,8 @@ static int add_check(const struct http_call *call, const char *node, json_t *jso
     return consul_draft_add_check(d, &c);
 }
 
+/* Fills the draft from the body of catalog/register: its Service, its Checks and its Check. Without a Service, the
+ * checks update a registered instance. Returns 0, or an error with its message in the draft. */
 static int prepare_registration(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
@@ -261,6 +267,8 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
     return 0;
 }
 
+/* Returns true if the node metadata stored in `spec` has exactly the pairs of the JSON object `meta`, which may be
+ * NULL. */
 static bool node_meta_equals(const struct instance_spec *spec, const json_t *meta)
 {
     size_t n_equal = 0;
@@ -277,8 +285,9 @@ static bool node_meta_equals(const struct instance_spec *spec, const json_t *met
     return n_equal == json_object_size(meta);
 }
 
-/* Gives the request's NodeMeta to one more instance of the node. A request updates at most as many instances as the
- * node has, so that two conflicting requests cannot continue forever. */
+/* Fills the draft with a copy of one writable instance of the node whose NodeMeta is outdated, and gives it that of the
+ * request. Leaves the draft empty if nothing is to be updated. A request updates at most as many instances as the node
+ * has, so that two conflicting requests cannot continue forever. */
 static int prepare_node_update(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
@@ -322,6 +331,8 @@ enum http_outcome consul_catalog_register(struct http_call *call)
 
 /* ── catalog/deregister: a check, an instance or all instances of a node ── */
 
+/* Fills the draft with a copy of the instance that has the request's CheckID, without that check. If there is no such
+ * check, the draft stays empty and the request succeeds without a change. */
 static int prepare_check_removal(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
@@ -388,6 +399,8 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
     return remove_next(call);
 }
 
+/* PUT /v1/catalog/deregister: removes an instance, a check or all instances of a node. Runs again after each event. A
+ * check is removed by registering its instance again without it. */
 enum http_outcome consul_catalog_deregister(struct http_call *call)
 {
     if (call->step > 0) {

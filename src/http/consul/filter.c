@@ -119,7 +119,8 @@ static bool copy_token(struct filter_parser *p, const char *delimiters)
     return len > 0;
 }
 
-/* Reads a quoted string, or a token that ends before one of `delimiters`, into p->words. */
+/* Reads a quoted string, or a token that ends before one of `delimiters`, into p->words. Returns the NUL-terminated
+ * copy, even after recording an error for an empty token or an unclosed quote. */
 static const char *read_word(struct filter_parser *p, const char *delimiters)
 {
     const char *word = p->end;
@@ -140,7 +141,7 @@ static const char *read_value(struct filter_parser *p)
     return read_word(p, " \t\n()=!");
 }
 
-/* Skips spaces and then `text`, if it is next. A keyword matches only a whole word. */
+/* Skips spaces, and then skips `text` and returns true if it is next. A keyword matches only a whole word. */
 static bool consume(struct filter_parser *p, const char *text)
 {
     size_t len = strlen(text);
@@ -189,7 +190,8 @@ static const struct http_selector *find_selector(const struct http_selector *tab
     return NULL;
 }
 
-/* Reads a selector such as Service.Port or Meta["a.b"], and looks up the type of each name. */
+/* Reads a selector such as Service.Port or Meta["a.b"], and looks up the type of each name. Appends both to `t`.
+ * Returns false after recording an error for an unknown selector. */
 static bool read_selector(struct filter_parser *p, struct test *t)
 {
     static const char unknown[] = "unknown selector for this endpoint";
@@ -219,7 +221,8 @@ static bool read_selector(struct filter_parser *p, struct test *t)
     }
 }
 
-/* Reads the operator and the value that follow a selector. */
+/* Reads the operator and the value that follow a selector. Returns false after recording an error if the operator is
+ * invalid. */
 static bool read_operator(struct filter_parser *p, struct test *t)
 {
     static const char no_operator[] = "expected ==, !=, in, contains, matches or is empty";
@@ -249,7 +252,8 @@ static bool read_operator(struct filter_parser *p, struct test *t)
     return true;
 }
 
-/* Tries `value [not] in selector` first, and otherwise starts again to read `selector operator value`. */
+/* Parses one comparison into `t`, and returns false after recording an error in its selector or operator. Tries `value
+ * [not] in selector` first, and otherwise starts again to read `selector operator value`. */
 static bool read_test(struct filter_parser *p, struct test *t)
 {
     p->end = p->words;
@@ -281,7 +285,8 @@ static bool supports_operator(enum http_selector_type type, enum test_operator o
     return false;
 }
 
-/* Checks the operator against the selector's type, and converts the value to that type. */
+/* Checks the operator against the selector's type, and converts the value to a number, a boolean or a compiled regular
+ * expression as needed. Returns false after recording an error. */
 static bool prepare_test(struct filter_parser *p, struct test *t)
 {
     enum http_selector_type type = t->types[t->n - 1];
@@ -310,6 +315,7 @@ static bool prepare_test(struct filter_parser *p, struct test *t)
 
 /* ── evaluating a test ── */
 
+/* Returns whether `text` matches, equals or contains the test's value, depending on its operator. Ignores negation. */
 static bool test_string(const struct test *t, const char *text)
 {
     if (t->op == TEST_MATCHES)
@@ -365,6 +371,7 @@ static bool test_member(const struct test *t, const json_t *parent, size_t k)
 
 /* ── expressions ── */
 
+/* Parses the next comparison and returns whether p->element satisfies it. Errors are recorded in p->error. */
 static bool eval_comparison(struct filter_parser *p)
 {
     struct regex regex;
@@ -378,6 +385,8 @@ static bool eval_comparison(struct filter_parser *p)
     return test_member(&t, p->element, 0);
 }
 
+/* Parses a negation, an expression in parentheses or a comparison, and returns whether p->element satisfies it. The
+ * result is meaningless if p->error is set. */
 static bool eval_term(struct filter_parser *p)
 {
     bool result;
@@ -397,6 +406,7 @@ static bool eval_term(struct filter_parser *p)
     return result;
 }
 
+/* Parses terms joined by "and", and returns whether all hold for p->element. Stops early only if p->error is set. */
 static bool eval_and(struct filter_parser *p)
 {
     bool all_hold = true;
@@ -409,6 +419,7 @@ static bool eval_and(struct filter_parser *p)
     return all_hold;
 }
 
+/* Parses operands joined by "or", and returns whether any holds for p->element. Stops early only if p->error is set. */
 static bool eval_or(struct filter_parser *p)
 {
     bool any_holds = false;

@@ -43,7 +43,8 @@ struct http_mark {
 /* Saves the output position. Call it before writing an array element or an object member. */
 struct http_mark http_filter_mark(const struct json *j);
 void http_filter_rewind(struct json *j, const struct http_mark *mark); /* discards the output since `mark` */
-/* Returns true if the element written since `mark` matches the valid filter `text`, and otherwise discards it. */
+/* Returns true if the element written since `mark` matches the valid filter `text`, and otherwise discards it. Also
+ * returns true if there is no filter or the output buffer has already failed. */
 bool http_filter_apply(const char *text, const struct http_selector *selectors, struct json *j,
                        const struct http_mark *mark);
 

@@ -4,7 +4,8 @@
 
 /* ── the instances of a service ── */
 
-/* For ?passing: selects the instances that DNS serves, except those in the warning state. */
+/* For ?passing: returns true for a passing instance, and for one that DNS serves (as in protection mode) unless it is
+ * in the warning state. */
 static bool is_passing(const struct instance *i)
 {
     return i->state == STATE_PASSING || (instance_is_served(i) && i->state != STATE_WARNING);
@@ -20,6 +21,8 @@ static bool is_selected(const struct http_call *call, const struct instance *i)
     return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
 }
 
+/* Writes an instance as an element of health/service, with its node and checks, unless the request excludes it. The
+ * node's serfHealth check comes first; an external node has none. */
 static void write_entry(struct http_call *call, struct json *j, struct instance *i)
 {
     if (!is_selected(call, i))
@@ -71,6 +74,7 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
     }
 }
 
+/* Writes the instance's checks that pass ?filter, if it passes ?node-meta and belongs to the current pass of ?near. */
 static void write_all_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
@@ -83,6 +87,7 @@ enum http_outcome consul_health_checks(struct http_call *call)
     return consul_instances(call, &kind);
 }
 
+/* Writes the serfHealth check of the node `name`, unless ?filter excludes it. */
 static void write_node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
 {
     struct http_mark mark = http_filter_mark(j);
@@ -101,6 +106,7 @@ static void node_in_state(struct http_call *call, struct json *j, const struct o
         write_node_check(call, j, node->name, node->is_down);
 }
 
+/* Writes the serfHealth checks of the servers that have the status in the path, unless ?node-meta excludes servers. */
 static void nodes_in_state(struct http_call *call, struct json *j)
 {
     if (consul_has_node_meta(call, NULL))
@@ -117,6 +123,7 @@ static void check_of_node(struct http_call *call, struct json *j)
         write_node_check(call, j, call->server->node, false);
 }
 
+/* Writes the instance's checks that have the status in the path, unless ?node-meta excludes its node. */
 static void list_in_state(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_node_meta(call, i))
@@ -132,6 +139,7 @@ enum http_outcome consul_health_state(struct http_call *call)
     return consul_list(call, index, &kind);
 }
 
+/* Writes the instance's checks if it is on the node that the path names. */
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_is_on_node(call->server, i, call->args[0]))

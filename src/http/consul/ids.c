@@ -17,7 +17,12 @@
 #include "base/list.h"
 #include "base/map.h"
 
-enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE, ENTRY_AGENT };
+enum entry_kind {
+    ENTRY_SERVICE, /* the text is a ServiceID */
+    ENTRY_CHECK,   /* a CheckID other than the default */
+    ENTRY_NODE,    /* the name of an external node */
+    ENTRY_AGENT,   /* the name of the cluster node on whose host the instance runs */
+};
 
 struct consul_id_entry {
     struct map_node by_text; /* in the map only if is_newest */
@@ -106,6 +111,8 @@ static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct
     return NULL;
 }
 
+/* Adds the entry to both maps as the newest with its kind and text. The previous newest one remains only in the ring of
+ * duplicates. */
 static void insert(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *before = first_entry(ids, e->kind, e->text);
@@ -120,7 +127,8 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
     map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
 }
 
-/* Must not read the text of any entry, because the spec that owns it may already have been freed. */
+/* Removes an entry from the index and frees it. If it was the newest with its text, the next older one takes its place.
+ * Must not read the text of any entry, because the spec that owns it may already have been freed. */
 static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *next = next_entry(e);
@@ -136,6 +144,7 @@ static void drop(struct http_ids *ids, struct consul_id_entry *e)
     free(e);
 }
 
+/* Indexes the instance under `text`, which is borrowed. If memory runs out, the next lookup rebuilds the index. */
 static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
 {
     struct consul_id_entry *e = malloc(sizeof(*e));
@@ -147,6 +156,8 @@ static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, co
     insert(ids, e);
 }
 
+/* Adds entries for the ServiceID, the CheckIDs and the external node in the instance's metadata, and for the cluster
+ * node on whose host it runs. */
 static void index_instance(struct http_ids *ids, struct instance *i)
 {
     const struct instance_spec *spec = i->spec;
@@ -169,6 +180,7 @@ static void clear(struct http_ids *ids)
         drop(ids, entry);
 }
 
+/* Indexes all instances of the registry. The index must be empty. */
 static void fill(struct http_ids *ids)
 {
     ids->is_partial = false;
@@ -359,8 +371,8 @@ static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
     return is_plain ? RANK_NONE : RANK_NO_NODE;
 }
 
-/* Decides between two services with the same ID, so that one token cannot capture the ID of another. The client's own
- * instance wins, and otherwise the older one. */
+/* Returns true if `i` wins over `rival`, an instance of another service with the same ID. The client's own instance
+ * wins, and otherwise the older one, so that one token cannot capture the ID of another. */
 static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
 {
     bool is_author = access_is_author(c, i->spec);
@@ -369,7 +381,9 @@ static bool takes_precedence(const struct access_client *c, const struct instanc
     return i->order < rival->order;
 }
 
-/* Considers a candidate of the search. Among equals, the first offer wins, which is the newest. */
+/* Records `i` as the best candidate of its rank, unless it does not match the search. Among equals, the first offer
+ * (the newest) wins, except that takes_precedence decides between services if tokens are in use. A second instance of
+ * the same service can mark the rank as ambiguous. */
 static void offer(struct id_search *s, struct instance *i)
 {
     const struct http_call *call = s->call;
@@ -409,6 +423,7 @@ static void offer_all(struct id_search *s, uint8_t kind, const char *text)
         offer(s, implicit);
 }
 
+/* Returns the candidate of the best rank that is not ambiguous, or NULL. */
 static struct instance *best_offer(const struct id_search *s)
 {
     for (enum id_rank rank = 0; rank < RANK_NONE; rank++)

@@ -24,8 +24,9 @@ struct http_ids;
 
 /* Indexes all registered instances. `key` is a random hash seed. Returns 0 or ERR_NOMEM. */
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
-void http_ids_free(struct http_ids *ids);                                /* accepts NULL */
-void http_ids_change(struct http_ids *ids, const struct effect *change); /* call for every applied registry change */
+void http_ids_free(struct http_ids *ids); /* accepts NULL */
+/* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
+void http_ids_change(struct http_ids *ids, const struct effect *change);
 
 /* Returns the instance's Consul node: its external node (from catalog/register), else the node at which it was
  * registered, else its owner. A NULL instance selects this server. */

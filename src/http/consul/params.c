@@ -16,7 +16,8 @@ static bool is_set(const char *value)
     return value != NULL && value[0] != '\0';
 }
 
-/* Returns true after setting an error response if the request names a namespace, partition, peer or segment. */
+/* Returns true after setting an error response if the request names a namespace, partition, peer, sameness group or
+ * segment other than the default one or a wildcard. */
 static bool reject_scope(struct http_call *call)
 {
     const struct {
@@ -51,7 +52,8 @@ static bool ignores_datacenter(const struct http_route *route)
     return strncmp(route->pattern, "/v1/agent/", strlen("/v1/agent/")) == 0 || route->run == consul_catalog_datacenters;
 }
 
-/* Returns true after setting an error response if the request names another datacenter. */
+/* Returns true after setting an error response if the request names another datacenter. Routes that ignore ?dc are
+ * exempt. */
 static bool reject_datacenter(struct http_call *call)
 {
     const char *dc = http_param(call, "dc");
@@ -115,7 +117,8 @@ static bool has_tag(const struct instance *i, const char *tag)
     return false;
 }
 
-/* `pair` is KEY:VALUE, or KEY for an empty value. A NULL instance stands for this server's node. */
+/* Returns true if the instance's node has this metadata pair. `pair` is KEY:VALUE, or KEY for an empty value. A NULL
+ * instance stands for this server's node. */
 static bool has_node_meta(const struct instance *i, const char *pair)
 {
     char key[HTTP_ID_MAX];

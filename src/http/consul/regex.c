@@ -40,7 +40,8 @@ static bool take_step(struct regex_parser *p)
     return p->n_steps <= STEPS_MAX;
 }
 
-/* Returns the next ASCII character, which may be escaped punctuation, or 0 if the pattern is invalid. */
+/* Consumes and returns the next ASCII character, which may be escaped punctuation. Returns 0, with p->is_invalid set,
+ * if there is no such character or the pattern is already invalid. */
 static int parse_literal(struct regex_parser *p)
 {
     bool is_escaped = consume(p, "\\");
@@ -74,7 +75,8 @@ static void accept_class(struct regex *re, uint64_t state, int letter)
             re->accepts[c] |= state;
 }
 
-/* Makes `state` accept a literal, a class such as \d or, inside brackets, a range. */
+/* Parses a literal, a class such as \d or, inside brackets, a range, and makes the state with the bit `state` accept
+ * its characters. Errors set p->is_invalid. */
 static void parse_member(struct regex_parser *p, uint64_t state, bool is_in_brackets)
 {
     if (p->at[0] == '\\' && p->at[1] != '\0' && strchr("dswDSW", p->at[1]) != NULL) {
@@ -98,7 +100,8 @@ static void parse_member(struct regex_parser *p, uint64_t state, bool is_in_brac
     }
 }
 
-/* Parses the members after an opening bracket, and the closing bracket. */
+/* Parses the members after an opening bracket, and the closing bracket, and makes `state` accept them. Errors set
+ * p->is_invalid. */
 static void parse_bracket_members(struct regex_parser *p, uint64_t state)
 {
     do {
@@ -135,7 +138,8 @@ static void parse_characters(struct regex_parser *p, uint64_t state)
     }
 }
 
-/* Parses a group, or an anchor or set of characters, which gets a new state. */
+/* Parses a group, or an anchor or set of characters, which gets a new state. Returns the automaton fragment for it.
+ * Errors set p->is_invalid. */
 static struct regex_part parse_atom(struct regex_parser *p)
 {
     if (!take_step(p))
@@ -170,6 +174,7 @@ static void link_parts(struct regex *re, struct regex_part a, struct regex_part 
         re->follow[__builtin_ctzll(rest)] |= b.first;
 }
 
+/* Returns the automaton fragment that matches `a` followed by `b`, and adds the transitions between them to `re`. */
 static struct regex_part concatenate(struct regex *re, struct regex_part a, struct regex_part b)
 {
     link_parts(re, a, b);
@@ -181,7 +186,7 @@ static struct regex_part concatenate(struct regex *re, struct regex_part a, stru
     return both;
 }
 
-/* Returns NO_COUNT if there is no number. */
+/* Consumes and returns a decimal number. Returns NO_COUNT if none is next. */
 static long parse_count(struct regex_parser *p)
 {
     if (!ascii_is_digit(*p->at))
@@ -191,7 +196,8 @@ static long parse_count(struct regex_parser *p)
     return n;
 }
 
-/* Parses *, +, ? or {n,m} into the smallest and largest number of repetitions. Returns false if none is next. */
+/* Parses *, +, ? or {n,m} into the smallest and largest number of repetitions; a *max of NO_COUNT means no limit.
+ * Returns false if no quantifier is next. A malformed {n,m} sets p->is_invalid and still returns true. */
 static bool parse_quantifier(struct regex_parser *p, long *min, long *max)
 {
     *min = 0;
@@ -216,7 +222,8 @@ static bool parse_quantifier(struct regex_parser *p, long *min, long *max)
     return true;
 }
 
-/* Parses an atom and its quantifier. A counted repetition parses the atom again for each copy. */
+/* Parses an atom and its optional quantifier, and returns the automaton fragment for both. A count is unrolled by
+ * parsing the atom again for each copy: a{2,3} becomes aaa?, and a{2,} becomes aa+. Errors set p->is_invalid. */
 static struct regex_part parse_repetition(struct regex_parser *p)
 {
     const char *start = p->at;
@@ -224,11 +231,12 @@ static struct regex_part parse_repetition(struct regex_parser *p)
     long min, max;
     if (!parse_quantifier(p, &min, &max))
         return copy;
-    if (max == 0)
+    if (max == 0) /* a{0} matches only the empty string. */
         return EMPTY;
 
     const char *end = p->at;
-    long n_copies = MAX(min, max);
+    bool is_unbounded = max == NO_COUNT;
+    long n_copies = MAX(min, max); /* `min` if unbounded, as NO_COUNT is negative; for a*, one copy is still made */
     struct regex_part all = EMPTY;
     for (long n = 1; !p->is_invalid; n++) {
         if (n > min)
@@ -239,7 +247,7 @@ static struct regex_part parse_repetition(struct regex_parser *p)
         p->at = start;
         copy = parse_atom(p);
     }
-    if (max == NO_COUNT) /* The last copy can repeat. */
+    if (is_unbounded) /* The last copy can repeat. */
         link_parts(p->re, copy, copy);
     p->at = end;
     return all;
@@ -254,6 +262,8 @@ static struct regex_part parse_sequence(struct regex_parser *p)
     return sequence;
 }
 
+/* Parses alternatives separated by bars, and returns the automaton fragment that matches any of them. Stops early when
+ * the step limit is reached. */
 static struct regex_part parse_choice(struct regex_parser *p)
 {
     struct regex_part all = {.is_optional = false};
@@ -277,7 +287,8 @@ bool regex_compile(struct regex *re, const char *pattern)
     return !p.is_invalid && *p.at == '\0';
 }
 
-/* The result includes the first states, because a match can begin anywhere. */
+/* Returns the set of states that can follow any of `states`. It always includes the pattern's first states, because a
+ * match can begin anywhere. */
 static uint64_t successors(const struct regex *re, uint64_t states)
 {
     uint64_t next = re->whole.first;

@@ -72,7 +72,9 @@ void consul_free_json(void *json)
 
 /* ── event sequence ── */
 
-/* Runs after each event completes. Only the registration can fail the request; the deregistration is best effort. */
+/* Continues a registration after an event. Returns HTTP_EVENT to deregister the previous holder of the ServiceID, if
+ * there is one, and otherwise responds. Only the registration can fail the request; the deregistration is best
+ * effort. */
 static enum http_outcome next_step(struct http_call *call, bool is_catalog)
 {
     struct consul_registration *r = call->state;
@@ -92,8 +94,8 @@ enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_
     return http_fail(call, status, "%s", d->error.text);
 }
 
-/* Builds the draft and prepares its EVENT_REGISTER. Notes the previous holder of the ServiceID for next_step, unless
- * the registration updates that instance or a service file defines it. */
+/* Builds the draft and returns HTTP_EVENT to register it, or responds with an error. Notes the previous holder of the
+ * ServiceID in call->state for next_step to remove, unless the registration updates it or a service file defines it. */
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
 {
     const struct registry *registry = call->server->deps->registry;
@@ -125,8 +127,9 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     return HTTP_EVENT;
 }
 
-/* Returns the request to step 0 if its registration failed with ERR_NOLEASE (a concurrent change) or with ERR_MOVED
- * (another instance uses the instance ID). After ERR_MOVED, the next attempt adds this node's name to the ID. */
+/* Returns the request to step 0, up to RETRIES_MAX times, if its registration failed with ERR_NOLEASE (a concurrent
+ * change) or with ERR_MOVED (another instance uses the instance ID). After ERR_MOVED, the next attempt adds this node's
+ * name to the ID. */
 static void restart_after_conflict(struct http_call *call)
 {
     struct consul_registration *r = call->state;
@@ -170,7 +173,8 @@ enum http_outcome consul_write(struct http_call *call, enum consul_write_kind ki
 
 /* ── agent endpoints ── */
 
-/* A registration without an address gets the remote client's address, or this node's if the client is local. */
+/* Fills the draft from the body of agent/service/register. A registration without an address gets the remote client's
+ * address, or this node's if the client is local. */
 static int prepare_service(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     int rc = consul_draft_read(d, body, "name");
@@ -189,6 +193,7 @@ enum http_outcome consul_register(struct http_call *call)
     return consul_write(call, CONSUL_AGENT, prepare_service);
 }
 
+/* Fills the draft with a copy of the instance that the check in `body` names, and adds or replaces that check. */
 static int prepare_check(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct definition_check c;
@@ -217,6 +222,8 @@ enum http_outcome consul_check_register(struct http_call *call)
     return consul_write(call, CONSUL_AGENT, prepare_check);
 }
 
+/* Fills the draft with a copy of the instance that has the CheckID in the path, without that check. For an unknown or
+ * inherited check, the draft stays empty and the request succeeds without a change. */
 static int prepare_check_removal(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     uint16_t check;

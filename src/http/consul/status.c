@@ -13,6 +13,7 @@
 
 enum serf_status { SERF_ALIVE = 1, SERF_FAILED = 4 };
 
+/* Formats this node's address with Consul's Raft port, which is only a placeholder. */
 static void format_raft_address(const struct http_call *call, char out[RAFT_ADDRESS_MAX])
 {
     const char *address = call->server->node_address;
@@ -22,6 +23,7 @@ static void format_raft_address(const struct http_call *call, char out[RAFT_ADDR
         snprintf(out, RAFT_ADDRESS_MAX, "%s:%u", address, RAFT_PORT);
 }
 
+/* GET /v1/status/leader: every server reports itself as the leader. */
 enum http_outcome consul_leader(struct http_call *call)
 {
     char text[RAFT_ADDRESS_MAX];
@@ -32,6 +34,7 @@ enum http_outcome consul_leader(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
+/* GET /v1/status/peers: every server reports itself as the only peer. */
 enum http_outcome consul_peers(struct http_call *call)
 {
     char text[RAFT_ADDRESS_MAX];
@@ -45,6 +48,7 @@ enum http_outcome consul_peers(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
+/* Writes a node as a member of Consul's gossip pool. The port and the protocol versions are placeholders. */
 static void write_member(struct http_call *call, struct json *j, const struct owner *node)
 {
     const struct http_server *s = call->server;

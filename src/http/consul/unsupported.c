@@ -41,7 +41,8 @@ static const struct feature *find_feature(const char *path)
     return NULL;
 }
 
-/* Waits for REFUSAL_DELAY_MS, and fails when it runs again after that wait. */
+/* Handles a request for an unsupported Consul feature. Returns HTTP_WAIT to delay the client by REFUSAL_DELAY_MS, and
+ * responds with the feature's error when it runs again after the wait has timed out. */
 static enum http_outcome refuse(struct http_call *call)
 {
     const struct feature *f = find_feature(call->request->target.path);
@@ -60,6 +61,8 @@ const struct http_route *consul_unsupported_route(const char *path)
     return &route;
 }
 
+/* GET /v1/kv/...: emulates an empty key-value store. A blocking query waits until it times out. The response is 404, or
+ * an empty array for the list of all keys. */
 enum http_outcome consul_kv(struct http_call *call)
 {
     bool is_root = call->args[0] == NULL;

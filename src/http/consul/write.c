@@ -274,6 +274,7 @@ char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
     return spec_target(i->spec, NULL, out);
 }
 
+/* Writes one member of TaggedAddresses. Its name is `meta_key` without the prefix META_TAGGED. */
 static void tagged_address(struct json *j, const char *meta_key, const char *address, uint16_t port)
 {
     json_name(j, meta_key + strlen(META_TAGGED));

@@ -25,6 +25,7 @@ static bool is_enabled(const struct config *c)
     return http_config(c)->n_listen + http_config(c)->n_tls_listen > 0;
 }
 
+/* Loads the HTTPS certificate, key and client CAs into *files, if there is an HTTPS listener. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (http_config(c)->n_tls_listen == 0)
@@ -32,7 +33,8 @@ static int load(struct config *c, void **files, struct err *e)
     return httpd_tls_load(c, (struct httpd_tls **)files, e);
 }
 
-/* If the certificate in use is invalid too, the reload proceeds, because it may revoke a token. */
+/* Rejects a reload that would replace a valid HTTPS certificate with an invalid one. If the certificate in use is
+ * invalid too, the reload proceeds, because it may revoke a token. */
 static int check(const void *self, const void *files, struct err *e)
 {
     const struct httpd_tls *in_use = ((const struct http_state *)self)->tls;
@@ -86,6 +88,7 @@ static void set_address(struct http_state *s, const struct config *c)
     }
 }
 
+/* Applies the configuration, the tokens and any TLS files to the server, at startup and after each reload. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct http_state *s = self;
@@ -136,12 +139,15 @@ static void on_change(void *self, const struct effect *change)
     httpd_change(((struct http_state *)self)->httpd, change);
 }
 
+/* Returns when the server next has work, converted from the lease clock to monotonic time. */
 static uint64_t next_ms(const void *self)
 {
     const struct http_state *s = self;
     return clock_convert(httpd_next_ms(s->httpd), s->deps.time->now_ms, s->deps.time->mono_ms);
 }
 
+/* During a graceful upgrade, reports what this process must wait for: requests in the core before the handover, and
+ * open connections after it. */
 static void status(const void *self, struct module_status *out)
 {
     const struct http_state *s = self;

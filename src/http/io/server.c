@@ -25,6 +25,7 @@
 
 /* ── libmicrohttpd ── */
 
+/* Lets libmicrohttpd do its pending work for HTTP and HTTPS without blocking. This can run request handlers. */
 static void run_daemons(struct httpd *h)
 {
     h->must_run = false;
@@ -47,17 +48,21 @@ static bool has_daemon_work(const struct httpd *h)
     return false;
 }
 
+/* Called when a daemon's epoll descriptor is readable. Lets libmicrohttpd serve its connections. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     (void)MHD_run(CONTAINER_OF(io, struct httpd_daemon, io)->mhd);
 }
 
-/* libmicrohttpd requires a source of certificates, but peer_start_tls replaces it in each connection. */
+/* libmicrohttpd requires a source of certificates, but peer_start_tls replaces it in each connection. This callback
+ * always reports failure. */
 static int no_certificate(void)
 {
     return -1;
 }
 
+/* Starts libmicrohttpd for DAEMON_PLAIN or DAEMON_TLS, without threads or a listener of its own, and adds it to the
+ * event loop. Returns 0, or ERR_NOMEM for any failure. */
 static int start_daemon(struct httpd *h, int which)
 {
     struct httpd_daemon *d = &h->daemons[which];
@@ -95,6 +100,7 @@ int httpd_listen(struct httpd *h, int fd, bool is_tls)
 
 /* ── results and changes from the core ── */
 
+/* Called with the core's result of an event. Runs the handler of the request that submitted it again. */
 static void on_reply(void *arg, const struct effect *reply)
 {
     struct httpd *h = arg;
@@ -109,7 +115,7 @@ static void on_reply(void *arg, const struct effect *reply)
 
 void httpd_nodes_changed(struct httpd *h)
 {
-    http_waiters_changed(&h->waiters, "", true);
+    http_waiters_changed(&h->waiters, "", true); /* No service has changed, but the catalog has. */
 }
 
 void httpd_change(struct httpd *h, const struct effect *x)

@@ -57,7 +57,8 @@ void httpd_finish(struct httpd *h);
 void httpd_change(struct httpd *h, const struct effect *change);
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting); /* wakes the event streams */
 void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that list nodes */
-/* Runs queued and woken requests and sends their responses. Call it after core_tick. */
+/* Closes connections whose deadline has passed, schedules the requests whose wait has ended (unless the server is
+ * paused), and lets libmicrohttpd send the responses that are ready. Call it after core_tick. */
 void httpd_flush(struct httpd *h);
 /* Returns when httpd_flush must next run, on the lease clock: 0 for immediately, UINT64_MAX if nothing is pending. */
 uint64_t httpd_next_ms(const struct httpd *h);

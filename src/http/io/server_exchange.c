@@ -27,6 +27,7 @@
 
 /* ── running and resuming ── */
 
+/* Resumes the connection if it is suspended, and makes the next httpd_flush run libmicrohttpd. */
 static void resume(struct exchange *x)
 {
     if (x->is_suspended) {
@@ -36,12 +37,15 @@ static void resume(struct exchange *x)
     }
 }
 
+/* Marks call.response as ready, and resumes the connection so that libmicrohttpd sends it. */
 static void finish(struct exchange *x)
 {
     x->is_done = true;
     resume(x);
 }
 
+/* Tells the admission control that the connection is in use. One with a token or a write is the last to be evicted.
+ * This may evict another connection. */
 static void update_rank(struct exchange *x, bool is_write)
 {
     const char *token = access_is_authenticated(&x->call.access) ? access_name(&x->call.access) : NULL;
@@ -49,7 +53,8 @@ static void update_rank(struct exchange *x, bool is_write)
     admission_use(&x->httpd->admission, &x->peer->admission, is_trusted ? RANK_TRUSTED : RANK_READER, token);
 }
 
-/* Submits the handler's event. If memory is short, the core may deliver the result before core_event returns. */
+/* Submits the handler's event to the core, and records the exchange as waiting for its result. If memory is short, the
+ * core may deliver the result, which runs the handler again, before this function returns. */
 static void submit_event(struct exchange *x)
 {
     struct httpd *h = x->httpd;
@@ -63,6 +68,7 @@ static void submit_event(struct exchange *x)
     http_event_release(&ev);
 }
 
+/* Makes the exchange wait for a change or a timeout. If memory runs out, finishes it with status 500 instead. */
 static void wait_for(struct exchange *x, const struct http_wait *wait)
 {
     if (http_waiters_add(&x->httpd->waiters, &x->waiter, wait) != 0) {
@@ -92,7 +98,8 @@ void exchange_run(struct exchange *x, const struct effect *result, bool is_timed
 
 /* ── sending ── */
 
-/* Generates a slice of the stream. Returns false if it has no output, and the exchange now waits for more. */
+/* Generates a slice of the stream into x->body. Returns true if there is output, the stream has ended, or memory ran
+ * out (x->body.failed). Otherwise returns false, and the exchange waits for its next turn or for a change. */
 static bool pump_stream(struct exchange *x)
 {
     struct http_stream *s = x->call.stream;
@@ -118,7 +125,8 @@ static bool pump_in_turn(struct exchange *x)
     return false;
 }
 
-/* libmicrohttpd callback that supplies the next chunk of a streamed body. */
+/* libmicrohttpd callback that supplies the next chunk of a streamed body. Returns its length, or MHD's code for the end
+ * or for an error. If no output is ready, suspends the connection and returns 0. */
 static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
@@ -145,7 +153,8 @@ static void free_io_response(void *response)
     MHD_destroy_response(response);
 }
 
-/* The MHD response borrows the body from call.response, which lives until exchange_completed. */
+/* Creates an MHD response without headers for the call's stream or body. Returns NULL if out of memory. The MHD
+ * response borrows the body from call.response, which lives until exchange_completed. */
 static struct MHD_Response *create_with_body(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -157,7 +166,7 @@ static struct MHD_Response *create_with_body(struct exchange *x)
     return MHD_create_response_from_buffer(r->body.len, r->body.data, MHD_RESPMEM_PERSISTENT);
 }
 
-/* Returns false if out of memory. */
+/* Copies the Content-Type and the other headers of call.response to `out`. Returns false if out of memory. */
 static bool add_headers(const struct exchange *x, struct MHD_Response *out)
 {
     const struct http_response *r = x->call.response;
@@ -176,7 +185,8 @@ static bool add_headers(const struct exchange *x, struct MHD_Response *out)
     return true;
 }
 
-/* Creates the MHD response, which call.response then owns and shares. Returns NULL if out of memory. */
+/* Creates the MHD response, which call.response then owns and shares, and counts an uncached body in
+ * httpd->response_bytes. Returns NULL if out of memory. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -203,6 +213,8 @@ static bool exceeds_response_memory(const struct httpd *h, const struct http_res
     return is_uncounted && r->body.len > RESPONSE_SMALL && h->response_bytes > RESPONSES_MAX;
 }
 
+/* Hands call.response to libmicrohttpd and counts it. A large response becomes a 503 if too many are buffered. Returns
+ * MHD_NO, which closes the connection, if memory has run out. */
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -274,6 +286,8 @@ struct header_counts { /* occurrences of headers that must be unique in a reques
     unsigned length, host;
 };
 
+/* Called for each request header. Content-Length and Transfer-Encoding count together, because each gives the
+ * length. */
 static enum MHD_Result count_header(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
 {
     struct header_counts *n = arg;
@@ -284,6 +298,8 @@ static enum MHD_Result count_header(void *arg, enum MHD_ValueKind kind, const ch
     return MHD_YES;
 }
 
+/* Fills x->request from the method, the headers and the connection. Flags a request with duplicate Host or length
+ * headers, or with an oversized Content-Length, for reject_early. */
 static void read_headers(struct exchange *x, const char *method)
 {
     const char *bearer = header(x, "Authorization");
@@ -315,6 +331,8 @@ static void read_headers(struct exchange *x, const char *method)
     x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
 }
 
+/* Buffers a chunk of the request body. Once the body or the total of all bodies exceeds its limit, discards the data
+ * and flags the request for reject_early. */
 static void append_body(struct exchange *x, const char *data, size_t len)
 {
     struct httpd *h = x->httpd;
@@ -330,7 +348,8 @@ static void append_body(struct exchange *x, const char *data, size_t len)
     h->request_bytes += len;
 }
 
-/* Parses and authorizes a complete request, then runs its handler for the first time. */
+/* Parses and authorizes a complete request, then runs its handler for the first time. If the request is invalid or not
+ * allowed, finishes the exchange with an error response instead. */
 static void exchange_begin(struct exchange *x)
 {
     struct http_call *call = &x->call;
@@ -364,6 +383,8 @@ static void cancel_waits(struct exchange *x)
     x->id = 0;
 }
 
+/* Called when a deferred exchange may run. Continues its stream, or else begins the request or runs its handler again.
+ * While the server is paused, an exchange without a stream is held until httpd_pause releases it. */
 static void on_turn(struct slice *slice)
 {
     struct exchange *x = CONTAINER_OF(slice, struct exchange, turn);
@@ -387,7 +408,8 @@ void exchange_defer(struct exchange *x, bool is_timed_out)
     slices_defer(queue, &x->turn, on_turn, x->peer->admission.source);
 }
 
-/* Heartbeats keep instances alive, so they do not wait behind other requests. */
+/* Returns true if the request may start now instead of waiting for its turn. None may while the server is paused.
+ * Heartbeats keep instances alive, so they do not wait behind other requests. */
 static bool may_begin(struct exchange *x)
 {
     bool is_heartbeat = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= BODY_SMALL;
@@ -411,8 +433,9 @@ static bool reject_early(struct exchange *x)
     return x->is_ambiguous || x->is_too_large || x->is_over_capacity;
 }
 
-/* On resume, libmicrohttpd normally reads first and closes a half-closed connection before the response is sent. It
- * fetches the response first only if the connection has its own timeout, so set one until then. */
+/* Suspends the connection until the response is ready. On resume, libmicrohttpd normally reads first and closes a
+ * half-closed connection before the response is sent. It fetches the response first only if the connection has its own
+ * timeout, so this sets one, which send_response removes. */
 static void suspend_until_done(struct exchange *x)
 {
     x->is_suspended = true;

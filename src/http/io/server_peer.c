@@ -61,6 +61,8 @@ void peer_close(struct http_connection *p)
     p->httpd->must_run = true;
 }
 
+/* Called when the admission control evicts a connection. Closes it, after sending 429 if it is plain HTTP and has no
+ * request in progress. */
 static void on_evicted(struct admission_entry *entry)
 {
     struct http_connection *p = CONTAINER_OF(entry, struct http_connection, admission);
@@ -90,6 +92,8 @@ void peer_arm_timeout(struct http_connection *p)
     wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : IDLE_MS));
 }
 
+/* Creates the state of a new connection in *peer, and starts its request timeout, its TLS handshake if any, and the
+ * detection of a disconnect. Admitting it may evict another connection. Shuts the socket down if memory runs out. */
 static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
 {
     int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
@@ -147,8 +151,9 @@ void peers_expire(struct httpd *h)
     }
 }
 
-/* A blocking query is answered immediately, because the client may only have half-closed. An incomplete request gets a
- * short deadline, because libmicrohttpd may miss an EOF that arrives together with data. */
+/* Called when clients have closed their sending side. A blocking query is answered immediately, because the client may
+ * only have half-closed. An incomplete request gets a short deadline, because libmicrohttpd may miss an EOF that
+ * arrives together with data. */
 static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
 {
     struct httpd *h = CONTAINER_OF(io, struct httpd, on_hangup);

@@ -100,35 +100,49 @@ struct httpd {
 /* server_peer.c: connection limits and timeouts. peers_init returns 0 or ERR_NOMEM. */
 int peers_init(struct httpd *h) MUST_CHECK;
 void peers_fini(struct httpd *h);
-/* Listener callbacks for a new connection, and for one that is rejected for lack of file descriptors. */
+/* Listener callback for a new connection. Sets its socket options and hands it to libmicrohttpd, which owns `fd`. */
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon);
+/* Listener callback when file descriptors run out. Sends 503 unless the client expects TLS, and closes `fd`. */
 void peer_refused(void *httpd, int fd, int daemon);
-/* libmicrohttpd callback for the start and the close of a connection. */
+/* libmicrohttpd callback for the start and the close of a connection. Creates or frees its state in *peer. */
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code);
 void peer_arm_timeout(struct http_connection *p); /* starts the timeout for the next complete request */
 void peer_close(struct http_connection *p);       /* makes libmicrohttpd close the connection when it next runs */
 void peers_expire(struct httpd *h);               /* shuts down connections whose deadline has passed */
 
 /* server_tls.c */
+/* Gives a new connection the current certificate, and makes its handshake read only in its turn. */
 void peer_start_tls(struct http_connection *p);
-void peer_handshake(struct slice *slice); /* the callback of httpd->handshakes */
+/* Called when it is a connection's turn to continue its handshake. Runs the TLS daemon with a few reads allowed. */
+void peer_handshake(struct slice *slice);
 bool peer_is_tls(struct MHD_Connection *connection);
-/* Returns false if the connection requires a client certificate and has no valid one. */
+/* Returns false if the connection requires a client certificate and has no valid one. A success is remembered until the
+ * TLS files are reloaded. */
 bool peer_verify(struct http_connection *p);
 
-/* server_exchange.c: libmicrohttpd callbacks for the start, the data and the end of a request. */
+/* server_exchange.c */
+/* libmicrohttpd callback for the start of a request. Returns its new exchange, or NULL if memory has run out. */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);
+/* libmicrohttpd calls this for the headers, for each chunk of the body, and then until a response is queued. Starts the
+ * complete request, and sends its response or suspends the connection. MHD_NO closes the connection. */
 enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
                                  const char *version, const char *data, size_t *len, void **exchange);
+/* libmicrohttpd callback for the end of a request, also an aborted one. Frees the exchange, and starts the timeout for
+ * the connection's next request. */
 void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
                         enum MHD_RequestTerminationCode reason);
-/* Queues the next slice of the exchange. `is_timed_out` tells the handler that its wait has expired. */
+/* Cancels whatever the exchange waits for, and queues it for its next turn. `is_timed_out` tells the handler that its
+ * wait has expired. */
 void exchange_defer(struct exchange *x, bool is_timed_out);
-/* Runs the handler once. `result` is the core's reply to the previous event, or NULL. */
+/* Runs the handler once, and then sends its response, submits its event or starts its wait. For a client that has hung
+ * up, a wait times out at once. `result` is the core's reply to the previous event, or NULL. */
 void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out);
-/* Call after the tokens change. Ends a waiting request or a stream that is no longer authorized. */
+/* Call after a reload. Unless the whole response is ready, closes the connection if its client certificate is no longer
+ * valid. Ends a waiting request that is no longer authorized, and a stream whose rights have changed. A request with a
+ * submitted event continues. */
 void exchange_reauthorize(struct exchange *x);
-/* Resumes the connection without a response, so that it can be closed at shutdown. */
+/* For shutdown: cancels the exchange's waits, ends its stream and resumes the connection. A request whose response was
+ * not ready gets none, so its connection closes. */
 void exchange_drop(struct exchange *x);
 /* For graceful shutdown: answers a blocking query with the current data, ends an event stream, or drops a request that
  * has not begun. */

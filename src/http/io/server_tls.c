@@ -13,7 +13,8 @@
 
 #define READS_PER_STEP 32 /* GnuTLS reads twice per record */
 
-/* Returns a GnuTLS result, which is negative for an error. */
+/* Loads the certificate, the key and any client CAs into t->credentials. Returns a GnuTLS result, which is negative for
+ * an error. */
 static int load_credentials(struct httpd_tls *t, const struct config_http *c)
 {
     int rc = gnutls_certificate_allocate_credentials(&t->credentials);
@@ -70,6 +71,7 @@ void httpd_set_tls(struct httpd *h, struct httpd_tls *tls)
     h->tls_generation++;
 }
 
+/* Returns NULL for a plain HTTP connection. */
 static gnutls_session_t session_of(struct MHD_Connection *connection)
 {
     const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
