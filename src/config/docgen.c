@@ -64,6 +64,7 @@ static void sample_notes(struct buf *out, const struct option *row)
     buf_fini(&notes);
 }
 
+/* Appends an option's documentation and a commented-out assignment of its default or, failing that, its example. */
 static void sample_option(struct buf *out, const struct option *row)
 {
     sample_paragraph(out, row->help);

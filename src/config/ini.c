@@ -119,6 +119,7 @@ static const struct config_section *section_find(const struct config_schema *sch
     return NULL;
 }
 
+/* Validates the NAME of a [section NAME] heading, which is "" if absent. Returns 0 or ERR_BADARG. */
 static int section_name_check(const struct config_section *s, const char *name, struct err *e)
 {
     if (s->check_name == NULL && name[0] != '\0')
@@ -246,7 +247,8 @@ static bool is_space(char c)
     return c == ' ' || c == '\t';
 }
 
-/* Parses a section heading such as "[service web] ; comment". `line` starts at the opening bracket. */
+/* Parses a section heading such as "[service web] ; comment". `line` starts at the opening bracket. Makes that section
+ * the current one, and creates it if it is new. */
 static int heading_read(struct ini_input *r, const char *line, size_t len, struct err *e)
 {
     const char *close = memchr(line, ']', len);
@@ -267,6 +269,7 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
     return section_open(r->ini, heading, r->line, &r->section, e);
 }
 
+/* Returns ERR_BADARG if the line is too long or has a control character other than a tab. */
 static int line_check(const char *line, size_t len, size_t max_len, struct err *e)
 {
     if (len > max_len)
@@ -297,7 +300,8 @@ static const char *next_line(struct ini_input *r, size_t *len)
     return line;
 }
 
-/* The fgets-style callback that supplies inih with the next line. Returns NULL at the end and after an error. */
+/* The fgets-style callback that supplies inih with the next line. Returns NULL at the end and after an error. Handles
+ * section headings itself, and records errors in the input's `rc`. */
 static char *reader_line(char *out, int cap, void *arg)
 {
     struct ini_input *r = arg;
@@ -320,7 +324,7 @@ static char *reader_line(char *out, int cap, void *arg)
     return out;
 }
 
-/* Called by inih for each key. Returns 0 on error, as inih expects. */
+/* Called by inih for each key. Stores the value in the current section. Returns 1, or 0 after recording an error. */
 static int reader_key(void *arg, const char *inih_section, const char *key, const char *value)
 {
     struct ini_input *r = arg;
@@ -338,6 +342,8 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     return rc == 0;
 }
 
+/* Adds the sections and keys of INI text to `file`, and stops at the first invalid one. Returns 0, ERR_BADARG or
+ * ERR_NOMEM. */
 static int text_read(struct ini_file *file, const char *text, size_t len, struct err *e)
 {
     /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
@@ -362,6 +368,7 @@ static int text_read(struct ini_file *file, const char *text, size_t len, struct
     return 0;
 }
 
+/* Applies a command-line setting, which replaces the file's value and creates its section if necessary. */
 static int override_read(struct ini_file *file, const struct config_override *o, struct err *e)
 {
     struct ini_section *s;

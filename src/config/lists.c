@@ -61,6 +61,7 @@ static size_t list_len(const struct option *row, const void *base)
     return *(const size_t *)(const void *)((const char *)base + row->count_offset);
 }
 
+/* Compares a list option in two section structs, byte by byte. `size` is that of one element. */
 static bool list_is_equal(const struct option *row, const void *a, const void *b, size_t size)
 {
     size_t n = list_len(row, a);
@@ -151,6 +152,7 @@ bool config_listen_is_same(const struct config_listen *a, const struct config_li
     return a->port == b->port && a->is_v6 == b->is_v6 && memcmp(a->address, b->address, 16) == 0;
 }
 
+/* Parses element `i` of a list of listen addresses into the option's array, and rejects a duplicate. */
 static int listen_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct config_listen *list = option_field(row, base);
@@ -188,7 +190,7 @@ static int cidr_parse(const char *text, struct config_network *out)
     uint16_t bits = out->is_v6 ? 128 : 32;
     uint16_t prefix = bits;
     if (text[host_len] == '/') {
-        int rc = option_port(text + host_len + 1, &prefix);
+        int rc = option_port(text + host_len + 1, &prefix); /* parses any 16-bit decimal number */
         if (rc != 0 || prefix > bits)
             return ERR_BADARG;
     }
@@ -238,6 +240,7 @@ static bool networks_is_equal(const struct option *row, const void *a, const voi
 
 /* ── regions ── */
 
+/* Validates element `i` of a list of regions, and stores its normalized name in the option's array. */
 static int region_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     char(*names)[REGION_NAME_MAX + 1] = option_field(row, base);
@@ -254,6 +257,7 @@ static int regions_set(const struct option *row, const char *value, void *base, 
 
 /* ── domains ── */
 
+/* Parses element `i` of a list of domains into the option's array. The root and overlong domains are errors. */
 static int domain_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct dns_name *name = (struct dns_name *)option_field(row, base) + i;
@@ -292,6 +296,7 @@ static bool domains_is_equal(const struct option *row, const void *a, const void
 
 /* ── file lists: matched to another list by index, so an empty element is stored as NULL ── */
 
+/* Stores a copy of element `i` of a list of paths. An empty element leaves its entry NULL, to keep the positions. */
 static int file_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     char **files = option_field(row, base);
@@ -387,6 +392,7 @@ static int texts_set(const struct option *row, const char *value, void *base, st
 
 /* ── addresses of the name server, split by family ── */
 
+/* Appends one element of [dns] ns_address to the IPv4 or the IPv6 addresses of the struct config in `base`. */
 static int address_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct config *c = base;
@@ -417,6 +423,7 @@ static bool addresses_is_equal(const struct option *row, const void *a, const vo
 
 /* ── client networks ── */
 
+/* Adds one element to a list of client networks: a network, or the keyword "local", which only sets a flag. */
 static int client_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct config_clients *c = option_field(row, base);
@@ -449,6 +456,7 @@ int option_domain_parse(const char *text, struct dns_name *out, struct err *e)
     return rc;
 }
 
+/* Parses element `i` of a list of failover clusters, a domain, into the option's array. */
 static int cluster_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct config_clusters *c = option_field(row, base);
@@ -457,6 +465,7 @@ static int cluster_each(const struct option *row, const char *element, size_t i,
     return option_domain_parse(element, &c->domains[i], e);
 }
 
+/* Parses a list of failover clusters. It replaces the list that a service has inherited from [dns]. */
 static int clusters_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct config_clusters *c = option_field(row, base);
@@ -478,6 +487,7 @@ static void check_clear(const struct option *row, void *base)
     *spec = NULL;
 }
 
+/* Parses a health check into a new spec that the field owns. The field stays NULL for an empty value. */
 static int check_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] == '\0')

@@ -118,6 +118,8 @@ static int load_unnamed_sections(const struct ini_file *file, struct config *c, 
     return 0;
 }
 
+/* Loads the unnamed sections and then the named ones into `c`, and runs the checks of each section and of the schema.
+ * Returns the first error. */
 static int sections_load(const struct ini_file *file, struct config *c, struct err *e)
 {
     int rc = load_unnamed_sections(file, c, e);

@@ -52,6 +52,7 @@ static int cpus_each(const struct option *row, const char *element, size_t i, vo
     return 0;
 }
 
+/* Parses cpu_affinity. The value "no" leaves the list empty, so that the workers are not pinned. */
 static int cpus_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
@@ -125,6 +126,8 @@ const struct config_section access_section = {
     "access", OPTIONS(access_options),
     .help = "Access control for the rollcall protocol and HTTP. DNS queries never require a token."};
 
+/* Rejects a listener that other machines can reach without credentials, unless insecure is set, and one that DNS
+ * uses. */
 static int verify_registry_listen(const struct ini_section *s, const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->registry.n_listen; i++) {
@@ -140,6 +143,7 @@ static int verify_registry_listen(const struct ini_section *s, const struct conf
     return 0;
 }
 
+/* Validates the lease limits, the TLS files and the listeners of [registry], and sets the fixed expiry_slice. */
 static int registry_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct registry_options *o = &c->registry.options;
@@ -230,6 +234,7 @@ static int script_check_name(const char *name, struct err *e)
     return option_name_check(name, CHECK_SCRIPT_NAME_MAX, "a script", e);
 }
 
+/* Adds a [script NAME] section to c->scripts and stores its name, before its options are parsed. */
 static int script_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     c->scripts = config_values(c, s->section)->items;
@@ -237,6 +242,7 @@ static int script_init(const struct ini_section *s, struct config *c, struct err
     return 0;
 }
 
+/* Checks that the script has a command, and that the server's user will be able to run it as the script's user. */
 static int script_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_script *script = s->values;

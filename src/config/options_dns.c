@@ -14,6 +14,7 @@ static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
 
+/* Rejects a domain that is listed twice or lies below another one, ignoring case. */
 static int verify_domains(const struct ini_section *s, const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->dns.n_domains; i++) {
@@ -59,6 +60,7 @@ static int verify_region(const struct ini_section *s, const char *key, const str
     return ini_error(s, key, e, "there is no section [region %s]", name);
 }
 
+/* Validates [dns] after all sections are loaded: its domains, zone files, listeners, TTL and region. */
 static int dns_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     char region[REGION_NAME_MAX + 1];
@@ -203,6 +205,7 @@ const struct config_section dns_section = {
     .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty, "
             "failover, protect_threshold and protect_time are defaults that a [service NAME] section can override."};
 
+/* Adds a [service NAME] section to c->services, with the defaults from [dns], before its options are parsed. */
 static int service_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     c->services = config_values(c, s->section)->items;
@@ -221,6 +224,7 @@ static bool has_script(const struct config *c, const char *name)
     return false;
 }
 
+/* Links the service's policy to its default check, and validates that check's script and the TTL. */
 static int service_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_service *service = s->values;
@@ -270,6 +274,7 @@ const struct config_section service_section = {"service",
                                                    "Settings for one service, which override the defaults in [dns]. A "
                                                    "service that has a section exists even when it has no instances."};
 
+/* Adds a [region NAME] section to c->regions and stores its normalized name, before its options are parsed. */
 static int region_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     if (c->n_regions == CONFIG_REGIONS_MAX)

@@ -15,6 +15,7 @@
 
 /* ── formatting of bounds ── */
 
+/* Formats a size with the largest suffix (k, m or g) that divides it exactly. Returns `out`. */
 static const char *size_text(uint64_t bytes, char out[32])
 {
     if (bytes >= GIB && bytes % GIB == 0)
@@ -54,6 +55,7 @@ char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX])
     return out;
 }
 
+/* Returns ERR_BADARG with a message that gives the expected kind of value, `what`, and the option's range. */
 static int out_of_bounds(const struct option *row, const char *value, const char *what, struct err *e)
 {
     char bounds[OPTION_BOUNDS_MAX];
@@ -63,7 +65,8 @@ static int out_of_bounds(const struct option *row, const char *value, const char
 
 /* ── numbers ── */
 
-/* Parses decimal digits only. By itself, strtoull would also accept leading white space and a sign. */
+/* Parses the decimal digits at the start of `text`, and sets *end behind them. Returns ERR_BADARG if there are none or
+ * they overflow. By itself, strtoull would also accept leading white space and a sign. */
 static int number_parse(const char *text, uint64_t *out, const char **end)
 {
     if (text[0] < '0' || text[0] > '9')
@@ -276,6 +279,7 @@ static int address_set(const struct option *row, const char *value, void *base, 
     return text_set(row, value, base, e);
 }
 
+/* Stores a copy of the row's keyword that equals `value`, ignoring case. */
 static int word_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     unsigned i;

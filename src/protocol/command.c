@@ -203,6 +203,7 @@ static bool is_http(const struct command_call *call)
     return is_request_line || command_is(&call->argv[0], "host:");
 }
 
+/* Replies with an error that suggests the closest command. Returns COMMAND_CLOSE if the request looks like HTTP. */
 static enum command_outcome reply_unknown(struct command_call *call)
 {
     const struct resp_arg *arg = &call->argv[0];
@@ -230,6 +231,7 @@ static enum command_outcome reply_wrong_arity(const struct command *cmd, struct 
                         n_args == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
+/* Writes a -NOPERM reply that names the right which the client's token lacks. A NULL service means all services. */
 static void reply_denied(struct command_call *call, enum access_right right, const char *service)
 {
     const char *token = access_name(&call->client->access);

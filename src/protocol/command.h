@@ -133,7 +133,8 @@ bool command_takes_text(const struct command *cmd);
 
 /* Runs `cmd`, which is NULL for an unknown command. Requires argc >= 1. Errors are written as replies. */
 enum command_outcome command_run(const struct command *cmd, struct command_call *call);
-/* Returns true for an authorised LIST ... CONSISTENT, which the caller must run after an EVENT_SYNC. Reads only server,
+/* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, and for
+ * an OVERRIDE or HOST that writes, from a client that has some right and is not a cluster node. Reads only server,
  * client, argv and argc from `call`; the arguments need not be NUL-terminated. */
 bool command_is_consistent(const struct command *cmd, const struct command_call *call);
 /* The result of NOTIFY TEST, which command_write_test writes as the reply. */

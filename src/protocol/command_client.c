@@ -9,13 +9,15 @@
 #include "protocol/resp_backend.h"
 #include "protocol/watch.h"
 
-/* The user "default" matches any token, because Redis clients send it if they have no user name. */
+/* Returns true if `user` is NULL or names the client's token. The user "default" matches any token, because Redis
+ * clients send it if they have no user name. */
 static bool is_name_of_token(const struct resp_arg *user, const struct access_client *c)
 {
     return user == NULL || command_is(user, PASSWORD_NAME) || command_is(user, access_name(c));
 }
 
-/* `user` may be NULL. On failure, writes an error reply and returns false; the connection keeps its previous token. */
+/* Gives the connection the token with this secret. `user` may be NULL. On failure, writes an error reply and returns
+ * false; the connection keeps its previous token, and invalid credentials count in auth_failures. */
 static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *secret)
 {
     struct access_client candidate = call->client->access;
@@ -51,7 +53,7 @@ static bool name_is_valid(const struct resp_arg *name)
     return name->len < CLIENT_NAME_MAX;
 }
 
-/* On failure, writes an error reply and returns false. */
+/* Sets the connection's name. On failure, writes an error reply and returns false. */
 static bool set_name(struct command_call *call, const struct resp_arg *name)
 {
     if (!name_is_valid(name)) {
@@ -83,7 +85,8 @@ static void hello_reply(struct command_call *call)
     writer_close_map(w);
 }
 
-/* HELLO [2|3 [AUTH user password] [SETNAME name]]. The protocol version changes only if all arguments are valid. */
+/* HELLO [2|3 [AUTH user password] [SETNAME name]]: authenticates and names the connection, selects the protocol
+ * version, and replies with a description of the server. The version changes only if all arguments are valid. */
 enum command_outcome command_hello(struct command_call *call)
 {
     bool is_resp3 = call->client->is_resp3;
@@ -156,7 +159,8 @@ enum command_outcome command_client(struct command_call *call)
     return command_bad_arg(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
 }
 
-/* A RESP2 subscriber expects every frame to be an array, including the reply to PING. */
+/* PING [message]: replies with the message, or with PONG. A RESP2 subscriber expects every frame to be an array,
+ * including the reply to PING. */
 enum command_outcome command_ping(struct command_call *call)
 {
     bool has_message = call->argc > 1;
@@ -188,6 +192,7 @@ enum command_outcome command_select(struct command_call *call)
     return command_ok(call);
 }
 
+/* RESET: ends the connection's watch or subscriptions, and returns it to RESP2, anonymous rights and no name. */
 enum command_outcome command_reset(struct command_call *call)
 {
     struct command_client *c = call->client;

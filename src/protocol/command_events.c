@@ -11,7 +11,8 @@
 
 /* ── EVENTS ── */
 
-/* EVENTS|AUDIT [<service>] [COUNT n] */
+/* EVENTS|AUDIT [<service>] [COUNT n]: lists the latest alerts and recoveries. AUDIT adds the changes that clients
+ * made. */
 enum command_outcome command_events(struct command_call *call)
 {
     const struct render_context context = command_context(call);
@@ -36,7 +37,8 @@ enum command_outcome command_events(struct command_call *call)
 
 /* ── QUERIES ── */
 
-/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor] */
+/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor]: replies with entries of the DNS query log, or with its
+ * rankings. */
 enum command_outcome command_queries(struct command_call *call)
 {
     const struct command_server *s = call->server;
@@ -71,7 +73,8 @@ static enum command_outcome list_silences(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-/* SILENCE [<service>|<pattern> <duration> [note]] */
+/* SILENCE [<service>|<pattern> <duration> [note]]: suppresses the notifications of matching services, ends that with a
+ * duration of 0, or lists the silences. Returns COMMAND_SILENCED after a change, so that the caller logs it. */
 enum command_outcome command_silence(struct command_call *call)
 {
     const struct command_server *s = call->server;

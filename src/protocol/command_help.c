@@ -26,6 +26,7 @@ static void no_section(struct command_call *call, const struct buf *sections)
                        list);
 }
 
+/* Returns true if the INFO request selects this section, by name or by selecting all. */
 static bool is_requested(const struct command_call *call, const char *section)
 {
     if (call->argc == 1)
@@ -35,6 +36,7 @@ static bool is_requested(const struct command_call *call, const char *section)
     return is_all || command_is(arg, section);
 }
 
+/* INFO [section]: collects the server's metrics, and replies with the requested sections as one text. */
 enum command_outcome command_info(struct command_call *call)
 {
     struct buf text, sections[INFO_SECTIONS];
@@ -66,6 +68,7 @@ enum command_outcome command_info(struct command_call *call)
 
 static void write_line(struct resp_writer *w, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
+/* Writes formatted text, truncated to 511 bytes, as one bulk string. */
 static void write_line(struct resp_writer *w, const char *fmt, ...)
 {
     char line[512];
@@ -77,6 +80,7 @@ static void write_line(struct resp_writer *w, const char *fmt, ...)
     resp_text(w, line);
 }
 
+/* Replies with the usage and the summary of `cmd`, or with an error if it is NULL because argv[1] is unknown. */
 static enum command_outcome help_command(struct command_call *call, const struct command *cmd)
 {
     if (cmd == NULL)
@@ -204,6 +208,7 @@ static void write_all_docs(struct command_call *call)
     writer_close_map(w);
 }
 
+/* COMMAND [INFO|COUNT|DOCS|LIST]: describes the command table in the format that Redis clients expect. */
 enum command_outcome command_command(struct command_call *call)
 {
     size_t n;
@@ -227,6 +232,8 @@ enum command_outcome command_command(struct command_call *call)
 
 /* ── CONFIG GET ── */
 
+/* CONFIG GET pattern: replies with the matching ones of a few fixed Redis settings, which Redis tools query at
+ * startup. */
 enum command_outcome command_config(struct command_call *call)
 {
     static const struct {

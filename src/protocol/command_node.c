@@ -9,6 +9,8 @@
 #include "protocol/command_private.h"
 #include "protocol/peer_codec.h"
 
+/* NODE <version> <name> <token>: authenticates another cluster node by this node's token, and marks the connection as a
+ * node's. The reply is the token of the node `name`, which authenticates this node in return. */
 enum command_outcome command_node(struct command_call *call)
 {
     const struct command_cluster *cluster = call->server->cluster;
@@ -57,7 +59,8 @@ static enum peer_kind kind_of(const struct command_call *call)
     return PEER_LEASE;
 }
 
-/* PEER <number> <kind> <service> <id> <node> <serial> <value> <status> <failure> */
+/* Passes another node's health message to the cluster, and acknowledges it with 0. The arguments are: PEER <number>
+ * <kind> <service> <id> <node> <serial> <value> <status> <failure> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
     const struct resp_arg *argv = call->argv;
@@ -74,7 +77,8 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     return COMMAND_REPLIED;
 }
 
-/* Removes the PEER prefix from the call's arguments, and runs the RENEW or REPORT that remains. */
+/* Removes the PEER prefix from the call's arguments, and runs the RENEW or REPORT that remains. Returns COMMAND_EVENT
+ * with the event marked as the peer's request `number`, or writes an error reply. */
 static enum command_outcome run_proxied(struct command_call *call, uint64_t number)
 {
     const char *actor = NULL;
@@ -97,7 +101,8 @@ static enum command_outcome run_proxied(struct command_call *call, uint64_t numb
     return COMMAND_EVENT;
 }
 
-/* PEER <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
+/* PEER <number> [BY actor] RENEW|REPORT ...: runs a request that another node has proxied, or receives its health
+ * message. The reply is [number, result]. For COMMAND_EVENT, nothing is written until the event completes. */
 enum command_outcome command_peer(struct command_call *call)
 {
     size_t reply_at = call->reply.out->len;

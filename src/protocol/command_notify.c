@@ -11,6 +11,8 @@ static enum command_outcome list_notifiers(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
+/* NOTIFY [TEST name]: lists the notifiers, or returns COMMAND_TEST without a reply so that the caller starts the
+ * test. */
 enum command_outcome command_notify(struct command_call *call)
 {
     if (call->server->notifiers == NULL)

@@ -1,5 +1,5 @@
 /* Commands that read the registry: PICK selects one instance, LIST lists services or instances, REGIONS shows which
- * regions serve each region's clients, EXPLAIN says why a name does or does not resolve, and NODES lists the cluster. */
+ * regions serve each region's clients, EXPLAIN says whether and why a name resolves, and NODES lists the cluster. */
 
 #include "explain/explain.h"
 #include "protocol/command_private.h"
@@ -48,6 +48,7 @@ static const char *picked_address(const struct registry *r, const struct publish
     return spec_target(pick->instance->spec, registry_addresses(r, pick->instance), out);
 }
 
+/* PICK <service> [TAG t] [PORT name]: selects one instance as DNS would, and replies with its address, port and ID. */
 enum command_outcome command_pick(struct command_call *call)
 {
     struct pick_request request = {
@@ -77,7 +78,8 @@ enum command_outcome command_pick(struct command_call *call)
 
 #define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
-/* An override is decided on the registry's contents, so it must see the writes of all nodes. */
+/* Returns true for LIST ... CONSISTENT, and for an OVERRIDE or HOST that writes. An override is decided on the
+ * registry's contents, so it must see the writes of all nodes. */
 static bool needs_current_registry(const struct command *cmd, const struct command_call *call)
 {
     if (cmd->run == command_list)
@@ -105,7 +107,8 @@ enum command_outcome command_start_listing(struct command_call *call, struct lis
     return COMMAND_REPLIED;
 }
 
-/* LIST [<service> [SECRETS]] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
+/* LIST [<service> [SECRETS]] [CONSISTENT]: lists the services, or the instances of one. SECRETS shows an administrator
+ * the checks without redaction. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
 enum command_outcome command_list(struct command_call *call)
 {
     struct render_context context = command_context(call);
@@ -146,7 +149,8 @@ enum command_outcome command_regions(struct command_call *call)
 
 /* ── EXPLAIN ── */
 
-static enum command_outcome list_down(struct command_call *call)
+/* Replies with the services that are no longer registered because their last instance failed. */
+static enum command_outcome list_vanished(struct command_call *call)
 {
     const struct render_context context = command_context(call);
     struct resp_backend backend;
@@ -158,6 +162,7 @@ static enum command_outcome list_down(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
+/* EXPLAIN [<name>]: explains why a name does or does not resolve. Without a name, lists the vanished services. */
 enum command_outcome command_explain(struct command_call *call)
 {
     const struct command_server *s = call->server;
@@ -173,10 +178,10 @@ enum command_outcome command_explain(struct command_call *call)
     struct err e;
 
     if (call->argc == 1)
-        return list_down(call);
+        return list_vanished(call);
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);
-    if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0)
+    if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0) /* It closes the map. */
         return COMMAND_REPLIED;
     call->reply.out->len = reply_at; /* The error replaces the unfinished map. */
     return command_fail_err(call, &e);

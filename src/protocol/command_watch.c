@@ -49,6 +49,7 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
     return true;
 }
 
+/* Creates a watch of registry changes or, for EVENTS and AUDIT, of the event history. Returns 0 or ERR_NOMEM. */
 static int create_watch(const struct command_call *call, const struct watch_args *args, struct watch **out)
 {
     const struct render_context context = command_context(call);
@@ -61,7 +62,8 @@ static int create_watch(const struct command_call *call, const struct watch_args
     return watch_new_events(&events, out);
 }
 
-/* A second WATCH replaces the first. */
+/* WATCH: starts to stream changes or events on this connection, and replies with OK. A second WATCH replaces the
+ * first. */
 enum command_outcome command_watch(struct command_call *call)
 {
     struct watch_args args;
@@ -117,6 +119,7 @@ static bool may_subscribe(struct command_call *call, bool is_pattern)
     return true;
 }
 
+/* Writes the Pub/Sub confirmation of one channel, with the number of subscriptions that the connection now has. */
 static void confirm(struct command_call *call, const char *kind, const char *channel)
 {
     const struct watch *w = call->client->watch;
@@ -127,7 +130,8 @@ static void confirm(struct command_call *call, const char *kind, const char *cha
     resp_int(&call->reply, w == NULL ? 0 : watch_n_channels(w));
 }
 
-/* Validates all names before subscribing to any of them. */
+/* Subscribes to each argument and confirms it. All names are validated first, but if the subscription limit is reached
+ * or memory runs out, the earlier subscriptions remain. */
 static enum command_outcome subscribe(struct command_call *call, bool is_pattern)
 {
     struct command_client *c = call->client;
@@ -151,7 +155,7 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
     return COMMAND_REPLIED;
 }
 
-/* Cancels and confirms one subscription. `w` is NULL if the connection has none. */
+/* Cancels and confirms one subscription. `w` is NULL if the connection has none. A NULL `name` is only confirmed. */
 static void cancel_channel(struct command_call *call, struct watch *w, const char *name, bool is_pattern)
 {
     if (w != NULL && name != NULL)
@@ -159,7 +163,8 @@ static void cancel_channel(struct command_call *call, struct watch *w, const cha
     confirm(call, is_pattern ? "punsubscribe" : "unsubscribe", name);
 }
 
-/* Like Redis, confirms each channel separately, or once with a null channel if there were no subscriptions. */
+/* Cancels all subscriptions to patterns if `is_pattern`, and otherwise all to channels. Like Redis, confirms each
+ * channel separately, or once with a null channel if there were no subscriptions. */
 static void cancel_all_channels(struct command_call *call, struct watch *w, bool is_pattern)
 {
     const char *channel = w != NULL ? watch_any_channel(w, is_pattern) : NULL;
@@ -173,6 +178,7 @@ static void cancel_all_channels(struct command_call *call, struct watch *w, bool
     }
 }
 
+/* Cancels the named subscriptions or, without arguments, all of that kind. Frees the watch once none is left. */
 static enum command_outcome unsubscribe(struct command_call *call, bool is_pattern)
 {
     struct command_client *c = call->client;

@@ -26,6 +26,7 @@ static const char *list_separator(size_t i, size_t n)
     return i + 1 < n ? ", " : " or ";
 }
 
+/* Replies that argv[at] is not an option of REGISTER, and suggests the closest one or lists all. */
 static enum command_outcome register_unknown(struct command_call *call, size_t at)
 {
     struct nearest near;
@@ -120,6 +121,8 @@ static bool register_lease(struct command_call *call, struct register_args *args
     return true;
 }
 
+/* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
+ * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
 enum command_outcome command_register(struct command_call *call)
 {
     struct register_args args;
@@ -152,6 +155,7 @@ enum command_outcome command_register(struct command_call *call)
 
 /* ── RENEW, DEREGISTER, DRAIN, REPORT ── */
 
+/* Prepares call->event for the service in argv[1] and the instance ID in argv[2], on behalf of this client. */
 static void init_event(struct command_call *call, enum event_type type)
 {
     call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
@@ -164,6 +168,8 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* DEREGISTER <service> <id> [HOLD duration]: prepares the event. HOLD blocks re-registration of the ID for that
+ * time. */
 enum command_outcome command_deregister(struct command_call *call)
 {
     uint64_t hold_max_ms = call->server->options->lease_max_ms;
@@ -194,7 +200,8 @@ enum command_outcome command_drain(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* Examines the first `argc` arguments. An instance may have the ID "answer" or "reset", so their number must match. */
+/* Returns true if the first `argc` arguments are OVERRIDE <service> RESET or OVERRIDE <service> ANSWER mode, which name
+ * no instance. An instance may have the ID "answer" or "reset", so the number of arguments must match. */
 static bool is_service_override(const struct command_call *call, size_t argc)
 {
     if (argc == 3)
@@ -214,7 +221,7 @@ static const char **override_setting(struct override_request *q, const struct re
     return NULL;
 }
 
-/* OVERRIDE [<service>] */
+/* OVERRIDE [<service>]: lists the overrides of one service and its instances, or all readable ones. */
 static enum command_outcome list_overrides(struct command_call *call)
 {
     const struct render_context context = command_context(call);
@@ -230,6 +237,8 @@ static enum command_outcome list_overrides(struct command_call *call)
     return command_start_listing(call, listing_of_overrides(&context, service));
 }
 
+/* OVERRIDE: prepares the event that sets or, with RESET, removes the override of an instance's weight and priority, or
+ * of a service's answer mode. With at most one argument, lists overrides instead. */
 enum command_outcome command_override(struct command_call *call)
 {
     enum { FORCED_ARGS_MIN = 5 }; /* OVERRIDE <service> ANSWER mode FORCE */
@@ -273,6 +282,8 @@ static enum command_outcome list_host(struct command_call *call)
     return command_start_listing(call, listing_of_host(&context, &host));
 }
 
+/* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
+ * The registry stores a host drain as an override without a service. */
 enum command_outcome command_host(struct command_call *call)
 {
     if (call->argc == 2)
@@ -302,7 +313,7 @@ static enum check_status reported_status(const struct resp_arg *a)
     return CHECK_NONE;
 }
 
-/* REPORT <service> <id> <status> [note] [CHECK check] */
+/* REPORT <service> <id> <status> [note] [CHECK check]: prepares the event that sets the status of a TTL check. */
 enum command_outcome command_report(struct command_call *call)
 {
     enum check_status status = reported_status(&call->argv[3]);

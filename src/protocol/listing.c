@@ -18,7 +18,7 @@ enum step {
     STEP_END,
 };
 
-/* Advances a listing by one candidate. Writes an item to `w`, unless `w` is NULL because the items are being counted. */
+/* Advances a listing by one candidate. Writes an item to `w`, unless `w` is NULL because items are being counted. */
 typedef enum step step_fn(struct listing *l, struct writer *w);
 
 struct listing {
@@ -38,6 +38,7 @@ static bool may_read(const struct listing *l, const char *service)
     return access_allows(l->context.client, RIGHT_READ, service);
 }
 
+/* Advances to the next service, and skips it if the client may not read it. A NULL `w` only counts the item. */
 static enum step step_services(struct listing *l, struct writer *w)
 {
     const struct service *s = registry_walk_service(&l->cursor);
@@ -51,6 +52,7 @@ static enum step step_services(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
+/* Advances to the next instance of the listed service. A NULL `w` only counts the item. */
 static enum step step_instances(struct listing *l, struct writer *w)
 {
     const struct instance *i = registry_walk_instance(&l->cursor);
@@ -62,6 +64,8 @@ static enum step step_instances(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
+/* Advances by one instance or service in the search for the readable instances on l->host. Only such an instance yields
+ * STEP_ITEM, and it is written unless `w` is NULL. */
 static enum step step_host(struct listing *l, struct writer *w)
 {
     const struct instance *i = registry_walk_instance(&l->cursor);
@@ -81,6 +85,7 @@ static enum step step_host(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
+/* Advances to the next override, and skips it unless it is selected and readable. A NULL `w` only counts the item. */
 static enum step step_overrides(struct listing *l, struct writer *w)
 {
     const struct override *o = registry_next_override(l->context.registry, &l->override_cursor);
@@ -95,6 +100,7 @@ static enum step step_overrides(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
+/* Advances to the next event that the client may see. A NULL `w` only counts the item. */
 static enum step step_events(struct listing *l, struct writer *w)
 {
     if (!event_cursor_next(&l->events, &l->context))

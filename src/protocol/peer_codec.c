@@ -27,6 +27,7 @@ void proxy_write_node(struct buf *out, const char *own_name, const char *token)
     resp_text(&w, token);
 }
 
+/* Writes a number as a bulk string, because the arguments of a request are strings. */
 static void write_number(struct resp_writer *w, uint64_t number)
 {
     char digits[24];
@@ -127,7 +128,8 @@ static const char *read_line(struct reader *r, size_t *len)
     return begin;
 }
 
-/* Parses the decimal number that follows the line's RESP type byte. */
+/* Parses the decimal number that follows the line's RESP type byte. Returns 0 and sets r->code if it is invalid or
+ * exceeds 32 bits. */
 static uint32_t line_number(struct reader *r, const char *line, size_t len)
 {
     uint64_t n = 0;
@@ -176,6 +178,7 @@ static void parse_error(const char *line, size_t len, struct err *out)
     (void)err_set(out, code, "%.*s", (int)(len - word), line + word);
 }
 
+/* Reads the reply to NODE, a bulk string with a token, into `out`. Sets r->code if it is incomplete or malformed. */
 static void read_token(struct reader *r, struct proxy_reply *out)
 {
     size_t announced_len = read_number(r, '$');
@@ -193,7 +196,8 @@ static void read_token(struct reader *r, struct proxy_reply *out)
     out->text[len] = '\0';
 }
 
-/* Reads an error, or a lease duration in seconds. */
+/* Reads an error into out->error, or a lease duration in seconds into out->lease_ms. Sets r->code if the line is
+ * incomplete or malformed. */
 static void read_result(struct reader *r, struct proxy_reply *out)
 {
     size_t len;

@@ -94,7 +94,8 @@ int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
     return 0;
 }
 
-/* Writes the buffered replies that are next in order. */
+/* Writes the buffered replies at the head of the queue and removes them, up to the first request that is still
+ * pending. */
 static void write_ready(struct reply_fifo *f, struct resp_writer *out)
 {
     for (; f->head != f->tail && slot(f, f->head)->text != NULL; f->head++) {
@@ -106,6 +107,8 @@ static void write_ready(struct reply_fifo *f, struct resp_writer *out)
     }
 }
 
+/* Encodes a reply that is ready before its turn, and stores it in its slot. `out` only supplies the RESP version.
+ * Returns 0, or ERR_NOMEM if memory runs out or the reply exceeds REPLY_MAX. */
 static int buffer_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply,
                         const struct resp_writer *out)
 {

@@ -65,7 +65,9 @@ static int too_long(size_t max, struct err *e)
     return err_set(e, ERR_LIMIT, "the request is longer than %zu bytes", max);
 }
 
-/* Parses the bulk string ("$L\r\n...\r\n") at data[*at], and advances *at past it. */
+/* Parses the bulk string ("$L\r\n...\r\n") at data[*at], and advances *at past it. `out` points into `data`. Returns 0,
+ * ERR_FORMAT, ERR_LIMIT if the request would exceed `max` bytes, or ERR_MORE with the input length to wait for in
+ * p->need. */
 static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max, size_t *at, struct resp_arg *out,
                      struct err *e)
 {
@@ -100,6 +102,8 @@ static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max
     return 0;
 }
 
+/* Parses a RESP request, an array of bulk strings, into `rq`. A count of 0 or less yields an empty request. Returns 0,
+ * ERR_FORMAT, ERR_LIMIT, or ERR_MORE with the input length to wait for in p->need. */
 static int parse_array(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
                        struct err *e)
 {
@@ -218,6 +222,8 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
     }
 }
 
+/* Parses an inline request into `rq`. Returns ERR_MORE, with the progress in `p`, until its newline has arrived. Sets
+ * rq->consumed even if the line cannot be split, so that the caller can skip it, but not if it exceeds `max`. */
 static int parse_line(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
                       struct err *e)
 {

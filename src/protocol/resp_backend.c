@@ -24,6 +24,7 @@ static void begin_value(struct resp_backend *b, const char *key)
     b->open[b->depth].n_elements++;
 }
 
+/* Starts a map or an array with the header of an empty array, which close_container corrects. */
 static void open_container(void *state, const char *key, enum writer_container container)
 {
     struct resp_backend *b = state;
@@ -52,6 +53,8 @@ static void replace_header(struct buf *out, size_t at, const char *header, size_
     memcpy(out->data + at, header, len);
 }
 
+/* Ends the innermost map or array by writing its type and length over its placeholder header. In RESP2, a map becomes a
+ * flat array. */
 static void close_container(void *state, enum writer_container container)
 {
     struct resp_backend *b = state;

@@ -22,6 +22,7 @@ size_t resp_number_line(char type, uint64_t n, char out[RESP_NUMBER_LINE_MAX])
     return n_digits + 3;
 }
 
+/* Appends a line with a RESP type byte and a number, such as ":42\r\n" or "*3\r\n". */
 static void write_number(struct resp_writer *w, char type, uint64_t n)
 {
     char line[RESP_NUMBER_LINE_MAX];

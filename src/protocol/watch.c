@@ -183,6 +183,7 @@ static void write_override_frame(void *framer, const struct change *c)
     render_override_change(begin_frame(framer, "override", c->revision), c);
 }
 
+/* Tells the client that it has caught up with the revision or event `number`. */
 static void write_live_frame(void *framer, uint64_t number)
 {
     struct framer *f = framer;
@@ -199,6 +200,7 @@ static bool channel_matches(const struct subscription *c, const char *folded)
     return strcmp(c->folded, "*") == 0 || strcmp(c->folded, folded) == 0;
 }
 
+/* Writes a Pub/Sub message for one subscription. For a pattern, it also names the service that matched. */
 static void write_message(struct resp_writer *out, const struct subscription *channel, const char *service,
                           const struct buf *payload)
 {
@@ -245,6 +247,8 @@ bool watch_is_lost(const struct watch *w, const struct command_server *s)
     return w->kind != WATCH_EVENTS && change_cursor_is_lost(&w->changes, s->changelog);
 }
 
+/* Writes frames for the next events, and returns WATCH_MORE if the budget is used up or the buffer fails. Otherwise
+ * returns WATCH_CURRENT, after sending the "live" frame if the client has caught up for the first time. */
 static enum watch_result pump_events(struct framer *f, size_t budget)
 {
     struct event_cursor *events = &f->watch->events;

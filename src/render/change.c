@@ -37,6 +37,7 @@ void render_present(struct writer *w, const struct render_context *context, cons
     writer_close_map(w);
 }
 
+/* Writes the fields that identify the client which made a change: its token, its address and the interface it used. */
 static void write_actor(struct writer *w, const char *actor)
 {
     const struct actor_fields by = actor_split(actor);

@@ -25,6 +25,7 @@ void change_cursor_init(struct change_cursor *c, const char *service, uint64_t r
         (void)label_fold(service, c->service);
 }
 
+/* If a snapshot is in progress, closes its registry cursor and moves on to the changes made since it began. */
 static void end_snapshot(struct change_cursor *c)
 {
     if (c->phase != CHANGE_PHASE_SNAPSHOT)
@@ -66,7 +67,8 @@ bool change_cursor_shows(const struct change_cursor *c, const struct access_clie
     return is_selected && access_allows(client, RIGHT_READ, service);
 }
 
-/* Sends the next instance of the snapshot, or moves to the next service, or ends the snapshot. */
+/* Sends the next instance of the snapshot, or moves to the next service, or ends the snapshot. An instance that the
+ * client may not read is skipped with the rest of its service. */
 static void step_snapshot(struct change_cursor *c, const struct render_context *context, const struct change_sink *sink)
 {
     const struct instance *i = registry_walk_instance(&c->walk);
@@ -83,6 +85,7 @@ static void step_snapshot(struct change_cursor *c, const struct render_context *
         end_snapshot(c);
 }
 
+/* Passes a change of an instance or, if it has a setting, of an override to the sink, which may ignore the latter. */
 static void send_change(const struct change_sink *sink, const struct change *change)
 {
     if (change->setting == NULL)

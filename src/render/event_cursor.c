@@ -43,6 +43,7 @@ void event_cursor_resume(struct event_cursor *c, const struct render_context *co
     c->revision = MIN(number / NUMBERS_PER_REVISION, newest_change);
 }
 
+/* Returns true if a client made the current change, and its service is selected and readable. */
 static bool shows_change(const struct event_cursor *c, const struct render_context *context)
 {
     char folded[SERVICE_NAME_MAX + 1];
@@ -53,12 +54,14 @@ static bool shows_change(const struct event_cursor *c, const struct render_conte
     return c->service[0] == '\0' || strcmp(label_fold(c->change->service, folded), c->service) == 0;
 }
 
+/* Returns true if the current alert event concerns the selected service, and the client may read it. */
 static bool shows_alert(const struct event_cursor *c, const struct render_context *context)
 {
     return alert_event_matches(c->alert, c->service) && access_allows(context->client, RIGHT_READ, c->alert->service);
 }
 
-/* Advances to the earlier of the next alert event and the next change. Returns false if there is neither. */
+/* Advances to the earlier of the next alert event and the next change. Returns false if there is neither. Changes count
+ * only for an audit. Afterwards, c->alert is NULL if the current event is c->change. */
 static bool advance(struct event_cursor *c, const struct render_context *context)
 {
     c->alert = alert_history_next(context->alerts, c->number);

@@ -33,6 +33,7 @@ static const char *check_output(const struct render_context *context, const stru
     return check_output_public(output, buffer);
 }
 
+/* Writes a check's definition and latest result, and whether it is the instance's own or inherited from its service. */
 static void write_check(struct writer *w, const struct render_context *context, const struct instance *i,
                         const struct check_spec *check, const struct check_state *state)
 {
@@ -49,7 +50,8 @@ static void write_check(struct writer *w, const struct render_context *context, 
     writer_close_map(w);
 }
 
-/* The checks that another node runs are listed too, without results, because backups are built from this list. */
+/* Writes the array "checks". The checks that another node runs are listed too, without results, because backups are
+ * built from this list. */
 static void write_checks(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     const struct check_state unknown = {.since_ms = context->time->now_ms};
@@ -99,8 +101,9 @@ static void write_attributes(struct writer *w, const struct instance_spec *spec)
         render_check_tags(w, spec);
 }
 
-/* Only the node that owns a lease knows its remaining time. The time is capped at the lease duration, because a
- * cluster node expires a lease slightly later than it granted. */
+/* Writes the lease's duration, its owner if that is another node, and its remaining time or null. Only the node that
+ * owns a lease knows its remaining time. The time is capped at the lease duration, because a cluster node expires a
+ * lease slightly later than it granted. */
 static void write_lease(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     bool is_owned_elsewhere = i->owner != NULL;
@@ -127,8 +130,9 @@ static void write_resolution(struct writer *w, const struct render_context *cont
     writer_text(w, "unresolved", host_instances_error(context->host_instances, i));
 }
 
-/* Writes the fields that most instances lack. */
-static void write_exceptions(struct writer *w, const struct render_context *context, const struct instance *i)
+/* Writes the fields that appear only if they apply: an override, a host drain, an overdue check, and the addresses of a
+ * host name. */
+static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
 
@@ -160,7 +164,7 @@ static void write_instance_fields(struct writer *w, const struct render_context 
     writer_number(w, "revision", i->revision);
     writer_text(w, "file", registry_file(context->registry, i));
     writer_text(w, "in_region", publish_region_of(context->publisher, i));
-    write_exceptions(w, context, i);
+    write_rare_fields(w, context, i);
     write_attributes(w, i->spec);
     write_checks(w, context, i);
 }

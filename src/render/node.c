@@ -1,6 +1,7 @@
 /* Describes the nodes of a cluster. */
 #include "render/render.h"
 
+/* Returns "live" for a node with an etcd session. One without is "disconnected" until it is declared "down". */
 static const char *state_name(const struct owner *node, const struct node_report *report)
 {
     bool has_session = report->address != NULL;
@@ -10,6 +11,7 @@ static const char *state_name(const struct owner *node, const struct node_report
     return node->is_down ? "down" : "disconnected";
 }
 
+/* Writes a node, or nothing if it is not a member of the cluster. */
 static void write_node(struct writer *w, const struct node_list *nodes, const struct owner *node)
 {
     struct node_report report;

@@ -3,7 +3,7 @@
  * rollcall-protocol(7) documents the fields. A duration or time has its unit in its name.
  *
  * A function whose name ends in _fields adds members to a map that the caller has opened. The others write one value.
- * Unless a function says that it filters, the caller checks that the client may read the object. Control thread only. */
+ * Unless a function says it filters, the caller checks that the client may read the object. Control thread only. */
 #ifndef RENDER_RENDER_H
 #define RENDER_RENDER_H
 
@@ -54,7 +54,8 @@ void render_regions(struct writer *w, const char *key, const struct render_conte
 void render_instance(struct writer *w, const struct render_context *context, const struct instance *i);
 /* Like render_instance, with the name of the service as the first field. */
 void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i);
-void render_check_tags(struct writer *w, const struct instance_spec *spec); /* writes the field "check_tags" */
+/* Writes the field "check_tags": the tags that health checks have added to those that were registered. */
+void render_check_tags(struct writer *w, const struct instance_spec *spec);
 void render_override(struct writer *w, const struct override *o);
 
 /* ── change.c ── */

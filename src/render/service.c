@@ -63,7 +63,8 @@ void render_vanished_services(struct writer *w, const struct render_context *con
     }
 }
 
-/* Writes the percentage of the clients of region `from` that each region serves, starting with `from` itself. */
+/* Writes the percentage of the clients of region `from` that each region serves, starting with `from` itself. The map
+ * is empty if the service is not routed by region. */
 static void write_answered_by(struct writer *w, const struct publisher *p, const struct publish_shares *regions,
                               size_t from)
 {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+/* Appends the file to `text`. Returns 0, ERR_IO, or ERR_LIMIT if the buffer cannot hold it. */
 static int file_read(const char *path, struct buf *text, struct err *e)
 {
     FILE *file = fopen(path, "re");

@@ -38,6 +38,7 @@ static void write_error(struct resp_writer *w, const void *arg)
     resp_error(w, err_prefix(e->code), e->text);
 }
 
+/* Called when a NOTIFY TEST completes. Replies to the client that requested it, and frees the pending test in `arg`. */
 static void on_tested(void *arg, const struct notifier_result *r)
 {
     struct pending_test *t = arg;
@@ -52,6 +53,8 @@ static void on_tested(void *arg, const struct notifier_result *r)
     free(t);
 }
 
+/* Sends a test message through the notifier `name`. Replies to `request` when it completes, or at once if it cannot
+ * start. */
 static void start_test(void *self, const char *name, uint64_t request)
 {
     struct protocol_state *p = self;
@@ -72,6 +75,7 @@ static void start_test(void *self, const char *name, uint64_t request)
 
 /* ── module ── */
 
+/* Loads the TLS files of [registry] into *files, if a certificate is configured. */
 static int load(struct config *c, void **files, struct err *e)
 {
     struct tls_files paths = {
@@ -92,7 +96,8 @@ static void unload(void *tls)
     tls_free(tls);
 }
 
-/* If the certificate in use is invalid too, the reload proceeds, because it may revoke a token. */
+/* Rejects a reload that brings an invalid certificate. If the certificate in use is invalid too, the reload proceeds,
+ * because it may revoke a token. */
 static int check(const void *self, const void *tls, struct err *e)
 {
     const struct protocol_state *p = self;
@@ -102,6 +107,8 @@ static int check(const void *self, const void *tls, struct err *e)
     return tls_check(tls, p->deps.node_ip, e);
 }
 
+/* Applies the limits, the tokens and the TLS settings, at startup and after each reload. An invalid certificate is
+ * logged but still used. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct protocol_state *p = self;
@@ -151,6 +158,7 @@ static void on_event(void *self, enum module_event event)
         alerting_check_certificate(p->deps.alerting, "registry certificate", tls_expiry_us(p->tls));
 }
 
+/* After the handover of a graceful upgrade, reports whether this process still has open connections. */
 static void status(const void *self, struct module_status *out)
 {
     const struct protocol_state *p = self;

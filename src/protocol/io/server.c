@@ -43,6 +43,7 @@ void protocol_server_counts(const struct protocol_server *c, struct protocol_cou
 
 /* ── connection slots ── */
 
+/* Doubles the array of connection slots, and makes the new ones the free list, which must be empty. */
 static int grow_slots(struct protocol_server *c)
 {
     uint32_t n = c->n_slots == 0 ? SLOTS_MIN : c->n_slots * 2;
@@ -58,7 +59,8 @@ static int grow_slots(struct protocol_server *c)
     return 0;
 }
 
-/* Creates a connection in a free slot. On success, the connection owns `fd`. */
+/* Creates a connection in a free slot, which may evict another. After ERR_NOMEM, the caller still owns `fd`. After 0 it
+ * does not, even if the admission control failed and the connection was closed again. */
 static int add_client(struct protocol_server *c, int fd, bool is_unix)
 {
     uint32_t slot;
@@ -115,6 +117,7 @@ void conn_release(struct conn *conn)
 
 /* ── accepting ── */
 
+/* Sends an encoded error to a client that gets no connection slot, and closes `fd`. */
 static void refuse(struct protocol_server *c, int fd, const char *reply)
 {
     char discarded[1024];
@@ -131,6 +134,7 @@ static void on_refused(void *server, int fd, int kind)
     refuse(server, fd, "-LIMIT the server has no more file descriptors; try again later\r\n");
 }
 
+/* Called when the admission control evicts a connection. Sends an error if that is safe, and frees the connection. */
 static void on_evicted(struct admission_entry *entry)
 {
     static const char reply[] = "-LIMIT too many clients; the limit is set by [registry] clients\r\n";
@@ -194,6 +198,8 @@ static struct conn *find_conn(const struct protocol_server *c, uint64_t request)
     return c->slots[slot].conn;
 }
 
+/* Called with the core's result of an event. Passes it to the connection that sent the request, if that is still
+ * open. */
 static void on_reply(void *server, const struct effect *reply)
 {
     uint64_t request = reply->u.reply.request;

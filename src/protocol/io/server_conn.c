@@ -157,7 +157,8 @@ static void check_reply_size(struct conn *c, struct buf *out, size_t mark)
     out->limit -= ERROR_ROOM;
 }
 
-/* Returns the buffer for an immediate reply: the output, or a scratch buffer if earlier replies are still pending. */
+/* Returns the buffer for an immediate reply: the output, or a scratch buffer if earlier replies are still pending. Sets
+ * *mark to the offset at which the reply starts. */
 static struct buf *reply_begin(struct conn *c, size_t *mark)
 {
     struct buf *out = reply_fifo_is_empty(&c->pending) ? &c->out : &c->server->scratch;
@@ -170,7 +171,8 @@ static struct buf *reply_begin(struct conn *c, size_t *mark)
     return out;
 }
 
-/* Completes the reply that starts at offset `mark` of the buffer from reply_begin. */
+/* Completes the reply that starts at offset `mark` of the buffer from reply_begin. A reply in the scratch buffer is
+ * queued behind the pending ones. Schedules a flush, and aborts the connection if memory runs out. */
 static void reply_end(struct conn *c, struct buf *out, size_t mark)
 {
     bool must_queue = out != &c->out;
@@ -205,7 +207,8 @@ static void run_renewals(struct protocol_server *server)
         core_renewals(server->core, server->renewals, n, server->shared.time);
 }
 
-/* Reserves a position in the reply queue. A proxied request uses the peer's number instead. Returns 0 or ERR_NOMEM. */
+/* Reserves a position in the reply queue and sets *seq to it. A proxied request is only counted, and *seq becomes the
+ * peer's request number. Returns 0 or ERR_NOMEM. */
 static int reserve_reply(struct conn *c, const struct event *ev, uint32_t *seq)
 {
     if (!ev->is_proxied)
@@ -215,12 +218,15 @@ static int reserve_reply(struct conn *c, const struct event *ev, uint32_t *seq)
     return 0;
 }
 
+/* Returns the request ID for the core, which encodes the connection's slot, its generation and `seq`. */
 static uint64_t request_number(const struct conn *c, uint32_t seq)
 {
     return c->server->request_tag | ((uint64_t)c->slot << (GENERATION_BITS + REPLY_SEQ_BITS)) |
            ((uint64_t)c->server->slots[c->slot].generation << REPLY_SEQ_BITS) | seq;
 }
 
+/* Reserves the event's reply, submits the event to the core and releases its references. A renewal only joins the batch
+ * for run_renewals; any other event submits that batch first. Aborts the connection if memory runs out. */
 static void run_event(struct conn *c, struct event *ev)
 {
     struct protocol_server *server = c->server;
@@ -246,13 +252,14 @@ static void run_test(struct conn *c, const char *name)
     const struct command_notifiers *n = c->server->shared.notifiers;
     uint32_t seq;
 
-    if (reply_fifo_push(&c->pending, EVENT_SYNC, &seq) != 0)
+    if (reply_fifo_push(&c->pending, EVENT_SYNC, &seq) != 0) /* The type is unused, as the reply arrives encoded. */
         conn_abort(c);
     else
         n->test(n->arg, name, request_number(c, seq));
 }
 
-/* Logs at most one failure per second, so that an unauthenticated client cannot fill the disk. */
+/* Counts an authentication failure if the last request caused one. Logs at most one failure per second for the whole
+ * server, so that an unauthenticated client cannot fill the disk. */
 static void log_auth_failure(struct conn *c)
 {
     struct protocol_server *server = c->server;
@@ -285,6 +292,8 @@ static void update_watchers(struct conn *c)
     }
 }
 
+/* Runs one command, which is NULL if unknown, and acts on its outcome: submits its event, starts its notifier test, or
+ * queues its reply. After a reply, also updates the connection's state for QUIT, a changed watch or a long listing. */
 static void run_request(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
     size_t mark;
@@ -340,8 +349,8 @@ static void framing_error(struct conn *c)
     c->is_ending = true;
 }
 
-/* Returns true if a read command must wait for the replies to earlier requests. A CONSISTENT read then submits an
- * EVENT_SYNC and waits for that too. */
+/* Returns true if a COMMAND_READS command must wait for pending replies. When none is pending, a command that needs a
+ * current registry (command_is_consistent) first submits an EVENT_SYNC here, and waits for its reply too. */
 static bool must_wait_for_replies(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
     if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
@@ -378,8 +387,8 @@ struct request_run {
     unsigned credit;   /* requests left in the current slice */
 };
 
-/* Counts a request against the current slice, or a new one. Returns false if the connection must wait for its turn.
- * The first renewals and check results never wait. */
+/* Counts a request against the current slice, or a new one; a read uses up the slice. Returns false after queueing the
+ * connection for a later turn if the time budget is spent. The first renewals and check results never wait. */
 static bool admit(struct conn *c, const struct command *cmd, struct request_run *run)
 {
     unsigned flags = cmd != NULL ? cmd->flags : 0;
@@ -408,7 +417,8 @@ static void reject_request(struct conn *c, const struct resp_request *rq, const 
         framing_error(c);
 }
 
-/* Runs a parsed request that is not empty. Returns false if it must wait and be parsed again later. */
+/* Runs a parsed request that is not empty, or replies with an error. Returns false if it must wait for earlier replies
+ * or for its turn; it is then parsed again later. */
 static bool try_request(struct conn *c, struct resp_request *rq, struct request_run *run)
 {
     const struct command *cmd = command_find(&rq->args[0]);
@@ -428,7 +438,9 @@ static bool try_request(struct conn *c, struct resp_request *rq, struct request_
     return true;
 }
 
-/* Parses and runs requests, and returns the bytes consumed. The caller must submit the remaining batched renewals. */
+/* Runs the requests in data[0..len) until one is incomplete or must wait (c->is_waiting). Returns the bytes consumed,
+ * which is `len` if the connection is ending. `has_turn` grants the first slice without consulting the time budget. The
+ * caller must submit the remaining batched renewals. */
 static size_t process_requests(struct conn *c, char *data, size_t len, bool has_turn)
 {
     struct resp_request *rq = &c->server->request;
@@ -472,7 +484,8 @@ static void update_rank(struct conn *c)
         admission_use(admission, &c->admission, c->has_written ? RANK_TRUSTED : RANK_READER, NULL);
 }
 
-/* Runs the requests in data[0..len). Returns the number of bytes consumed. */
+/* Runs the requests in data[0..len) as far as possible, submits their batched renewals, and updates the connection's
+ * eviction rank. Returns the number of bytes consumed. */
 static size_t run_requests(struct conn *c, char *data, size_t len, bool has_turn)
 {
     size_t done = process_requests(c, data, len, has_turn);
@@ -527,6 +540,7 @@ void conn_refuse(struct conn *c, const char *reply)
     conn_finish(c);
 }
 
+/* Called when it is the connection's turn to run the requests that it has buffered. */
 static void on_resume(struct slice *slice)
 {
     struct conn *c = CONTAINER_OF(slice, struct conn, resuming);
@@ -535,6 +549,8 @@ static void on_resume(struct slice *slice)
     conn_mark_dirty(c);
 }
 
+/* Called when the socket is readable or writable. Schedules a flush, which does the writing, and reads and runs
+ * requests. An ending connection discards its input. May free the connection. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct conn *c = CONTAINER_OF(io, struct conn, io);
@@ -553,7 +569,7 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     n = transport_read(io->fd, c->tls, server->read_buffer, sizeof(server->read_buffer), NULL);
     if (n > 0 && !c->is_ending)
         handle_input(c, server->read_buffer, (size_t)n);
-    else if (n == ERR_MORE)
+    else if (n == ERR_MORE) /* transport_read reports the end of the input this way. */
         c->is_eof = true;
     else if (n < 0)
         conn_abort(c);
@@ -599,6 +615,7 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
     conn_mark_dirty(c);
 }
 
+/* Returns true if the socket should be read: for more requests, or to discard input while the connection lingers. */
 static bool wants_input(const struct conn *c)
 {
     bool is_lingering = !list_is_empty(&c->closing);
@@ -608,6 +625,7 @@ static bool wants_input(const struct conn *c)
     return !c->is_ending || is_lingering;
 }
 
+/* Makes the event loop watch the socket for reading if input is wanted, and for writing if output is unsent. */
 static void update_io_events(struct conn *c)
 {
     int watched = ev_is_active(&c->io) ? c->io.events & (EV_READ | EV_WRITE) : 0;
@@ -625,7 +643,8 @@ static void update_io_events(struct conn *c)
         ev_io_start(c->server->loop, &c->io);
 }
 
-/* Called once all output is sent. Closes the connection, or lets it linger until the client stops sending. */
+/* Called once all output is sent. Ends TLS, and frees the connection if the client has stopped sending. Otherwise shuts
+ * down the sending side and lets the connection linger, so that unread input does not cause a TCP reset. */
 static void close_or_linger(struct conn *c)
 {
     struct protocol_server *server = c->server;
@@ -651,6 +670,7 @@ static void close_or_linger(struct conn *c)
     update_io_events(c);
 }
 
+/* Called when it is the connection's turn to generate more of a listing or watch. May free the connection. */
 static void on_write_turn(struct slice *slice)
 {
     conn_flush(CONTAINER_OF(slice, struct conn, writing), true);

@@ -14,7 +14,8 @@
 #define SLICE_BYTES  32768 /* output of a LIST or watch per slice */
 #define IDLE_CAP_MAX 16384 /* an empty output buffer larger than this is freed */
 
-/* Sends as much output as the socket accepts. Returns false on a socket error. */
+/* Sends as much output as the socket accepts. Returns false on a socket error. Once all is sent, empties the buffer and
+ * frees it if it is large. */
 static bool send_output(struct conn *c)
 {
     while (conn_unsent(c) > 0) {
@@ -30,7 +31,8 @@ static bool send_output(struct conn *c)
     return true;
 }
 
-/* Writes about `budget` more bytes of a LIST reply. Returns false if an item did not fit in the output buffer. */
+/* Writes about `budget` more bytes of a listing, and frees the listing when it ends. Returns false only if an item did
+ * not fit in the output buffer. */
 static bool write_list(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
@@ -43,7 +45,8 @@ static bool write_list(struct conn *c, size_t budget)
     return !c->out.failed;
 }
 
-/* Writes about `budget` bytes of watch frames. Returns false if the watcher has fallen too far behind. */
+/* Writes about `budget` bytes of watch frames, and notes in c->has_frames whether more are ready. Returns false if the
+ * watcher has fallen too far behind or the output buffer has failed. */
 static bool write_frames(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);

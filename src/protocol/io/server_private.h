@@ -97,7 +97,10 @@ void protocol_arm_linger(struct protocol_server *c); /* starts the timer that cl
 void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
 
 /* server_tls.c. Both functions may free the connection. */
-bool conn_detect_tls(struct conn *c); /* Inspects the first byte. Returns true if requests follow in cleartext. */
+/* Peeks at the first byte. Returns true if requests follow in cleartext. Otherwise starts the TLS handshake, refuses
+ * the client, or frees the connection if the client has disconnected. */
+bool conn_detect_tls(struct conn *c);
+/* Called when it is a connection's turn to continue its TLS handshake. Frees the connection if the handshake fails. */
 void conn_handshake(struct slice *slice);
 
 /* server_conn.c */
@@ -111,11 +114,14 @@ void conn_mark_dirty(struct conn *c);
 void conn_reauthorize(struct conn *c);
 void conn_refuse(struct conn *c, const char *reply); /* like conn_finish, with an encoded error as the only reply */
 void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */
-/* These complete request `seq`, with the core's reply or with the output of `write`. */
+/* Completes request `seq` with the core's reply, and schedules a flush. Replies keep the order of their requests,
+ * except those to another node's proxied requests. Aborts the connection if the reply cannot be buffered. */
 void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);
+/* Like conn_reply for a request that is not proxied, but `write` encodes the reply. */
 void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg),
                      const void *arg);
-/* Sends output and updates the connection's state. May free the connection. `has_turn` is for conn_write. */
+/* Sends output, schedules waiting requests and further output, and closes a connection that has finished or failed. May
+ * free the connection. `has_turn` is for conn_write. */
 void conn_flush(struct conn *c, bool has_turn);
 static inline bool conn_is_streaming(const struct conn *c)
 {

@@ -6,13 +6,15 @@
 
 #define HANDSHAKE_RECORD 22
 
+/* Stops the connection's ordinary I/O, and schedules conn_handshake for when the socket is ready for `events`. */
 static void wait_for(struct conn *c, int events)
 {
     ev_io_stop(c->server->loop, &c->io);
     handshake_wait(&c->server->handshakes, &c->handshake, c->io.fd, events, c->admission.source);
 }
 
-/* Returns the result of tls_handshake: positive when complete, 0 if it must wait, or an error. */
+/* Continues the TLS handshake, and first creates the session if necessary. Returns a positive number when it is
+ * complete, 0 if it must wait, or a negative error. */
 static int advance_handshake(struct conn *c)
 {
     if (c->tls == NULL) {
