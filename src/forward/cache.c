@@ -97,6 +97,7 @@ entry_find(const struct forward_cache *c, const struct forward_query *q, struct 
     return NULL;
 }
 
+/* Returns the key of the query in the failure table, which differs between UDP and TCP. */
 static uint64_t failure_hash(const struct forward_query *q, const struct cache_key *key)
 {
     return key->hash + q->is_tcp;
@@ -104,6 +105,7 @@ static uint64_t failure_hash(const struct forward_query *q, const struct cache_k
 
 /* ── entries ── */
 
+/* Returns the bytes that an entry counts against the cache's size limit. */
 static size_t size_of(const struct cache_entry *entry)
 {
     return sizeof(*entry) + entry->key_len + entry->len + entry->n_ttls * sizeof(uint16_t) + MALLOC_BYTES;
@@ -144,7 +146,9 @@ static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
     return wire_get32(rdata + len - sizeof(uint32_t));
 }
 
-/* Adds the next record to the scan. Returns false if it is malformed. */
+/* Reads the next record, and adds its TTL and the offset of that field to the scan. An SOA in the authority section
+ * counts with its negative caching TTL. Of an OPT record, only the offset is noted. Returns false if the record is
+ * malformed. */
 static bool scan_record(struct ttl_scan *scan, const uint8_t *packet, struct wire_reader *r, bool is_authority)
 {
     uint16_t record_at = (uint16_t)(r->at - packet);
@@ -203,7 +207,8 @@ static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, 
     return r.at == r.end && scan->ttl_s > 0;
 }
 
-/* Finds the first run of answer records that are addresses of the queried type and have one owner, for rotation. */
+/* Finds the first run of answer records that are addresses of the queried type and have one owner, for rotation. Stores
+ * the run in entry->first_address and entry->n_addresses, which must be 0. */
 static void find_addresses(struct cache_entry *entry, const struct forward_query *q, const uint8_t *packet)
 {
     struct dns_records r = {.packet = packet, .len = entry->len, .at = q->end};
@@ -305,7 +310,8 @@ __attribute__((noinline)) static void rotate_addresses(struct cache_entry *entry
     }
 }
 
-/* Copies the entry's response to `out`, with the TTLs that remain. Returns its length. */
+/* Copies the entry's response to `out`, with ID 0, the TTLs that remain and the next rotation of its addresses. An
+ * expired response gets STALE_TTL_S, and an EDE if it ends with OPT and `cap` allows. Returns the length. */
 static size_t write_response(struct cache_entry *entry, uint64_t now_ms, uint8_t *out, size_t cap)
 {
     const uint8_t *packet = entry->bytes + entry->key_len;
@@ -347,6 +353,7 @@ static bool may_serve_stale(const struct forward_cache *c, const struct cache_en
     return failed_ms != 0 && now_ms - failed_ms < STALE_RETRY_MS;
 }
 
+/* Returns true in the last tenth of the lifetime of an entry, which must not have expired. */
 static bool is_about_to_expire(const struct cache_entry *entry, uint64_t now_ms)
 {
     uint64_t lifetime_ms = entry->expiry_ms - entry->stored_ms;

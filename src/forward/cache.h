@@ -24,14 +24,15 @@ void forward_cache_free(struct forward_cache *c); /* Accepts NULL. */
 /* Empties the cache and sets its size limit and how long responses may be served after they expire. */
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms);
 
-/* Stores a copy of the response if it is cacheable. The records in `packet` may be malformed. */
+/* Stores a copy of the response in place of any earlier one, and evicts old entries to make room. Stores nothing if the
+ * response is not cacheable or too large, or if memory is exhausted. The records in `packet` may be malformed. */
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        uint64_t now_ms);
 /* Makes the cached response to `q`, if any, expire no later than `at_ms`. */
 void forward_cache_expire(struct forward_cache *c, const struct forward_query *q, uint64_t at_ms);
-/* Copies the cached response to `out`, with ID 0 and the name in arbitrary case. `cap` must be at least DNS_UDP_MIN.
- * Returns the length, or 0 on a miss; if the length exceeds `cap`, nothing was written. An expired response is returned
- * only after a recent forward_cache_failed for the query. */
+/* Copies the cached response to `out`, with ID 0 and the name in arbitrary case, and always fills in `cached`. `cap`
+ * must be at least DNS_UDP_MIN. Returns the length, or 0 on a miss; if the length exceeds `cap`, nothing was written.
+ * An expired response is returned only after a recent forward_cache_failed for the query. */
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
                          size_t cap, struct forward_cached *cached);
 /* Returns true if the cache has a response that could be served stale should the upstreams fail. */

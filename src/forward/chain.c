@@ -7,6 +7,8 @@ static bool is_local(const struct forward *f, const struct dns_name *name)
     return forward_locate(f, name->wire, name->len) == PLACE_LOCAL;
 }
 
+/* Returns true if a source may supply records for `name`. The source is a server of the delegated zone `cut` if that is
+ * not NULL. Otherwise it is an upstream of `route`, or local data if `route` is NULL. */
 static bool is_trusted_for(const struct forward *f, const struct forward_route *route, const struct dns_name *cut,
                            const struct dns_name *name)
 {

@@ -19,7 +19,8 @@ struct forward_chain forward_chain_read(const struct forward *f, const struct fo
 /* Returns true if the response to a client's query has a CNAME whose target belongs to another source. */
 bool forward_chain_is_partial(const struct forward *f, const struct forward_query *q, const uint8_t *packet,
                               size_t len);
-/* Turns NXDOMAIN into NODATA if the query name is an ancestor of a local domain. */
+/* Turns NXDOMAIN into NODATA if the query name is an ancestor of a local domain. Leaves the response unchanged if it
+ * has answer records, or if it has a DNSSEC proof and the query has CD. */
 void forward_protect_ancestor(const struct forward *f, const struct forward_query *q, uint8_t *packet);
 /* Removes the additional records, except OPT, if any has a local name. Returns the new length. */
 size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t question_end);

@@ -41,16 +41,19 @@ struct step_result {
     struct forward_referral referral;
 };
 
+/* Returns the waiter's state for following CNAMEs and referrals, which is valid only if w->is_chase is set. */
 static struct forward_chase *chase_of(const struct forward *f, const struct forward_waiter *w)
 {
     return &f->chases[forward_waiter_index(f, w)];
 }
 
+/* Returns true if the current query of the chase goes to the servers of a delegated zone. */
 static bool is_delegated(const struct forward_chase *chase)
 {
     return chase->state == CHASE_NAME_DELEGATED || chase->state == CHASE_SERVER_DELEGATED;
 }
 
+/* Returns true while the chase looks up the address of a name server, instead of the client's name. */
 static bool is_finding_servers(const struct forward_chase *chase)
 {
     return chase->state == CHASE_SERVER_ROUTED || chase->state == CHASE_SERVER_DELEGATED;
@@ -91,7 +94,8 @@ void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forwa
     rewind_chase(chase, w, fallback);
 }
 
-/* Looks up the next name server that has no glue. After the last one, returns to the delegated name. */
+/* Makes the next step an A query for a name server of the referral that has no glue. If none is left, makes it the
+ * query for the delegated name, to the addresses that are known by then. */
 static void find_next_server(struct forward_chase *chase, const struct forward_waiter *w)
 {
     struct forward_referral *referral = &chase->referral;
@@ -106,7 +110,8 @@ static void find_next_server(struct forward_chase *chase, const struct forward_w
     }
 }
 
-/* Follows a CNAME or a referral in a NAME state. Returns false if the client's response has no room for the CNAMEs. */
+/* While the client's name is being resolved: appends the result's CNAMEs to the client's response, and prepares the
+ * step that follows the referral or the last CNAME. Returns false if the CNAMEs are malformed or do not fit. */
 static bool follow_name(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
 {
     const struct forward_chain *chain = &result->chain;
@@ -124,7 +129,8 @@ static bool follow_name(struct forward_chase *chase, const struct forward_waiter
     return true;
 }
 
-/* Follows a CNAME or a referral in a SERVER state. Lookups of name servers do not nest, so only glue is used. */
+/* While a name server's address is being resolved: prepares the step that follows the result's referral or last CNAME.
+ * Such lookups do not nest, so only the glue of a referral is used. */
 static void follow_server(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
 {
     set_step(chase, w, &result->chain.end, forward_query_type(&chase->step));
@@ -161,7 +167,8 @@ static void finish_server(struct forward_chase *chase, const struct forward_wait
         find_next_server(chase, w);
 }
 
-/* Writes the client's response to f->joined: the CNAMEs so far, followed by the last result. Returns its length. */
+/* Writes the client's response to f->joined: the CNAMEs so far, followed by the last result. Writes SERVFAIL if the
+ * last step has failed. If the two cannot be joined, writes TC over UDP and SERVFAIL over TCP. Returns the length. */
 static size_t finish_name(struct forward *f, const struct forward_waiter *w, const struct step_result *result)
 {
     const struct forward_chase *chase = chase_of(f, w);
@@ -189,7 +196,8 @@ static size_t finish_name(struct forward *f, const struct forward_waiter *w, con
 
 /* ── consuming a response ── */
 
-/* Interprets result->packet, which came from `route`, or from local data if that is NULL. */
+/* Interprets result->packet, which came from `route`, or from local data if that is NULL. Fills in the other members of
+ * `result`. */
 static void read_result(const struct forward *f, const struct forward_chase *chase, const struct forward_route *route,
                         struct step_result *result)
 {
@@ -205,6 +213,8 @@ static void read_result(const struct forward *f, const struct forward_chase *cha
             forward_referral_read(&result->referral, &result->chain.end, result->packet, result->len, chase->step.end);
 }
 
+/* Returns true if the chase should begin again with local data only: it has that option, and the step has failed, or
+ * has found no records in a response that is not truncated. */
 static bool needs_fallback(const struct forward_chase *chase, const struct step_result *result)
 {
     if (chase->fallback != FALLBACK_AVAILABLE)
@@ -216,8 +226,8 @@ static bool needs_fallback(const struct forward_chase *chase, const struct step_
 
 /* Consumes the response to the current step. Returns the length of the client's response in f->joined, or 0 if another
  * step follows. */
-static size_t advance(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
-                      const uint8_t *packet, size_t len)
+static size_t consume_response(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
+                               const uint8_t *packet, size_t len)
 {
     struct forward_chase *chase = chase_of(f, w);
     bool is_edns_rejected = route != NULL && dns_rcode(packet) == DNS_FORMERR && forward_query_has_opt(&chase->step);
@@ -258,12 +268,13 @@ uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const
             return packet;
         forward_chase_begin(f, w, FALLBACK_NONE);
     }
-    *len = advance(f, w, route, packet, *len);
+    *len = consume_response(f, w, route, packet, *len);
     return *len > 0 ? f->joined : NULL;
 }
 
 /* ── running a step: each function returns the length of a response in f->copy, or 0 if the waiter must wait ── */
 
+/* Writes SERVFAIL to f->copy as the response to the current step, and returns its length. */
 static size_t fail_step(struct forward *f, const struct forward_chase *chase)
 {
     return forward_write_error(&chase->step, DNS_SERVFAIL, EDE_NO_REACHABLE_AUTHORITY, f->copy);
@@ -281,6 +292,8 @@ static size_t local_limit(const struct forward_chase *chase, const struct forwar
     return w->limit - reserved;
 }
 
+/* Answers the current step from local data, or starts a failover to other clusters if local data calls for one. Returns
+ * the length of the response in f->copy, or 0 if the waiter waits for another cluster. */
 static size_t run_local_step(struct forward *f, struct forward_waiter *w, uint64_t now_ms)
 {
     struct forward_chase *chase = chase_of(f, w);
@@ -301,6 +314,8 @@ static size_t run_local_step(struct forward *f, struct forward_waiter *w, uint64
     return forward_special_respond(&chase->step, zone, apex_at, f->copy);
 }
 
+/* Answers the current step without an upstream if possible, as from the cache, and returns the length of the response
+ * in f->copy. That is SERVFAIL without a route or after the deadline. Otherwise forwards the step and returns 0. */
 static size_t run_remote_step(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                               uint64_t now_ms)
 {
@@ -317,7 +332,8 @@ static size_t run_remote_step(struct forward *f, struct forward_waiter *w, const
     return len;
 }
 
-/* Sends the current step to its source. Sets `*route` if that source is remote. */
+/* Sends the current step to its source: a delegated zone, local data or an upstream. Sets `*route` if that source is
+ * remote. Returns the length of an immediate response in f->copy, or 0 if the waiter must wait. */
 static size_t run_step(struct forward *f, struct forward_waiter *w, const struct forward_route **route, uint64_t now_ms)
 {
     struct forward_chase *chase = chase_of(f, w);

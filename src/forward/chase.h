@@ -5,10 +5,12 @@
 
 #include "forward/state.h"
 
-/* Starts a chase whose first step is the client's query. */
+/* Makes the waiter a chase, which follows CNAMEs and referrals, and sets its deadline. The first step is the client's
+ * query, but nothing is sent yet. With FALLBACK_AVAILABLE, the upstream gets only a short time. */
 void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forward_fallback fallback);
 /* Passes a response from `route` to any waiter. Returns the client's response, or NULL if forward_chase_next must
- * follow. Starts no query and preserves f->scratch, which other waiters may still need. */
+ * follow. Starts no query and preserves f->scratch, which other waiters may still need. A response that ends at a CNAME
+ * to another source turns an ordinary waiter into a chase, if its client may recurse. */
 uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                               uint8_t *packet, size_t *len);
 /* Runs the steps of a chase or failover until one must wait. Returns the client's response, or NULL to wait. */

@@ -109,7 +109,7 @@ uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *i
 
 /* ── upstream slots: the results are NO_SLOT if there is none ── */
 
-/* Returns the slot that a delegated server already has. */
+/* Returns the index in f->upstreams that a delegated server already has, or NO_SLOT. */
 static size_t find_slot(const struct forward *f, const struct forward_server *server)
 {
     for (size_t i = f->options.table.n_servers; i < FORWARD_SERVERS_MAX; i++) {
@@ -121,7 +121,8 @@ static size_t find_slot(const struct forward *f, const struct forward_server *se
     return NO_SLOT;
 }
 
-/* Returns the least recently used slot that is neither in `busy` nor needed by an in-flight query. */
+/* Returns the least recently used index in f->upstreams that holds no configured upstream, and is neither in the bit
+ * mask `busy` nor needed by an in-flight query. Returns NO_SLOT if there is none. */
 static size_t oldest_idle_slot(const struct forward *f, uint32_t busy)
 {
     for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))

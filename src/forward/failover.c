@@ -37,6 +37,7 @@ static const struct forward_route *cluster_route(const struct forward *f, const 
     return NULL;
 }
 
+/* Returns true if a cluster remains to be tried. A 0 ends the list of targets. */
 static bool has_next(const struct forward_failover *failover)
 {
     return failover->n_tried < FAILOVER_MAX && failover->targets.clusters[failover->n_tried] != 0;
@@ -66,6 +67,7 @@ static void reason_add(struct failover_ede *reason, const char *prefix, const ch
     wire_put16(reason->bytes + 2, (uint16_t)(reason->len - 4)); /* The option's length excludes its code and itself. */
 }
 
+/* Initializes an Extended DNS Error option with the code "Other" and `text`. */
 static void reason_begin(struct failover_ede *reason, const char *text)
 {
     reason->len = FORWARD_EDE_LEN;
@@ -82,7 +84,8 @@ static size_t respond_retry(struct forward *f, const struct forward_failover *fa
     return forward_write_truncated(&failover->query, f->copy);
 }
 
-/* Writes the local response to f->copy. Returns its length, or 0 if a reload has just made the name remote. */
+/* Writes the local response to f->copy. Returns its length, or 0 if a reload has just made the name remote. The query
+ * must not fail over a second time. */
 static size_t query_without_failover(struct forward *f, const struct forward_waiter *w, const struct forward_query *q)
 {
     struct forward_local local = forward_local_query(f, w, q);
@@ -91,7 +94,7 @@ static size_t query_without_failover(struct forward *f, const struct forward_wai
 }
 
 /* Returns true if the remote cluster does not know the service and has answered from a wildcard. A wildcard that
- * applies here too, such as "* CNAME ingress", is only an alias of the service. */
+ * applies here too, such as "* CNAME ingress", is only an alias of the service. May overwrite f->copy. */
 static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len)
 {
     if (forward_ede(packet, len, EDE_SYNTHESIZED) == FORWARD_NO_EDE)
@@ -104,8 +107,9 @@ static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w
     return local_len == 0 || forward_ede(f->copy, local_len, EDE_SYNTHESIZED) == FORWARD_NO_EDE;
 }
 
-/* Responds from local data. The response is normally empty, but an instance may have registered meanwhile. NXDOMAIN
- * becomes NOERROR if another cluster knows the name, because resolvers would apply NXDOMAIN to all record types. */
+/* Writes the local response to f->copy, or one that causes a retry if a reload has made the name remote, and returns
+ * its length. Adds the EDE `reason` unless an instance has registered meanwhile. NXDOMAIN becomes NOERROR if another
+ * cluster knows the name, because resolvers would apply NXDOMAIN to all record types. */
 static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
 {
     const struct forward_failover *failover = failover_of(f, w);
@@ -222,7 +226,8 @@ void forward_failover_begin(struct forward *f, struct forward_waiter *w, const s
 }
 
 /* Tries one cluster, in the cache first. Returns the length of the client's response in f->copy. Returns 0 if the
- * waiter has joined an in-flight query, which sets w->inflight, or if the next cluster must be tried. */
+ * waiter has joined an in-flight query, which sets w->inflight, or if the next cluster must be tried. A cluster that is
+ * down is skipped, and at most gets a background query. */
 static size_t try_cluster(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                           uint64_t now_ms)
 {

@@ -105,7 +105,8 @@ struct forward_inflight *forward_inflight_find(const struct forward *f, const st
     return NULL;
 }
 
-/* Cannot fail, because the pool has an entry for every waiter and prefetch. */
+/* Takes an uninitialized entry from the pool. Cannot fail, because the pool has an entry for every waiter and
+ * prefetch. */
 static struct forward_inflight *inflight_new(struct forward *f)
 {
     struct forward_inflight *inflight = f->free_inflight;
@@ -115,7 +116,8 @@ static struct forward_inflight *inflight_new(struct forward *f)
     return inflight;
 }
 
-/* Sends the first attempt of a new query, or of one whose route may have changed. */
+/* Resets the retry state and sends the first attempt of a new query, or of one whose route may have changed. If `route`
+ * is NULL, the query fails at the next tick. */
 static void inflight_begin(struct forward *f, struct forward_inflight *inflight, const struct forward_route *route,
                            uint64_t now_ms)
 {
@@ -217,7 +219,8 @@ static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, 
     f->callbacks.reply(f->callbacks.arg, forward_waiter_index(f, w), packet, len);
 }
 
-/* Moves each waiter on to its next cluster, or to the next step of its chase. */
+/* Moves each waiter on to its next cluster, or to the next step of its chase. Empties the list. A waiter whose response
+ * is then complete receives it and is released. */
 static void continue_waiters(struct forward *f, struct list *waiters, uint64_t now_ms)
 {
     while (!list_is_empty(waiters)) {
@@ -247,7 +250,8 @@ static uint8_t *pass_result(struct forward *f, const struct forward_inflight *in
     return forward_chase_result(f, w, inflight->route, f->copy, len);
 }
 
-/* A query in a forwarding loop comes back to this server, is coalesced with itself, and fails. */
+/* Returns true if the query's result is a reason to probe its upstreams for a forwarding loop. A query in a forwarding
+ * loop comes back to this server, is coalesced with itself, and fails. */
 static bool suggests_loop(const struct forward_inflight *inflight, const uint8_t *packet)
 {
     bool has_failed = inflight->is_stale || dns_rcode(packet) == DNS_SERVFAIL;
@@ -313,6 +317,8 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
     return timeout_ms;
 }
 
+/* Creates an in-flight query without waiters, and sends its first attempt. `bucket` is the client quota that its TCP
+ * sockets count against. Cannot fail. */
 static struct forward_inflight *inflight_start(struct forward *f, const struct forward_query *query,
                                                const struct forward_route *route, uint16_t bucket, uint64_t now_ms)
 {
@@ -355,6 +361,7 @@ void forward_prefetch(struct forward *f, const struct forward_query *query, cons
 
 /* ── timers ── */
 
+/* Retries or fails up to TIMERS_PER_TICK in-flight queries whose timer is due. */
 static void run_retry_timers(struct forward *f, uint64_t now_ms)
 {
     for (int i = 0; i < TIMERS_PER_TICK; i++) {
@@ -365,6 +372,8 @@ static void run_retry_timers(struct forward *f, uint64_t now_ms)
     }
 }
 
+/* Fails the current step of up to TIMERS_PER_TICK chases whose timer is due, and responds to the clients of those that
+ * end as a result. */
 static void run_chase_timers(struct forward *f, uint64_t now_ms)
 {
     for (int i = 0; i < TIMERS_PER_TICK; i++) {
@@ -395,6 +404,8 @@ uint64_t forward_next_ms(const struct forward *f)
 
 /* ── lifecycle ── */
 
+/* Loads the upstreams from the options into their slots. Forgets their health and any forwarding loops, and retires
+ * their sockets. */
 static void upstreams_reset(struct forward *f)
 {
     atomic_store_explicit(&f->loops, 0, memory_order_relaxed);

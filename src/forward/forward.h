@@ -113,11 +113,14 @@ struct forward_request {
 size_t forward_submit(struct forward *f, const struct forward_request *req, uint64_t now_ms, uint32_t *waiter);
 /* Cancels a waiter, which then receives no response. */
 void forward_cancel(struct forward *f, uint32_t waiter);
-/* Handles an untrusted packet received on an upstream socket. May modify `packet`. */
+/* Handles an untrusted packet received on an upstream socket. May modify `packet`. A response that matches a query is
+ * cached and delivered to the waiters, or causes a retry. Too many packets that match none count as spoofing. */
 void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms);
-/* Reports that the socket's upstream is unreachable or has closed the connection. */
+/* Reports that the socket's upstream is unreachable or has closed the connection. Closes the socket, and retries its
+ * queries unless they have another attempt that has not timed out. */
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms);
-/* forward_tick handles due retries and timeouts. forward_next_ms returns the next deadline, or UINT64_MAX if none. */
+/* forward_tick handles due retries and timeouts, a few per call. forward_next_ms returns the next deadline, or
+ * UINT64_MAX if there is none. */
 void forward_tick(struct forward *f, uint64_t now_ms);
 uint64_t forward_next_ms(const struct forward *f);
 bool forward_is_idle(const struct forward *f); /* True if no client is waiting for a response. */

@@ -4,13 +4,15 @@
 
 #include "forward/state.h"
 
-/* Ends an in-flight query and sends the response to its waiters. Failover waiters may try their next cluster
- * instead. */
+/* Ends an in-flight query and passes the response to its waiters. Each one replies to its client, or continues with its
+ * next cluster or CNAME target. Also evaluates a forwarding loop probe, or sends one if a failure suggests a loop. */
 void forward_complete(struct forward *f, struct forward_inflight *inflight, uint8_t *packet, size_t len,
                       uint64_t now_ms);
-/* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede`. */
+/* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede`. Also records the
+ * failure in the cache. */
 void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms);
-/* Allocate and release a waiter. The result is NULL if no slot is free or the client has reached its quota. */
+/* Allocate and release a waiter. `bucket` identifies the client, which may hold only as many slots as remain free;
+ * beyond that, the result is NULL. */
 struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
 void forward_waiter_free(struct forward *f, struct forward_waiter *w);
 /* Returns the identical in-flight query, or NULL. */
@@ -24,12 +26,14 @@ void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool shou
 size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, size_t limit);
 /* Adapts a response to one waiter: size limit, options, name case, flags and ID. Returns `packet` or f->copy. */
 uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len);
-/* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
+/* Marks a remote cluster's NOERROR or NXDOMAIN response as authoritative, since the name is in a local domain. Also
+ * rotates its records if the route has a remote_domain. Does nothing for other routes, or if `route` is NULL. */
 void forward_adapt_remote(struct forward *f, const struct forward_route *route, uint8_t *packet, size_t len);
 /* Prepares `q` in f->copy as a query for local data from the waiter's client. */
 struct forward_local forward_local_query(struct forward *f, const struct forward_waiter *w,
                                          const struct forward_query *q);
-/* Starts a background query, unless an identical one is in flight or FORWARD_PREFETCHES is reached. */
+/* Starts a background query, for which no client waits. Does nothing if `route` is NULL, an identical query is in
+ * flight or FORWARD_PREFETCHES is reached. */
 void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
                       uint64_t now_ms);
 

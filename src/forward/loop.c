@@ -31,6 +31,7 @@ static void write_label(struct wire_writer *w, uint64_t n)
         wire_write_u8(w, (uint8_t) "0123456789abcdef"[n >> shift & 15]);
 }
 
+/* Writes the query name of a loop probe, NONCE.TOKEN.rollcall-loop, in wire format. */
 static void write_name(const struct forward *f, uint64_t nonce, uint8_t out[NAME_LEN])
 {
     struct wire_writer w = wire_writer(out, NAME_LEN);
@@ -65,6 +66,8 @@ size_t forward_loop_respond(const struct forward *f, const struct forward_query 
     return (size_t)(w.at - out); /* No OPT record follows, so that the proof ends the response. */
 }
 
+/* Sends one upstream a background query for a unique name that only this process can answer, to detect a forwarding
+ * loop. */
 static void send_probe(struct forward *f, size_t server, uint64_t now_ms)
 {
     const uint16_t type_at = DNS_HEADER_LEN + NAME_LEN;

@@ -14,6 +14,7 @@ static void emit_upstreams(const void *values, struct metric_sink *sink)
     }
 }
 
+/* Emits the round-trip time of each upstream, rounded up to milliseconds. The sink converts it to seconds. */
 static void emit_rtt(const void *values, struct metric_sink *sink)
 {
     const struct forward_values *v = values;

@@ -8,6 +8,7 @@
 #define AT(field) .offset = offsetof(struct config_forward, field)
 #define DNS_PORT  53
 
+/* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)
 {
     if (strlen(text) >= sizeof(out->file))
@@ -63,11 +64,13 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     return 0;
 }
 
+/* Parses element `i` of the `upstreams` option into the array that `row` describes. */
 static int upstream_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     return upstream_parse(element, (struct config_upstream *)option_field(row, base) + i, e);
 }
 
+/* Parses the `upstreams` option into the section `base`. The value "no" gives an empty list. */
 static int upstreams_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct config_forward *f = base;
@@ -82,6 +85,7 @@ static bool upstreams_is_equal(const struct option *row, const void *a, const vo
     return memcmp(x->upstreams, y->upstreams, sizeof(x->upstreams)) == 0;
 }
 
+/* Parses an option that is a domain other than the root. An empty value leaves the field unchanged. */
 static int domain_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct dns_name *name = option_field(row, base);
@@ -103,13 +107,15 @@ static bool domain_is_equal(const struct option *row, const void *a, const void 
 static const struct option_type option_domain = {"domain", domain_set, domain_is_equal, NULL};
 static const struct option_type option_upstreams = {"servers", upstreams_set, upstreams_is_equal, NULL};
 
+/* Checks that the name of a [forward DOMAIN] section is a valid domain name. */
 static int check_name(const char *name, struct err *e)
 {
     struct dns_name domain;
     return dns_name_parse(name, &domain, e);
 }
 
-/* A served domain cannot be forwarded, but a subdomain of it may belong to another cluster. */
+/* Rejects a [forward DOMAIN] section that duplicates an earlier one or names a served domain. A subdomain of a served
+ * domain belongs to another cluster, so it gets is_cluster and is added to c->clusters. */
 static int classify_domain(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
@@ -132,7 +138,8 @@ static int classify_domain(const struct ini_section *s, struct config *c, struct
     return 0;
 }
 
-/* Checks a section before its options are read. The values of the named sections follow those of [forward]. */
+/* Checks a section before its options are read, and sets its domain, which is the root for [forward]. The values of the
+ * named sections follow those of [forward] in one array. */
 static int init(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
@@ -168,7 +175,8 @@ static uint8_t cluster_number(const struct config_forward *f, const struct dns_n
     return 0;
 }
 
-/* Converts the `failover` domains of section `s` to route numbers. */
+/* Converts the `failover` domains of section `s` to route numbers. Stores them in out->failover, and fails if one is
+ * not a configured cluster. */
 static int resolve_failover(const struct ini_section *s, const struct config_forward *f,
                             const struct config_clusters *clusters, struct service_policy *out, struct err *e)
 {
@@ -182,7 +190,8 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
     return 0;
 }
 
-/* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. */
+/* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. Does nothing
+ * for a [forward DOMAIN] section. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;

@@ -23,7 +23,8 @@ struct rename_context {
     size_t anchor_at, anchor_len; /* The name in the output that owner names are compressed against. */
 };
 
-/* Replaces the suffix rule->from of `name` with rule->to. Leaves other names unchanged. */
+/* Replaces the suffix rule->from of `name` with rule->to. Leaves other names unchanged. With rule->is_exact, only that
+ * name itself is replaced. If the result would be too long, sets out.failed instead. */
 static void rename_one(struct rename_context *ctx, struct dns_name *name)
 {
     const struct dns_name *from = ctx->rule->from;
@@ -95,6 +96,7 @@ struct rdata_names {
     int n;
 };
 
+/* Returns where the RDATA of `type` has domain names. `n` is 0 for a type that is copied as opaque data. */
 static struct rdata_names names_of(uint16_t type)
 {
     switch (type) {
@@ -118,7 +120,8 @@ static struct rdata_names names_of(uint16_t type)
     }
 }
 
-/* Copies the RDATA, which ends at offset `end`, and decompresses and renames the names in it. */
+/* Copies the RDATA, which ends at offset `end`, and decompresses and renames the names in it. Sets is_malformed if a
+ * name is invalid or runs past `end`. */
 static void rewrite_rdata(struct rename_context *ctx, uint16_t type, size_t end)
 {
     struct rdata_names names = names_of(type);
@@ -155,7 +158,8 @@ static const uint8_t *rewrite_fields(struct rename_context *ctx, const struct dn
     return data;
 }
 
-/* Returns true if the record of `type` that has just been written may stay in the output. */
+/* Returns true if the record of `type` that has just been written may stay in the output. It must fit and leave room
+ * for the OPT record, which itself stays unless the rule omits it. */
 static bool may_keep_record(const struct rename_context *ctx, uint16_t type)
 {
     if (ctx->out.failed)
@@ -165,7 +169,8 @@ static bool may_keep_record(const struct rename_context *ctx, uint16_t type)
     return (size_t)(ctx->out.end - ctx->out.at) >= ctx->opt_reserve;
 }
 
-/* Rewrites the next record. Returns false if it is omitted from the output. */
+/* Copies the next record to the output, with its names renamed. Returns false if it is omitted: it does not fit, is an
+ * unwanted OPT, or cannot be parsed. Any malformed record sets is_malformed, even if the result is true. */
 static bool rewrite_record(struct rename_context *ctx)
 {
     const struct wire_writer before = ctx->out;
@@ -227,6 +232,7 @@ static bool rewrite_section(struct rename_context *ctx, size_t count_at, uint8_t
     return is_complete;
 }
 
+/* Rewrites the answer, authority and additional sections. Sets TC if an answer is omitted from a UDP response. */
 static void rewrite_sections(struct rename_context *ctx, uint8_t *out)
 {
     bool has_all_answers = rewrite_section(ctx, DNS_ANCOUNT_AT, out);

@@ -43,6 +43,7 @@ static struct forward_attempt *attempt_find(const struct forward *f, uint32_t so
     return NULL;
 }
 
+/* Marks an attempt as closed and unlinks it, so that no response matches it. Leaves its socket open. */
 static void attempt_remove(struct forward *f, struct forward_attempt *attempt)
 {
     attempt->is_open = false;
@@ -105,8 +106,9 @@ static bool is_better_victim(const struct forward *f, const struct forward_socke
     return a->opened_ms < b->opened_ms;
 }
 
-/* Returns true if a TCP socket slot is available. Unresponsive upstreams tie up sockets until the timeout, so if all
- * slots are in use, the client with the most sockets loses its oldest to a client with at least two fewer. */
+/* Returns true if a TCP socket slot is free or has been freed. Unresponsive upstreams tie up sockets until the timeout,
+ * so if all are in use, this closes the oldest attempt of the client with the most sockets, provided that it has at
+ * least two more than the query's client. */
 static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *inflight)
 {
     const struct forward_socket *victim = NULL;
@@ -154,7 +156,9 @@ static void count_attempt(struct forward *f, const struct forward_attempt *attem
     }
 }
 
-/* Sends one attempt. Returns false if the upstream is unreachable or no socket is available. */
+/* Sends the query to one upstream with a new random ID, and records the attempt. Returns false if the upstream is
+ * unreachable, no socket is available, or the query has too many open attempts. The upstream counts as queried in any
+ * case. */
 static bool send_attempt(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
 {
     forward_server_queried(f, server, now_ms);
@@ -228,8 +232,8 @@ static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t se
     return inflight->untried & ~servers_before(server);
 }
 
-/* Duplicates the attempt at `server` to an idle upstream whose health is due for a recheck, if there is one. A spare
- * may not know the name, so it must not race `server`. */
+/* Duplicates the attempt at `server` to an idle upstream whose health is due for a recheck, if there is one. On an
+ * ordered route, the upstreams after `server` are spares that may not know the name, so they are excluded. */
 static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
 {
     int due = forward_server_due(f, inflight->untried & ~spares_after(inflight, server), now_ms);
@@ -248,7 +252,9 @@ static uint64_t retry_delay_ms(const struct forward *f, const struct forward_inf
     return delay_ms << inflight->round;
 }
 
-/* Tries upstreams until an attempt is sent or none is left. Returns the time of the next retry or of the failure. */
+/* Tries upstreams until an attempt is sent or none is left. Returns when the query's timer should fire: at the next
+ * retry, soon if no TCP socket is free, or when the query fails. A first attempt may also be duplicated to check an
+ * idle upstream. */
 static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     bool has_open = has_open_attempt(inflight);
@@ -276,8 +282,8 @@ void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, 
     wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
 }
 
-/* Ends a query with the negative response of a spare. If a preferred upstream has not responded to a coalesced query,
- * the cause may be a forwarding loop. */
+/* Ends a query with the negative response that a spare (a later upstream of an ordered route) has sent, and caches it
+ * briefly. If a preferred upstream has not responded to a coalesced query, probes for a forwarding loop. */
 static void complete_with_held(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     uint32_t servers = inflight->servers; /* forward_complete releases the query and its held response. */
@@ -291,7 +297,8 @@ static void complete_with_held(struct forward *f, struct forward_inflight *infli
         forward_loop_probe(f, servers, now_ms);
 }
 
-/* Ends a query whose remaining upstreams have failed. A stale response takes precedence over a held one. */
+/* Ends a query whose remaining upstreams have failed. The waiters get a stale cached response if there is one, else the
+ * negative response that was held back from a spare upstream, and else SERVFAIL with `ede`. */
 static void give_up(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
 {
     if (inflight->held == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
@@ -356,8 +363,8 @@ static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
     forward_socket_retire(f, sock);
 }
 
-/* Some networks duplicate packets. Ignoring a recently answered ID is safe, because it is a wasted guess for a
- * spoofer. */
+/* Returns true if the packet has the ID of a recent response on this socket. Some networks duplicate packets, and
+ * ignoring such an ID is safe, because it is a wasted guess for a spoofer. */
 static bool is_duplicate(const struct forward_socket *socket, const uint8_t *packet, size_t len)
 {
     if (len < DNS_HEADER_LEN)
@@ -368,7 +375,9 @@ static bool is_duplicate(const struct forward_socket *socket, const uint8_t *pac
     return false;
 }
 
-/* Handles a packet that matches no open attempt: a duplicate, a late response, or else a possible forgery. */
+/* Handles a packet that matches no open attempt: a duplicate, a late response, or else a possible forgery. A late
+ * response shows that the upstream is alive. After UNMATCHED_MAX possible forgeries, the socket is closed and its
+ * queries move to TCP. */
 static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *packet, size_t len, uint64_t now_ms)
 {
     struct forward_socket *socket = &f->sockets[sock];
@@ -408,7 +417,8 @@ static uint8_t *rewrite_response(struct forward *f, const struct forward_infligh
     return f->scratch;
 }
 
-/* Returns true if `server` is a spare, and an upstream that is listed before it can still respond to the query. */
+/* Returns true if the route is ordered, and an upstream that is listed before `server` can still respond to the query:
+ * it is untried or has an open attempt, and is not dead. */
 static bool awaits_preferred(const struct forward *f, const struct forward_inflight *inflight, uint8_t server,
                              uint64_t now_ms)
 {
@@ -434,7 +444,8 @@ static bool is_negative(const uint8_t *packet, size_t len)
     return dns_rcode(packet) == DNS_NXDOMAIN || !forward_has_records(packet, len);
 }
 
-/* Sets the response of `spare` aside, and continues with the upstreams before it. Returns false if out of memory. */
+/* Keeps a copy of the negative response of upstream `spare` as a last resort, and continues the query with only the
+ * upstreams that are listed before it. Returns false if out of memory. */
 static bool hold_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
                           size_t len, uint64_t now_ms)
 {
@@ -458,7 +469,9 @@ static void end_race(struct forward *f, const struct forward_inflight *inflight,
             forward_server_lost_race(f, &inflight->attempts[i], now_ms);
 }
 
-/* Caches and relays a usable response from `server`, unless it is a spare's negative response that has to wait. */
+/* Ends the query with a usable response from `server`, and caches it. A spare (a later upstream of an ordered route)
+ * may not know internal names, so its response is cached only briefly, and a negative one is held back while an earlier
+ * upstream can still respond. */
 static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                           size_t len, uint64_t now_ms)
 {
@@ -476,8 +489,9 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
     forward_complete(f, inflight, packet, len, now_ms);
 }
 
-/* Handles an error response from `server`. It is relayed only if no other upstream, and no stale or held response, can
- * do better. */
+/* Handles an error response, such as SERVFAIL, from `server`. Waits for another attempt or retries if it can. Otherwise
+ * ends the query with a stale or held response, or else relays the error, which is cached as a failure if it has no
+ * answer records. */
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
@@ -499,7 +513,8 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
     forward_complete(f, inflight, packet, len, now_ms);
 }
 
-/* Returns the open attempt to which the packet responds, or NULL. */
+/* Returns the open attempt to which the packet responds, or NULL. The socket, the ID and the question must match,
+ * except that an error response may lack the question. */
 static struct forward_attempt *match_attempt(const struct forward *f, uint32_t sock, const uint8_t *packet, size_t len)
 {
     if (len < DNS_HEADER_LEN)

@@ -87,6 +87,7 @@ const struct forward_special_zone *forward_special_find(const struct forward_que
 
 /* ── responses: `apex` is the offset of the zone apex in the message ── */
 
+/* Writes an answer record for the query name: 127.0.0.1 if `type` is A, and otherwise ::1. */
 static void write_loopback(struct wire_writer *w, uint16_t type)
 {
     static const uint8_t v4[] = {127, 0, 0, 1};
@@ -100,6 +101,7 @@ static void write_loopback(struct wire_writer *w, uint16_t type)
     }
 }
 
+/* Writes the SOA record of a special-use zone, whose name is at offset `apex` of the message. */
 static void write_soa(struct wire_writer *w, size_t apex, uint32_t ttl_s)
 {
     static const char mailbox[] = "\6nobody\7invalid";
@@ -131,6 +133,7 @@ static bool is_partial_address(const struct forward_query *q, const struct forwa
     return n_labels < (is_v6 ? V6_REVERSE_LABELS : V4_REVERSE_LABELS);
 }
 
+/* Returns false if the response for this name in a special-use zone must be NXDOMAIN. */
 static bool name_exists(const struct forward_query *q, const struct forward_special_zone *zone, bool is_apex)
 {
     switch (zone->kind) {

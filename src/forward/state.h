@@ -230,11 +230,13 @@ static inline const struct forward_route *forward_route_of(const struct forward 
     return forward_route_find(&f->options.table, forward_query_name(q), forward_query_name_len(q));
 }
 
+/* Returns whether a lower-case name is in a served domain, is an ancestor of one, or is outside. */
 static inline enum forward_place forward_locate(const struct forward *f, const uint8_t *name, size_t len)
 {
     return f->callbacks.locate(f->callbacks.arg, name, len);
 }
 
+/* Returns whether the query name is in a served domain, is an ancestor of one, or is outside. */
 static inline enum forward_place forward_locate_query(const struct forward *f, const struct forward_query *q)
 {
     return forward_locate(f, forward_query_name(q), forward_query_name_len(q));

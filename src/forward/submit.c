@@ -22,6 +22,7 @@ struct submission {
     uint64_t now_ms;
 };
 
+/* Returns true if the response gets a DNS cookie: the query has one, and this server has cookies enabled. */
 static bool wants_cookie(const struct forward_request *req, const struct parsed_query *q)
 {
     return (q->extras & QUERY_COOKIE) != 0 && req->address.cookies != NULL;
@@ -37,6 +38,7 @@ static size_t response_limit(const struct forward_request *req, const struct par
     return limit;
 }
 
+/* Returns the RD and RA flags of the client's response. */
 static uint16_t response_flags(const struct submission *s)
 {
     uint16_t flags = s->q.flags & DNS_RD;
@@ -47,7 +49,9 @@ static uint16_t response_flags(const struct submission *s)
 
 /* ── immediate responses ── */
 
-/* Responds to a query that must not or cannot be forwarded. Returns 0 for other queries. */
+/* On the default route, answers localhost locally, and other special-use names if no upstream may receive them; also
+ * probes known forwarding loops again. Refuses any other query that has no upstream. Returns the length of the response
+ * in `out`, or 0 if the query should be forwarded. */
 static size_t respond_unforwarded(struct forward *f, const struct forward_query *q, const struct forward_route *route,
                                   uint8_t *out, uint64_t now_ms)
 {
@@ -95,6 +99,7 @@ __attribute__((always_inline)) inline size_t forward_respond_now(struct forward 
 
 /* ── waiters ── */
 
+/* Saves in the waiter all that is needed to build the client's response after the request's buffer is gone. */
 static void waiter_init(struct forward_waiter *w, const struct submission *s)
 {
     const struct forward_request *req = s->req;
@@ -150,9 +155,9 @@ static bool is_private_reverse(const struct forward *f, const struct forward_que
     return zone != NULL && zone->kind == SPECIAL_EMPTY && forward_route_is_root(forward_route_of(f, q));
 }
 
-/* Decides whether local data backs a query below arpa. It does for an instance's address. It also does if a resolver
- * seems to route a private reverse zone here, where waiting for the upstream could be a deadlock: the query lacks RD,
- * or an upstream sends a query that is in flight. */
+/* Decides whether local data replaces (ACTIVE) or backs up (AVAILABLE) the upstream for a query below arpa. It has a
+ * part for an instance's address, and if a resolver seems to route a private reverse zone here, where waiting for the
+ * upstream could be a deadlock: the query lacks RD, or an upstream sends a query that is in flight. */
 static enum forward_fallback fallback_of(const struct forward *f, const struct submission *s)
 {
     if (forward_locate_query(f, &s->query) == PLACE_LOCAL)
@@ -175,8 +180,9 @@ static bool begins_as_chase(const struct submission *s)
     return s->req->is_partial || s->fallback != FALLBACK_NONE;
 }
 
-/* Starts the work of a new waiter. `len` is the length of a partial response in the request's buffer, or 0. Returns as
- * forward_submit does. */
+/* Starts the work of a new waiter: a failover, a CNAME chase or an upstream query. `len` is the length of a partial
+ * response in the request's buffer, or 0. Returns 0 if the waiter must wait. Otherwise frees the waiter and returns the
+ * length of the final response in that buffer. */
 __attribute__((noinline)) static size_t waiter_start(struct forward *f, struct forward_waiter *w,
                                                      const struct submission *s, size_t len)
 {
@@ -204,7 +210,8 @@ __attribute__((noinline)) static size_t waiter_start(struct forward *f, struct f
 }
 
 /* Responds when no waiter is available. The reverse name of an instance gets its local response. Other queries get
- * SERVFAIL, which makes the client retry or use another server. */
+ * SERVFAIL, which makes the client retry or use another server. The response overwrites the request, and the result is
+ * its length. */
 static size_t respond_overloaded(struct forward *f, const struct submission *s)
 {
     const struct forward_request *req = s->req;
@@ -219,7 +226,8 @@ static size_t respond_overloaded(struct forward *f, const struct submission *s)
     return forward_write_error(&s->query, DNS_SERVFAIL, FORWARD_NO_EDE, req->packet);
 }
 
-/* Responds without a waiter if possible. Returns the length, or 0. */
+/* Overwrites the request with its response if that needs no upstream query, as for a cache hit or this server's own
+ * loop probe. Returns the length, or 0. Clears RD in s->query if the name belongs to a remote cluster. */
 static size_t respond_directly(struct forward *f, struct submission *s)
 {
     if (forward_loop_is_probe(f, &s->q))

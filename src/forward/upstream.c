@@ -61,7 +61,8 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
 
 /* ── health ── */
 
-/* Timeouts over UDP count against both transports, and those over TCP only against TCP. */
+/* Returns the upstream's consecutive timeouts for a transport. Timeouts over UDP count against both transports, and
+ * those over TCP only against TCP. */
 static uint32_t timeouts_for(const struct forward_upstream *upstream, bool is_tcp)
 {
     if (is_tcp)
@@ -131,6 +132,8 @@ uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint
     return min_ms;
 }
 
+/* Returns how long the upstream may go without a query before its health is checked again. After a timeout the interval
+ * is short, and it doubles with each further one. */
 static uint64_t recheck_interval_ms(const struct forward_upstream *upstream)
 {
     uint32_t timeouts = load_timeouts(upstream);

@@ -5,13 +5,15 @@
 
 #include "forward/state.h"
 
-/* Puts a server of unknown health into a slot that has no open attempts. */
+/* Puts a server of unknown health into a slot that has no open attempts. Closes the sockets of the slot's previous
+ * server. */
 void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server);
 /* Returns the first of `servers` that is not down, or else the best one. */
 uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns the upstream that is expected to respond fastest. The bit mask `servers` must not be 0. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
-/* Returns an idle upstream that should receive a duplicate of the query to update its health, or -1 if none is due. */
+/* Returns one of `servers` that has been idle so long that it should receive a duplicate of the query to update its
+ * health, or -1 if there is none. */
 int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
 uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
@@ -27,8 +29,8 @@ uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
 void forward_server_responded(struct forward *f, const struct forward_attempt *attempt, uint16_t error,
                               uint64_t now_ms);
-/* Records the timeout of a query sent at `sent_ms`. It is ignored if the upstream has responded to anything since,
- * because the fault then lies with the queried name. */
+/* Records the timeout of a query sent at `sent_ms`. It is ignored if the upstream has responded since, because the
+ * fault then lies with the queried name, or if another timeout has been recorded since. */
 void forward_server_timed_out(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
 /* Records that the upstream is being queried. Counts a timeout if its previous query is still unanswered, which goes
  * unnoticed when a faster upstream completes that query. */
@@ -37,7 +39,9 @@ void forward_server_queried(struct forward *f, uint8_t server, uint64_t now_ms);
 void forward_server_late_response(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records that another attempt received its response before this one. */
 void forward_server_lost_race(struct forward *f, const struct forward_attempt *attempt, uint64_t now_ms);
-/* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. */
+/* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. A TCP socket is always
+ * new. A UDP socket is one of several, chosen at random, and is replaced if it is too old or has sent too many
+ * queries. */
 uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Stops using the socket for new queries. */
 void forward_socket_deactivate(struct forward *f, uint32_t sock);

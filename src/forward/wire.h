@@ -48,6 +48,7 @@ bool forward_query_rename(const struct forward_query *q, size_t suffix_len, cons
                           struct forward_query *out);
 /* Adds an OPT record unless the query has one. */
 void forward_query_add_opt(struct forward_query *q);
+/* Removes the OPT record, if any. */
 void forward_query_remove_opt(struct forward_query *q);
 bool forward_query_equal(const struct forward_query *a, const struct forward_query *b);
 /* Copies the query to `out` and randomises the letter case of its name from `seed`. A seed of 0 keeps lower case. */
@@ -106,7 +107,7 @@ struct forward_status {
     uint16_t rcode, flags;
     int ede; /* Extended DNS Error code, or FORWARD_NO_EDE. */
 };
-/* Writes a response without records. */
+/* Writes a response without records. FORMERR also omits the OPT record. */
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out);
 
 /* Writes an error response. `ede` is as in forward_status. */

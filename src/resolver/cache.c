@@ -76,6 +76,7 @@ void host_cache_free(struct host_cache *cache)
     free(cache);
 }
 
+/* Returns true if the host's latest lookup has found no address. */
 static bool is_failing(const struct host *host)
 {
     return host->backoff_ms != 0;
@@ -129,7 +130,8 @@ static struct host *host_get(struct host_cache *cache, const char *name, const s
     return host;
 }
 
-static void enqueue(struct host_cache *cache, struct host *host, bool is_urgent)
+/* Takes a host off its timer or its current queue, and queues its lookup. Urgent lookups bypass the fair queue. */
+static void move_to_queue(struct host_cache *cache, struct host *host, bool is_urgent)
 {
     wheel_disarm(&cache->wheel, &host->timer);
     fair_remove(host->share, &host->link);
@@ -190,7 +192,7 @@ int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t no
     if (!sub->is_waiting)
         wheel_arm(&cache->wheel, &host->timer, host->timer.deadline_ms);
     else if (!is_queued || sub->is_urgent)
-        enqueue(cache, host, sub->is_urgent);
+        move_to_queue(cache, host, sub->is_urgent);
     return 0;
 }
 
@@ -221,7 +223,8 @@ const char *host_cache_error(const struct host_subscriber *sub)
 
 /* ── lookups ── */
 
-/* Returns the queued host to look up next, or NULL if there is none or the concurrency limit is reached. */
+/* Returns the queued host to look up next, without removing it, or NULL. Urgent hosts come first; only the others are
+ * subject to the concurrency limit. */
 static struct host *next_host(const struct host_cache *cache)
 {
     if (!list_is_empty(&cache->urgent))
@@ -232,13 +235,14 @@ static struct host *next_host(const struct host_cache *cache)
     return CONTAINER_OF(next, struct host, link);
 }
 
+/* Queues a lookup for each host whose TTL or retry delay has expired. */
 static void enqueue_expired(struct host_cache *cache, uint64_t now_ms)
 {
     for (;;) {
         struct wheel_entry *timer = wheel_pop(&cache->wheel, now_ms);
         if (timer == NULL)
             return;
-        enqueue(cache, CONTAINER_OF(timer, struct host, timer), false);
+        move_to_queue(cache, CONTAINER_OF(timer, struct host, timer), false);
     }
 }
 
@@ -297,6 +301,7 @@ static uint32_t clamp_ttl_ms(uint32_t ttl_s)
     return MAX(ttl_s * 1000, HOST_CACHE_TTL_MIN_MS);
 }
 
+/* Marks the host's lookup as ended, and releases its slot of the concurrency limit. */
 static void stop_running(struct host_cache *cache, struct host *host)
 {
     must(host->is_running);
@@ -305,7 +310,7 @@ static void stop_running(struct host_cache *cache, struct host *host)
 }
 
 /* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates
- * `*confirmed_ms`. */
+ * `*confirmed_ms`. `is_unknown` means that the query for this address family has timed out or failed. */
 static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
 {
     if (!is_unknown)
@@ -313,7 +318,8 @@ static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
     return is_unknown && now_ms - *confirmed_ms < HOST_CACHE_STALE_MS;
 }
 
-/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses changed. */
+/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses changed. If the query
+ * for an address family was inconclusive, its recent addresses are kept. */
 static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
     struct host_addresses before = host->addresses;
@@ -336,6 +342,7 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
     return memcmp(&host->addresses, &before, sizeof(before)) != 0;
 }
 
+/* Updates the statistics after a lookup. Only hosts with subscribers count as failing names. */
 static void count_result(struct host_cache *cache, const struct host *host, enum host_transition transition)
 {
     if (is_failing(host))
@@ -371,7 +378,7 @@ void host_cache_requeue(struct host_cache *cache, struct host *host)
     if (host->n_subscribers == 0)
         make_idle(cache, host);
     else
-        enqueue(cache, host, true);
+        move_to_queue(cache, host, true);
 }
 
 /* ── transfer to a new server process ── */

@@ -50,7 +50,8 @@ int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out) MUST_
 void host_cache_free(struct host_cache *cache); /* Accepts NULL. Subscribers are not notified. */
 
 /* Subscribes to a name, which is copied and case-insensitive. Set on_update and is_urgent, and zero the other members
- * first. Returns 0 or ERR_NOMEM. */
+ * first. Returns 0 or ERR_NOMEM. Queues a lookup unless one is running or the cached result is current; in the latter
+ * case, on_update is not called for it. */
 int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms,
                          struct host_subscriber *sub) MUST_CHECK;
 /* Ends a subscription. Does nothing if `sub` is not subscribed. */
@@ -73,7 +74,8 @@ const struct host_addresses *host_cache_known(const struct host *host);
 void host_cache_restore(struct host_cache *cache, const char *name, const struct host_addresses *a, uint64_t now_ms);
 
 /* Stores up to `cap` hosts to look up now and returns their number. Each host, and its lower-case name from
- * host_cache_name, stays valid until it is passed to host_cache_done or host_cache_requeue. */
+ * host_cache_name, stays valid until it is passed to host_cache_done or host_cache_requeue. The lookups count as
+ * running from now on. */
 size_t host_cache_due(struct host_cache *cache, uint64_t now_ms, struct host **out, size_t cap);
 const char *host_cache_name(const struct host *host);
 
@@ -85,10 +87,12 @@ struct host_answer {
 };
 
 enum host_transition { HOST_UNCHANGED, HOST_STARTED_FAILING, HOST_RECOVERED };
-/* Stores a lookup result and notifies subscribers. Returns whether the host started or stopped failing. */
+/* Stores a lookup result and notifies subscribers. Returns whether the host started or stopped failing. Also schedules
+ * the next lookup. A host without subscribers may be freed. */
 enum host_transition host_cache_done(struct host_cache *cache, struct host *host, const struct host_answer *a,
                                      uint64_t now_ms);
-/* Requeues a lookup that could not be carried out for a local reason. This does not count as a failure. */
+/* Requeues a lookup that could not be carried out for a local reason. This does not count as a failure. A host without
+ * subscribers becomes idle instead. */
 void host_cache_requeue(struct host_cache *cache, struct host *host);
 /* Returns when host_cache_due next has work: 0 for immediately, UINT64_MAX for never. */
 uint64_t host_cache_next_ms(const struct host_cache *cache);

@@ -76,6 +76,8 @@ void host_instances_free(struct host_instances *r)
     free(r);
 }
 
+/* Called when the instance's host name has a new result. Queues the entry for host_instances_peek, unless it is
+ * queued. */
 static void on_update(struct host_subscriber *sub)
 {
     struct host_instance *entry = CONTAINER_OF(sub, struct host_instance, subscriber);
@@ -83,6 +85,7 @@ static void on_update(struct host_subscriber *sub)
         list_push(&entry->owner->pending, &entry->pending);
 }
 
+/* Subscribes to the instance's host name, and queues the result at once if it is cached. Returns 0 or ERR_NOMEM. */
 static int add_entry(struct host_instances *r, struct instance *i, uint64_t now_ms)
 {
     struct host_instance *entry = calloc(1, sizeof(*entry));

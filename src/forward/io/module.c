@@ -45,6 +45,7 @@ static bool has_address(const struct forward_server *server, bool is_v6, const u
     return server->is_v6 == is_v6 && memcmp(server->address, address, address_len(is_v6)) == 0;
 }
 
+/* Called for each address of this host. Sets is_own in the search `arg` if it is the server's address. */
 static void on_own_address(void *arg, const struct config_network *network, const uint8_t *address)
 {
     struct own_address *search = arg;
@@ -72,6 +73,7 @@ static bool reaches_listener(const struct forward_server *server, const struct c
     return receives_family && listen_is_wildcard(listener) && is_on_this_host(server);
 }
 
+/* Returns true if a query to `server` would reach one of this process's own DNS listeners. */
 static bool is_this_server(const struct sockets *s, const struct forward_server *server)
 {
     for (size_t i = 0; i < s->n_dns; i++)
@@ -90,7 +92,7 @@ static size_t index_of(const struct forward_server *server, const struct forward
 }
 
 /* Adds an upstream to the current section, and to the table if it is new. `is_named` says that its address comes from a
- * host name. */
+ * host name. Skips this server's own addresses, and with a warning any upstream for which the table has no room. */
 static void add_server(struct route_builder *builder, const struct forward_server *server, bool is_named)
 {
     struct forward_table *table = &builder->options->table;
@@ -124,6 +126,7 @@ static bool read_list(const char *path, struct forwarding_list *out)
     return true;
 }
 
+/* Returns how many of the listed name servers are this server itself. */
 static size_t count_own(const struct sockets *s, const struct forwarding_list *list)
 {
     size_t n = 0;
@@ -142,7 +145,8 @@ static bool lists_all_of(const struct forwarding_list *list, const struct forwar
     return true;
 }
 
-/* Returns true if `now` lists no other server, or if this server has taken the place of one that `before` lists. */
+/* Returns true if resolv.conf has been pointed at this server: its contents `now` list no other server, or this server
+ * has taken the place of one in the earlier contents `before`. */
 static bool is_switched(const struct sockets *s, const struct forwarding_list *before,
                         const struct forwarding_list *now)
 {
@@ -177,6 +181,8 @@ static void keep_previous(struct route_builder *builder, const struct forwarding
     }
 }
 
+/* Adds the name servers of a resolv.conf file to the current section, and warns if it is unreadable. If the file is the
+ * only default upstream, also uses or updates its copy in the state directory. */
 static void add_file(struct route_builder *builder, const char *path)
 {
     const struct config_forward *root = forward_config(builder->forwarding->config);
@@ -232,8 +238,9 @@ static void add_upstream(struct route_builder *builder, const struct config_upst
         add_address(builder, upstream->is_v6, upstream->address, upstream->port, false);
 }
 
-/* The default upstreams keep their order if they may know different names: if they come from a resolv.conf file, which
- * the C library uses in order, or if only some of them are public resolvers. `t` holds no other servers yet. */
+/* Returns true if the default upstreams must be tried in order, instead of fastest first. The default upstreams keep
+ * their order if they may know different names: if they come from a resolv.conf file, which the C library uses in
+ * order, or if only some of them are public resolvers. `t` holds no other servers yet. */
 static bool is_ordered(const struct config_forward *root, const struct forward_table *t)
 {
     size_t n_public = 0;
@@ -246,7 +253,8 @@ static bool is_ordered(const struct config_forward *root, const struct forward_t
     return is_from_file || n_public > 0;
 }
 
-/* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
+/* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. Also adds its
+ * upstreams to the table. Warns if none is usable, or if the route does not fit. */
 static void add_route(struct route_builder *builder, const struct config_forward *section, uint32_t number)
 {
     struct forward_options *options = builder->options;
@@ -287,8 +295,9 @@ static bool has_only_hosts(const struct config_forward *section)
     return true;
 }
 
-/* Selects the upstreams that resolve host names. The default route omits upstreams configured by name, which could not
- * be found again after an address change. If there are no others, it uses the servers in /etc/resolv.conf. */
+/* Copies the forwarding options to `out` for the host name resolver. The default route omits upstreams configured by
+ * name, which could not be found again after an address change. If there are no others, it uses the servers in
+ * /etc/resolv.conf. */
 static void build_resolver_routes(const struct route_builder *all, const struct config_forward *root,
                                   struct forward_options *out)
 {
@@ -317,6 +326,7 @@ struct network_visitor {
     bool is_full;
 };
 
+/* Called for each network of this host. Adds it to the visitor's list, or sets is_full if it does not fit. */
 static void on_network(void *arg, const struct config_network *network, const uint8_t *address)
 {
     struct network_visitor *visitor = arg;
@@ -397,6 +407,7 @@ void forwarding_configure_resolver(struct resolver *resolver, const struct confi
     update_options(&(struct forwarding){.deps = {.sockets = sockets, .resolver = resolver}, .config = c});
 }
 
+/* Recomputes the options, and emits the event that makes the DNS workers adopt them. */
 static void update_workers(struct forwarding *f)
 {
     update_options(f);
@@ -430,18 +441,21 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
         update_workers(f);
 }
 
+/* Called when the host name of an upstream has been looked up for the first time, or its addresses have changed. */
 static void on_host(struct host_subscriber *subscriber)
 {
     struct forwarding *f = CONTAINER_OF(subscriber, struct forwarding_host, subscriber)->owner;
     update_workers(f);
 }
 
+/* Adds a resolv.conf file to those that are polled for changes, unless that list is full. */
 static void watch_file(struct forwarding *f, const char *path)
 {
     if (f->n_files < FORWARDING_FILES)
         f->files[f->n_files++] = (struct forwarding_file){path, netconf_name_servers_digest(path)};
 }
 
+/* Subscribes to the addresses of an upstream's host name, unless the list of hosts is full. Logs a failure. */
 static void watch_host(struct forwarding *f, const char *name)
 {
     if (f->n_hosts == FORWARD_SERVERS_MAX)
@@ -454,6 +468,7 @@ static void watch_host(struct forwarding *f, const char *name)
         log_event(LOG_LEVEL_WARN, "upstream_lookup_failed", "name", name, "reason", "out of memory", NULL);
 }
 
+/* Starts to watch the resolv.conf files and host names among the section's upstreams. */
 static void watch_section(struct forwarding *f, const struct config_forward *section)
 {
     for (size_t i = 0; i < section->n_upstreams; i++) {
@@ -465,6 +480,7 @@ static void watch_section(struct forwarding *f, const struct config_forward *sec
     }
 }
 
+/* Stops watching all files and host names. */
 static void unwatch(struct forwarding *f)
 {
     for (size_t i = 0; i < f->n_hosts; i++)
@@ -474,6 +490,8 @@ static void unwatch(struct forwarding *f)
 
 /* ── module ── */
 
+/* Adopts a configuration, at startup and after a reload: replaces the watched files and host names, restarts the poll
+ * timer and recomputes the options. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct forwarding *f = self;

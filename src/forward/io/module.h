@@ -60,12 +60,15 @@ struct forwarding {
 };
 
 extern const struct module forward_module;
+/* Computes the forwarding options, configures the resolver, and starts to watch the upstreams and their sources.
+ * Returns 0 or ERR_NOMEM. */
 int forward_module_start(struct forwarding *f, const struct forward_module_deps *deps,
                          const struct module_settings *settings, struct err *e) MUST_CHECK;
 /* Includes a worker's forwarder in the metrics and in the health of the upstreams. Call it once for each worker. */
 void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder);
 
-/* Builds the access list `a` from `c`, expanding `local` to the host's current networks. */
+/* Builds the access list `a` from `c`, expanding `local` to the host's current networks. Logs a warning if the list is
+ * incomplete. */
 void forwarding_clients(const struct config_clients *c, struct acl *a);
 /* Like forwarding_clients, but passes each network to `add`, which returns false if `list` is full. */
 typedef bool networks_add(void *list, const struct config_network *network);

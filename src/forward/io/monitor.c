@@ -15,6 +15,7 @@
 #define ERRORS_MIN   5 /* Consecutive errors that mark an upstream as failing. Some names fail on any server. */
 #define TIMEOUTS_MIN 2 /* Consecutive timeouts that mark an upstream as failing. One may be packet loss. */
 
+/* Returns true if a round-trip time has been measured for the upstream, or its latest query has timed out. */
 static bool is_observed(const struct forward_health *h)
 {
     return h->rtt_us != 0 || h->timeouts != 0;
@@ -30,7 +31,8 @@ static bool is_healthier(const struct forward_health *a, const struct forward_he
     return a->rtt_us < b->rtt_us;
 }
 
-/* Returns the best observation that any worker has of the upstream. */
+/* Returns the best observation that any worker has of the upstream. is_loop is set if any worker has detected a
+ * forwarding loop. */
 static struct forward_health health(const struct forwarding *f, size_t server)
 {
     struct forward_health best = {.rtt_us = 0};
@@ -90,6 +92,7 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
 
 /* ── logging ── */
 
+/* Logs that all default upstreams fail, with the address and state of each in the bit mask `servers`. */
 static void log_failing(const struct forwarding *f, uint32_t servers)
 {
     struct buf reason;
@@ -108,7 +111,8 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
 
 enum upstream_verdict { UPSTREAM_UNKNOWN, UPSTREAM_HEALTHY, UPSTREAM_FAILING };
 
-/* Judges an upstream. It is healthy if it works for any worker. The failures of all workers add up. */
+/* Judges an upstream. It is failing if any worker has found a forwarding loop, and otherwise healthy if it works for
+ * any worker. If it works for none, the failures of all workers add up, and too few leave it unknown. */
 static enum upstream_verdict classify(const struct forwarding *f, size_t server)
 {
     uint64_t errors = 0;
@@ -129,7 +133,8 @@ static enum upstream_verdict classify(const struct forwarding *f, size_t server)
     return UPSTREAM_UNKNOWN;
 }
 
-/* Logs once when all default upstreams are failing, and once when one of them recovers. */
+/* Logs once when all default upstreams have been failing for POLLS polls, and once when one of them recovers.
+ * f->is_failing is set in between. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;

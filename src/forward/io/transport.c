@@ -71,7 +71,7 @@ struct forwarder {
     uint8_t packet[DNS_TCP_MAX];
 };
 
-/* Arms the timer for the next retry or timeout. */
+/* Arms the timer for the next retry or timeout, or stops it if there is none. */
 static void arm_timer(struct forwarder *f)
 {
     uint64_t next_ms = forward_next_ms(f->state);
@@ -98,6 +98,7 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 
 /* ── sockets ── */
 
+/* Converts an upstream to a socket address, and returns the length of that address. */
 static socklen_t server_address(const struct forward_server *s, struct sockaddr_storage *out)
 {
     memset(out, 0, sizeof(*out));
@@ -116,6 +117,8 @@ static socklen_t server_address(const struct forward_server *s, struct sockaddr_
     return sizeof(*a);
 }
 
+/* Called when a UDP socket to an upstream is readable, or a send on it has failed. Passes a batch of packets, and any
+ * socket error, to the forwarder. */
 static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct upstream_socket *slot = CONTAINER_OF(io, struct upstream_socket, io);
@@ -149,6 +152,8 @@ static enum stream_status status_after(ssize_t n)
     return is_temporary ? STREAM_PENDING : STREAM_FAILED;
 }
 
+/* Sends what remains of the query, and watches the socket for reading once all is sent. Returns STREAM_PENDING, because
+ * the response is still to come, or STREAM_FAILED. */
 static enum stream_status write_query(struct upstream_socket *slot)
 {
     struct upstream_stream *stream = slot->stream;
@@ -165,7 +170,8 @@ static enum stream_status write_query(struct upstream_socket *slot)
     return STREAM_PENDING;
 }
 
-/* Reads the length of the response, and allocates its buffer. */
+/* Reads the length of the response, and allocates its buffer. Returns STREAM_PENDING, even once the length is complete,
+ * or STREAM_FAILED. */
 static enum stream_status read_prefix(struct upstream_socket *slot)
 {
     struct upstream_stream *stream = slot->stream;
@@ -182,6 +188,7 @@ static enum stream_status read_prefix(struct upstream_socket *slot)
     return stream->in != NULL ? STREAM_PENDING : STREAM_FAILED;
 }
 
+/* Reads more of the response that follows the length prefix. Returns STREAM_COMPLETE once all has arrived. */
 static enum stream_status read_response(struct upstream_socket *slot)
 {
     struct upstream_stream *stream = slot->stream;
@@ -203,6 +210,8 @@ static enum stream_status continue_stream(struct upstream_socket *slot)
     return read_response(slot);
 }
 
+/* Called when a TCP socket to an upstream is ready. Continues the exchange, and passes the complete response or the
+ * failure to the forwarder, which closes the socket. */
 static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct upstream_socket *slot = CONTAINER_OF(io, struct upstream_socket, io);
@@ -240,6 +249,7 @@ static int connect_to(const struct forward_server *server, int type)
     return fd;
 }
 
+/* Opens socket number `sock` to an upstream for the forwarder. Returns false on failure. */
 static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct forwarder *f = arg;
@@ -263,6 +273,7 @@ static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, b
     return true;
 }
 
+/* Closes socket number `sock` for the forwarder, and frees its TCP buffers. */
 static void on_close(void *arg, uint32_t sock)
 {
     struct forwarder *f = arg;
@@ -278,7 +289,8 @@ static void on_close(void *arg, uint32_t sock)
     }
 }
 
-/* A UDP send error may stem from an earlier datagram, so it is reported later, as a failure of the whole socket. */
+/* Sends a query to an upstream at once over UDP, or buffers it for TCP. A UDP send error may stem from an earlier
+ * datagram, so it is reported later, as a failure of the whole socket. */
 static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
 {
     struct forwarder *f = arg;
@@ -297,6 +309,8 @@ static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
         ev_feed_event(f->loop, &slot->io, EV_ERROR);
 }
 
+/* Delivers the response to a forwarded query. For a TCP client, unlinks the waiter and calls the client's callback. For
+ * a UDP client, adds the response to the query log and sends it; errors are ignored. */
 static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
     struct forwarder *f = arg;
@@ -317,7 +331,8 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     (void)sendmsg(w->fd, &h, MSG_DONTWAIT);
 }
 
-/* The item does not permit forwarding, so answer_batch returns partial responses as they are. */
+/* Overwrites the query with its response from local data, and sets q->failover. Returns the length, or 0 if the query
+ * fails over. The item does not permit forwarding, so answer_batch returns partial responses as they are. */
 static size_t on_answer_locally(void *arg, struct forward_local *q)
 {
     const struct forwarder *f = arg;
@@ -328,6 +343,7 @@ static size_t on_answer_locally(void *arg, struct forward_local *q)
     return item.len;
 }
 
+/* Tells the forwarder whether a name is in a served domain, is an ancestor of one, or neither. */
 static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
 {
     const struct forwarder *f = arg; /* A snapshot exists, because no query is forwarded before the first one. */
@@ -343,6 +359,7 @@ static size_t on_nsid(void *arg, uint8_t *out, size_t cap)
     return answer_nsid(f->reader, out, cap);
 }
 
+/* Returns 64 cryptographically secure bits from a buffer, which it refills from the kernel when it is empty. */
 static uint64_t on_random(void *arg)
 {
     struct forwarder *f = arg;
@@ -368,7 +385,8 @@ static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, b
     return hash_bytes(address, is_v6 ? 16 : 4, f->key);
 }
 
-/* Returns the waiter that needs a destination, or NULL if the response is already in `item`. */
+/* Passes a client's query to the forwarder. Returns NULL if the response is already in `item`. Otherwise sets item->len
+ * to 0 and returns the waiter, in which the caller stores the destination of the response. */
 static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp,
                              uint64_t now_ms)
 {

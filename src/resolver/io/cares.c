@@ -65,6 +65,8 @@ struct lookup {
 
 /* ── c-ares callbacks ── */
 
+/* Called when the A or the AAAA query of a lookup ends. Stores the result, and after the second query moves the lookup
+ * to the `completed` list. */
 static void on_response(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
     struct address_query *q = arg;
@@ -96,8 +98,9 @@ static struct cares_socket *socket_get(struct channel *c, int fd)
     return w;
 }
 
-/* c-ares reports the events that it needs on a socket. It needs none when it closes the socket. */
-static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
+/* Called by c-ares with the events that it needs on a socket, and makes the socket's watcher wait for them. It needs
+ * none when it closes the socket, and the watcher is then freed. */
+static void on_socket_state(void *arg, ares_socket_t fd, int is_read, int is_written)
 {
     struct channel *c = arg;
     struct cares_socket *w = socket_get(c, fd);
@@ -120,7 +123,8 @@ static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 
 /* ── channels ── */
 
-/* Sets the channel's upstreams. Link-local servers are skipped, because this c-ares API cannot take an interface. */
+/* Sets the channel's upstreams. Link-local servers are skipped, because this c-ares API cannot take an interface.
+ * `servers` is a bit mask over the table. Returns a c-ares status. */
 static int set_servers(const struct forward_table *table, uint32_t servers, ares_channel ares)
 {
     struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX];
@@ -140,6 +144,7 @@ static int set_servers(const struct forward_table *table, uint32_t servers, ares
     return ares_set_servers_ports(ares, first);
 }
 
+/* Creates c->ares with the upstreams in the bit mask `servers`. Returns a c-ares status; on failure c->ares is NULL. */
 static int open_channel(struct channel *c, uint32_t servers)
 {
     struct ares_options o = {
@@ -147,7 +152,7 @@ static int open_channel(struct channel *c, uint32_t servers)
         .tries = TRIES,
         .lookups = (char[]){"b"}, /* Use DNS only; read_hosts_file handles the hosts file. */
         .ndomains = 0,
-        .sock_state_cb = set_socket,
+        .sock_state_cb = on_socket_state,
         .sock_state_cb_data = c,
     };
     int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_DOMAINS | ARES_OPT_SOCK_STATE_CB;
@@ -236,6 +241,8 @@ static bool read_query_result(const struct address_query *q, struct host_answer 
     return false;
 }
 
+/* Combines the A and AAAA results of a lookup. Addresses from the hosts file get a TTL of 0, which the cache raises to
+ * its minimum. out->reason is meaningful only if there is no address. */
 static void read_result(const struct lookup *lookup, struct host_answer *out)
 {
     *out = (struct host_answer){.addresses = lookup->in_file, .ttl_s = UINT32_MAX};
@@ -248,6 +255,7 @@ static void read_result(const struct lookup *lookup, struct host_answer *out)
     out->reason = status_text(out->is_v6_unknown ? lookup->v6.status : lookup->v4.status);
 }
 
+/* Logs that a host name has started or stopped failing, unless more than LOGGED_MAX names are failing. */
 static void log_transition(const struct resolver *r, const char *name, const char *reason,
                            enum host_transition transition)
 {
@@ -264,6 +272,8 @@ static void log_transition(const struct resolver *r, const char *name, const cha
                   "too many host names cannot be resolved; further failures are not logged", NULL);
 }
 
+/* Passes the completed lookups to the cache, which calls the subscribers, and frees them. A lookup whose channel was
+ * closed is queued again. */
 static void deliver_results(struct resolver *r)
 {
     while (!list_is_empty(&r->completed)) {
@@ -288,8 +298,8 @@ static void deliver_results(struct resolver *r)
 
 /* ── lookups ── */
 
-/* Returns true if the hosts file lists the name. Its entries then count as complete, as they do for other programs;
- * c-ares itself would query DNS for a missing address family. */
+/* Adds the name's addresses in the hosts file to lookup->in_file, and returns true if there are any. They then count as
+ * complete, as they do for other programs; c-ares itself would query DNS for a missing address family. */
 static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
@@ -328,6 +338,8 @@ static void send_query(ares_channel ares, struct address_query *q, int family)
     ares_getaddrinfo(ares, host_cache_name(q->lookup->host), NULL, &hints, on_response, q);
 }
 
+/* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file lists the name or no
+ * upstream is available; deliver_results reports it later. Requeues the host if out of memory. */
 static void start_lookup(struct resolver *r, struct host *host)
 {
     struct lookup *lookup = calloc(1, sizeof(*lookup));
@@ -367,6 +379,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     deliver_results(r);
 }
 
+/* Lets c-ares retry or fail the queries that have timed out, and delivers the completed lookups. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct resolver *r = timer->data;
@@ -376,7 +389,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     deliver_results(r);
 }
 
-/* Returns the time until a result must be delivered, a name is due, or a query times out. */
+/* Returns the seconds until a result must be delivered, a name is due, or a query times out, and SLEEP_MAX_S if none
+ * applies. */
 static double sleep_s(const struct resolver *r)
 {
     uint64_t next_ms = host_cache_next_ms(r->hosts);
@@ -400,6 +414,7 @@ static double sleep_s(const struct resolver *r)
     return min_s;
 }
 
+/* Called before each poll. Starts a batch of due lookups, and sets the timer for the resolver's next work. */
 static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 {
     struct resolver *r = prepare->data;
