@@ -16,6 +16,7 @@ struct arena_block {
     _Alignas(max_align_t) uint8_t bytes[];
 };
 
+/* Makes a new block of at least `size` bytes the arena's current one. Returns it, or NULL if out of memory. */
 static struct arena_block *add_block(struct arena *a, size_t size)
 {
     size_t cap = BLOCK_MIN;

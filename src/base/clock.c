@@ -9,6 +9,7 @@
 #define DAY_S             86400
 #define DAYS_IN_400_YEARS 146097 /* the period of the Gregorian calendar */
 
+/* `month` counts from 0 for January. */
 static unsigned days_in_month(unsigned year, unsigned month)
 {
     static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};

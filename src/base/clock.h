@@ -16,7 +16,8 @@ static inline uint64_t clock_earlier(uint64_t a, uint64_t b) /* Both times must 
     return a < b ? a : b;
 }
 
-/* Converts a deadline between two clocks, given the current time on each. UINT64_MAX (never) is preserved. */
+/* Converts a deadline between two clocks, given the current time on each. UINT64_MAX (never) is preserved. A deadline
+ * that has passed becomes `to_now`. */
 static inline uint64_t clock_convert(uint64_t deadline, uint64_t from_now, uint64_t to_now)
 {
     if (deadline == UINT64_MAX)

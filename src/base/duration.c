@@ -20,6 +20,7 @@ static const struct duration_unit {
 #define COMPOUND_LEN_MAX     63 /* Together, these keep the sum from overflowing. */
 #define N_UNITS              (sizeof(duration_units) / sizeof(duration_units[0]))
 
+/* Returns the milliseconds in a unit, or 0 if it is unknown. An empty name means seconds. */
 static uint64_t unit_ms(const char *name)
 {
     if (*name == '\0')

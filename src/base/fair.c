@@ -19,7 +19,8 @@ void fair_fini(struct fair_queue *q)
     map_fini(&q->shares);
 }
 
-/* The keyed hash stands for the name. A collision would only make two siblings use one share. */
+/* Returns a new reference to the share `name` below `parent`, which is created if necessary, or NULL if out of memory.
+ * The keyed hash stands for the name. A collision would only make two siblings use one share. */
 static struct fair_share *child_get(struct fair_queue *q, struct fair_share *parent, const char *name)
 {
     uint64_t hash = ~parent->node.hash; /* Administrators have no name. */
@@ -77,7 +78,8 @@ void fair_remove(struct fair_share *s, struct list *item)
         fair_remove(s->parent, &s->turn);
 }
 
-/* A token may use half of what the other tokens leave free, and the administrators seven eighths. */
+/* Returns how many slots the token may occupy now. A token may use half of what the other tokens leave free, and the
+ * administrators seven eighths. */
 static int64_t token_limit(const struct fair_queue *q, const struct fair_share *token)
 {
     int64_t left = (int64_t)q->limit - (q->root.running - token->running);

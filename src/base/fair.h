@@ -28,6 +28,7 @@ int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed) MUST_CHECK; /
 void fair_fini(struct fair_queue *q);                                          /* Frees all shares. */
 /* Returns a reference to a service's share, or NULL if out of memory. `token` is NULL for administrators. */
 struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service);
+/* Releases a reference. The last one frees the share, and releases its reference to its parent. Accepts NULL. */
 void fair_put(struct fair_queue *q, struct fair_share *s);
 /* Queues an item. The caller keeps a reference to the share while the item waits. */
 void fair_push(struct fair_share *s, struct list *item);
@@ -35,7 +36,8 @@ void fair_push(struct fair_share *s, struct list *item);
 void fair_remove(struct fair_share *s, struct list *item);
 /* Returns the next item that may start, or NULL. The cost grows with the number of full shares. */
 struct list *fair_peek(const struct fair_queue *q);
-/* Unlinks an item, and holds a slot and a reference until fair_finish. */
+/* Unlinks an item, and holds a slot and a reference until fair_finish. The service and its token move to the back of
+ * their queues. */
 void fair_start(struct fair_share *s, struct list *item);
 void fair_finish(struct fair_queue *q, struct fair_share *s);
 /* Returns whether a service, or its token, has all the slots that it may take now. */

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+/* Starts a new, indented line in pretty output. Does nothing in compact output. */
 static void put_newline(struct json *j)
 {
     if (!j->is_pretty)
@@ -12,6 +13,8 @@ static void put_newline(struct json *j)
         buf_append(j->out, "    ", 4);
 }
 
+/* Writes the comma and line break that precede a member or element, unless json_name has already done so for this
+ * value. */
 static void begin_member(struct json *j)
 {
     if (j->has_name) {
@@ -25,6 +28,7 @@ static void begin_member(struct json *j)
     j->has_member = true;
 }
 
+/* Writes the colon after a key, followed by a space in pretty output. */
 static void put_colon(struct json *j)
 {
     buf_append(j->out, ": ", j->is_pretty ? 2 : 1);

@@ -31,6 +31,7 @@ static inline struct json json_begin(struct buf *out, bool is_pretty) /* The wri
     return (struct json){.out = out, .is_pretty = is_pretty};
 }
 
+/* Begin and end an object or an array. `bracket` is the character to write. */
 void json_open(struct json *j, const char *key, char bracket);
 void json_close(struct json *j, char bracket);
 void json_text(struct json *j, const char *key, const char *text); /* Writes null if `text` is NULL. */

@@ -24,6 +24,8 @@ static size_t floor_pow2(size_t n)
     return (size_t)1 << (63 - __builtin_clzll(n));
 }
 
+/* Returns the bucket of a hash under linear hashing. A bucket that does not exist yet maps to the one that it will be
+ * split from. */
 static size_t index_of(const struct map *m, uint64_t hash)
 {
     size_t half = floor_pow2(m->n_buckets);
@@ -78,7 +80,8 @@ struct map_node *map_next(const struct map_node *n)
     return at;
 }
 
-/* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. */
+/* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. Returns
+ * false if out of memory. */
 static bool reserve_bucket(struct map *m)
 {
     if (m->n_buckets != floor_pow2(m->n_buckets))
@@ -90,7 +93,7 @@ static bool reserve_bucket(struct map *m)
     return true;
 }
 
-/* Adds a bucket by splitting an existing chain. */
+/* Adds a bucket by splitting an existing chain. Does nothing if out of memory. */
 static void grow(struct map *m)
 {
     if (!reserve_bucket(m))

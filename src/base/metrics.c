@@ -12,6 +12,7 @@ const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns
                                                        "health", "hosts",   "store", "cluster", "services",
                                                        "import", "export",  "http",  "notify",  "registry"};
 
+/* Returns the Prometheus type of a metric. */
 static const char *type_name(const struct metric *row)
 {
     const char *suffix = strrchr(row->name, '_');
@@ -38,6 +39,7 @@ void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ..
     buf_printf(sink->out, ":%s\r\n", value);
 }
 
+/* Ends a Prometheus sample with its value. For a metric in seconds, `value` is in milliseconds and is converted. */
 static void write_value(struct metric_sink *sink, uint64_t value)
 {
     if (strstr(sink->name, "_seconds") != NULL)
@@ -66,6 +68,8 @@ void metric_sample(struct metric_sink *sink, uint64_t value, ...)
     write_value(sink, value);
 }
 
+/* Writes the Prometheus samples of a histogram: the cumulative buckets with bounds in seconds, the count and the
+ * sum. */
 static void write_histogram(struct metric_sink *sink, const struct metric_histogram *h)
 {
     uint64_t count = 0;
@@ -87,6 +91,8 @@ static uint64_t read_number(const struct metric *row, const void *member)
     return *(const uint64_t *)member;
 }
 
+/* Writes a row for Prometheus. A name of the form "label=value" adds a sample to the current metric. Any other name
+ * starts a new metric with its HELP and TYPE lines, followed by its value if the row has a member. */
 static void write_prometheus_row(struct metric_sink *sink, const struct metric *row, const void *member)
 {
     const char *equals = strchr(row->name, '=');
@@ -103,6 +109,7 @@ static void write_prometheus_row(struct metric_sink *sink, const struct metric *
         metric_sample(sink, read_number(row, member), NULL);
 }
 
+/* Makes the row the sink's current INFO field, and writes its line if the row has a member. */
 static void write_info_row(struct metric_sink *sink, const struct metric *row, const void *member)
 {
     sink->name = row->field;

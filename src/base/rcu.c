@@ -44,6 +44,7 @@ void rcu_offline(struct rcu_reader *r)
     atomic_store_explicit(&r->seen, 0, memory_order_release);
 }
 
+/* Returns true if every reader is offline or has come online in the current epoch. */
 static bool has_grace_period_ended(const struct rcu *g)
 {
     uint64_t epoch = atomic_load_explicit(&g->epoch, memory_order_relaxed);
@@ -55,6 +56,8 @@ static bool has_grace_period_ended(const struct rcu *g)
     return true;
 }
 
+/* Takes over the objects of `b`, which becomes empty, and starts a new epoch. They may be freed once no reader remains
+ * in an older one. */
 static void begin_grace_period(struct rcu *g, struct retire_batch *b)
 {
     g->waiting = *b;

@@ -100,7 +100,7 @@ struct slot_pos {
     uint64_t tick;
 };
 
-/* Finds the first occupied slot after the current one on `level`. */
+/* Finds the first occupied slot after the current one on `level`. Returns false if there is none. */
 static bool find_on_level(const struct wheel *w, size_t level, struct slot_pos *out)
 {
     size_t shift = level * LEVEL_BITS;
@@ -108,7 +108,7 @@ static bool find_on_level(const struct wheel *w, size_t level, struct slot_pos *
     for (size_t slot = from; slot < WHEEL_SLOTS; slot++) {
         uint64_t word = w->used[level][slot / 64] >> (slot % 64);
         if (word == 0) {
-            slot |= 63;
+            slot |= 63; /* Skip the rest of this word of the bitmap. */
             continue;
         }
         slot += (size_t)__builtin_ctzll(word);
@@ -121,6 +121,8 @@ static bool find_on_level(const struct wheel *w, size_t level, struct slot_pos *
     return false;
 }
 
+/* Finds the earliest occupied slot, or else the list of far entries, which counts as level WHEEL_LEVELS. Returns false
+ * if all of them are empty. */
 static bool find_next(const struct wheel *w, struct slot_pos *out)
 {
     for (size_t level = 0; level < WHEEL_LEVELS; level++)

@@ -26,6 +26,7 @@ static bool is_duplicate_address(const struct sockets *s, size_t i)
     return false;
 }
 
+/* Adds the distinct IP addresses of the DNS listeners to `out`, except wildcard addresses. */
 static void ns_from_sockets(const struct sockets *s, struct ns_addresses *out)
 {
     for (size_t i = 0; i < s->n_dns; i++) {
@@ -80,6 +81,7 @@ struct resolvers {
     size_t n;
 };
 
+/* Appends a network to the struct resolvers `arg`. Returns false if that is full. */
 static bool add_resolver(void *arg, const struct config_network *network)
 {
     struct resolvers *r = arg;
@@ -89,7 +91,8 @@ static bool add_resolver(void *arg, const struct config_network *network)
     return true;
 }
 
-/* Applies the domains, zone files, regions and response options to the publisher. */
+/* Applies the domains, zone files, regions and response options to the publisher. Warns if the name server has no
+ * address. */
 static int apply_names(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;

@@ -85,7 +85,8 @@ void options_help(FILE *to)
     fprintf(to, "\nManual: rollcalld(8), rollcalld.conf(5). Command-line client: rollcall(1).\n");
 }
 
-/* Adds an override. "section.key" is split at the last dot, so that the section may have a name ("service web"). */
+/* Adds an override. "section.key" is split at the last dot, so that the section may have a name ("service web").
+ * `value` is borrowed. Returns 0, ERR_BADARG or ERR_NOMEM. */
 static int add_override(struct options *o, const char *key, size_t key_len, const char *value, struct err *e)
 {
     size_t n = o->source.n_overrides;
@@ -135,6 +136,8 @@ static int parse_number(size_t row, const char *text, const char *expected, int 
     return 0;
 }
 
+/* Records the command-line option rows[row], with its argument `arg`, in `o`. Shortcuts such as --dns become
+ * configuration overrides. Returns 0, ERR_BADARG or ERR_NOMEM. */
 static int apply_option(struct options *o, size_t row, const char *arg, struct err *e)
 {
     const char *eq;
@@ -207,6 +210,7 @@ static void getopt_tables(struct option longs[ROWS + 1], char shorts[SHORTS_SIZE
     shorts[n] = '\0';
 }
 
+/* Adds a configuration override for each ROLLCALLD_OPT_* variable. Stops at the first error. */
 static int read_environment(struct options *o, struct err *e)
 {
     for (char **variable = environ; *variable != NULL; variable++) {

@@ -11,6 +11,7 @@
 #include "sys/privileges.h"
 #include "sys/sandbox.h"
 
+/* Switches to [server] user. If there is none, the process keeps its user, and warns if that is root outside --dev. */
 static int drop_privileges(const struct server *s, struct err *e)
 {
     const char *user = s->inputs->config->server.user;
@@ -32,7 +33,8 @@ bool server_runs_programs(const struct config *c)
     return c->n_scripts > 0;
 }
 
-/* A failure only logs a warning, because missing seccomp support should not prevent the server from serving DNS. */
+/* Restricts system calls unless the sandbox is disabled, and records whether that forbids running programs. A failure
+ * only logs a warning, because missing seccomp support should not prevent the server from serving DNS. */
 static void enter_sandbox(struct server *s)
 {
     const struct config *c = s->inputs->config;

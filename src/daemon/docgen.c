@@ -58,6 +58,7 @@ static const struct doc_block {
               {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
               {".\\\" info begin", ".\\\" info end", write_info_fields}};
 
+/* Prints `text` to standard output. Returns an exit status: 0, or 1 after reporting an error. */
 static int write_text(struct buf *text)
 {
     if (text->failed || fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
@@ -67,6 +68,7 @@ static int write_text(struct buf *text)
     return 0;
 }
 
+/* Returns the generated block whose opening marker begins `line`, or NULL. */
 static const struct doc_block *block_starting_at(const char *line)
 {
     for (size_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++)
@@ -100,6 +102,7 @@ static int splice_page(FILE *page, struct buf *text)
     return fflush(stdout) != 0;
 }
 
+/* Prints the man page at `path` with its generated blocks renewed; the file is not changed. Returns an exit status. */
 static int write_page(const char *path, struct buf *text)
 {
     int status = 1;

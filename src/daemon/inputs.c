@@ -41,6 +41,7 @@ static int load_tokens(const struct config *c, struct access_tokens **out, struc
     return rc;
 }
 
+/* Checks that the user of each [script] section exists, and that this process can switch to it. */
 static int check_scripts(const struct config *c, struct err *e)
 {
     struct program_table *t;
@@ -73,8 +74,8 @@ static int default_user(struct config *c, bool is_dev, struct err *e)
     return 0;
 }
 
-/* Appends the fix to `e` if it is a permission error. Returns `rc`. */
-static int explain(int rc, struct err *e)
+/* Appends advice to the message in `e` if that reports "Permission denied". Returns `rc` unchanged. */
+static int add_permission_hint(int rc, struct err *e)
 {
     const struct group *group = getgrgid(getegid());
     size_t len = strlen(e->text);
@@ -117,7 +118,7 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
     int rc = load_all(src, in, e);
     if (rc != 0) {
         inputs_free(in);
-        return explain(rc, e);
+        return add_permission_hint(rc, e);
     }
     *out = in;
     return 0;
@@ -131,7 +132,7 @@ static int check_program(const char *command, struct err *e)
     if (access(path, X_OK) == 0)
         return 0;
     int rc = err_set(e, ERR_IO, "command %s: %s", path, strerror(errno));
-    return explain(rc, e);
+    return add_permission_hint(rc, e);
 }
 
 /* Checks that a file of CA certificates can be loaded. `path` may be NULL. */
@@ -143,10 +144,11 @@ static int check_ca(const char *path, struct err *e)
     int rc = tls_new(&(struct tls_files){.ca = path}, &t, e);
     tls_free(t);
     if (rc != 0)
-        return explain(rc, e);
+        return add_permission_hint(rc, e);
     return 0;
 }
 
+/* Checks that the notifier's program is executable or, if it has none, that its CA file can be loaded. */
 static int check_notifier(const struct config_notify *n, struct err *e)
 {
     if (n->command != NULL)
@@ -154,7 +156,8 @@ static int check_notifier(const struct config_notify *n, struct err *e)
     return check_ca(n->ca_file, e);
 }
 
-/* Checks the files that the server opens only after inputs_load. */
+/* Checks the files that the server opens only after inputs_load. These are CA files and programs and, if this process
+ * runs as the server's user, the store. */
 static int check_late_files(const struct config *c, struct err *e)
 {
     int rc = check_ca(health_config(c)->ca_file, e);

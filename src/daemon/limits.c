@@ -28,6 +28,7 @@ static struct connection_limits limits_within(const struct config *c, unsigned n
     };
 }
 
+/* Returns the file descriptors in use if all kinds of connections and the probes reach their limits. */
 static uint64_t descriptors_needed(const struct connection_limits *limits, unsigned n_workers)
 {
     uint64_t clients = limits->registry_clients + limits->http_clients;

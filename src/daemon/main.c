@@ -28,7 +28,8 @@ static void print_error(const char *text)
     fprintf(stderr, "rollcalld: %s\n", text);
 }
 
-/* Reports readiness, and serves until the server shuts down. `background_fd` is -1 without --background. */
+/* Reports readiness, and serves until the server shuts down. `background_fd` is -1 without --background. Accepts
+ * --reload requests meanwhile, and saves the resolver cache at the end. */
 static void serve(struct server *s, const struct options *o, int background_fd)
 {
     server_reload_listen(s);
@@ -39,6 +40,7 @@ static void serve(struct server *s, const struct options *o, int background_fd)
     server_hosts_save(s);
 }
 
+/* Returns the exit status of the process, given the result of the startup and the reason for the shutdown. */
 static int exit_status(int start_rc, enum stop_reason stop)
 {
     if (stop == STOP_SUPERSEDED)
@@ -48,7 +50,8 @@ static int exit_status(int start_rc, enum stop_reason stop)
     return EXIT_SUCCESS;
 }
 
-/* Runs the server from start to exit, and returns the exit status. Takes ownership of `in`. */
+/* Runs the server from start to exit, and returns the exit status. Takes ownership of `in`. `is_init` says that the
+ * process was started as PID 1. */
 static int run(const struct options *o, struct inputs *in, bool is_init)
 {
     struct server s;
@@ -89,7 +92,7 @@ static void open_log(const struct config *c)
     log_set_format(c->server.log_format);
 }
 
-/* Completes -t with the service files, and returns the exit status. Frees `in`. */
+/* Completes -t: checks the service files, prints the result, and returns the exit status. Frees `in`. */
 static int finish_test(const struct options *o, struct inputs *in)
 {
     int rc = services_check(in->config, &in->names, print_error);
@@ -100,7 +103,8 @@ static int finish_test(const struct options *o, struct inputs *in)
     return EXIT_SUCCESS;
 }
 
-/* Loads the files, and then tests them or runs the server. Returns the exit status. */
+/* Loads the files, and then tests them or runs the server. Returns the exit status. As PID 1, it first forks, and
+ * continues in the child. */
 static int test_or_run(struct options *o)
 {
     struct inputs *in;

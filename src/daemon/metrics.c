@@ -26,6 +26,7 @@ static void emit_build(const void *values, struct metric_sink *sink)
     metric_sample(sink, 1, "version", v->version, "node", v->node, "store", v->store, NULL);
 }
 
+/* Emits the CPU time of the process in milliseconds, which the sink converts to seconds. */
 static void emit_cpu_time(const void *values, struct metric_sink *sink)
 {
     struct rusage use = {.ru_utime = {0}};
@@ -34,6 +35,7 @@ static void emit_cpu_time(const void *values, struct metric_sink *sink)
     metric_sample(sink, seconds * 1000 + (uint64_t)(use.ru_utime.tv_usec + use.ru_stime.tv_usec) / 1000, NULL);
 }
 
+/* Emits the resident memory of the process in bytes, or 0 if it cannot be read. */
 static void emit_memory(const void *values, struct metric_sink *sink)
 {
     unsigned long long pages = 0;

@@ -6,6 +6,7 @@
 
 #include "daemon/server.h"
 
+/* Returns the settings for the module at index `i` of module_table. */
 static struct module_settings settings_of(size_t i, const struct inputs *in, const struct connection_limits *limits)
 {
     return (struct module_settings){

@@ -38,20 +38,30 @@ struct modules { /* initially zero */
     bool is_running[MODULES_MAX];
 };
 
+/* Read and free the files that each module's options name. Call modules_unload also after a failure. */
 int modules_load(struct config *c, struct module_files *files, struct err *e) MUST_CHECK;
 void modules_unload(struct module_files *files);
 int modules_init(struct modules *m, const struct config *c) MUST_CHECK; /* allocates the state of each module */
+/* Starts the enabled modules of one stage. One that fails also counts as running, so that modules_stop cleans it up. */
 int modules_start(struct server *s, enum module_stage stage, struct err *e) MUST_CHECK;
+/* Lets each running module reject the files of a reload before anything changes. */
 int modules_check(const struct modules *m, const struct module_files *files, struct err *e) MUST_CHECK;
+/* Applies the options that can fail to each running module. */
 int modules_configure(struct modules *m, const struct inputs *in, const struct connection_limits *limits,
                       struct err *e) MUST_CHECK;
+/* Applies the other options to each running module after a successful reload. */
 void modules_reloaded(struct modules *m, const struct inputs *in, const struct connection_limits *limits);
+/* Pass an event, a registry change or a changed setting to each running module. */
 void modules_emit(struct modules *m, enum module_event event);
 void modules_change(struct modules *m, const struct effect *change);
 void modules_setting(struct modules *m, const struct registry_setting *setting);
+/* Returns the earliest monotonic time at which a running module has work, or UINT64_MAX. */
 uint64_t modules_next_ms(const struct modules *m);
+/* Returns the combined status of the running modules. */
 struct module_status modules_status(const struct modules *m);
+/* Emits the metrics of all modules, including disabled ones, but not of those that are enabled and not running. */
 void modules_collect(const struct modules *m, struct metric_sink *sink);
+/* Stop the running modules, and free the state of all modules, each in the reverse order of their start. */
 void modules_stop(struct modules *m);
 void modules_free(struct modules *m);
 

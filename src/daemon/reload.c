@@ -16,7 +16,8 @@
 #include "sys/daemonize.h"
 #include "sys/sd_notify.h"
 
-/* Applies `next`, or after a failure applies the current inputs again and disposes of `next`. */
+/* Applies `next`. After a failure, applies the current inputs again, frees `next` and returns the first error. If that
+ * rollback also fails, it is logged and `next` is leaked. */
 static int apply_or_roll_back(struct server *s, struct inputs *next, struct err *e)
 {
     int rc = server_apply(s, next, e);
@@ -31,6 +32,7 @@ static int apply_or_roll_back(struct server *s, struct inputs *next, struct err 
     return rc;
 }
 
+/* Logs the options that differ from the startup configuration but cannot change without a restart. */
 static void warn_if_restart_needed(const struct config *initial, const struct config *next)
 {
     struct buf options;
@@ -41,6 +43,7 @@ static void warn_if_restart_needed(const struct config *initial, const struct co
     buf_fini(&options);
 }
 
+/* Loads all files again and applies them. On success they replace s->inputs; on failure the current ones stay. */
 static int read_and_apply(struct server *s, struct err *e)
 {
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
@@ -85,7 +88,7 @@ int server_reload(struct server *s, struct err *e)
     return rc;
 }
 
-/* Answers the waiting --reload client, and accepts the next one. */
+/* Sends `text` to the waiting --reload client, closes its connection, and resumes accepting such clients. */
 static void reply(struct server *s, const char *text)
 {
     handover_send_text(s->reload_client, text);
@@ -107,6 +110,8 @@ void server_reload_tick(struct server *s)
         reply(s, "ok");
 }
 
+/* Called when a --reload client connects, which is its request to reload. A failure is reported to it at once;
+ * server_reload_tick reports success. */
 static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct server *s = CONTAINER_OF(io, struct server, on_reload_request);
@@ -120,7 +125,8 @@ static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
         reply(s, e.text);
 }
 
-/* The name includes the PID namespace, because containers may share a network namespace. */
+/* Writes the name of the --reload socket of server `pid` to `out`, and returns `out`. The name includes the PID
+ * namespace, because containers may share a network namespace. */
 static const char *socket_name(pid_t pid, char out[LISTEN_TEXT_MAX])
 {
     struct stat ns;
@@ -142,7 +148,8 @@ void server_reload_listen(struct server *s)
         log_event(LOG_LEVEL_WARN, "reload_socket_failed", "remedy", "reload with SIGHUP", NULL);
 }
 
-/* Connects to the server with this PID, which makes it reload, and waits for its reply. */
+/* Connects to the server with this PID, which makes it reload, and waits for its reply. Returns 0 if a reply has
+ * arrived, even one that reports a failure. */
 static int request_reload(pid_t pid, struct handover_message *reply, struct err *e)
 {
     char path[32], name[LISTEN_TEXT_MAX];

@@ -22,6 +22,7 @@ static const struct config_requirement requirements[] = {
     {SCHEMA_ETCD, "--without-etcd", &store_section, "type", "etcd"},
 };
 
+/* Checks the [etcd] section against the rest of the configuration, after all sections have been read. */
 static int verify(const struct ini_file *d, const struct config *c, struct err *e)
 {
     return etcd_config_verify(ini_find_section(d, &etcd_section), c, config_is_cluster(c), e);

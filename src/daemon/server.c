@@ -38,6 +38,8 @@ static unsigned usable_cores(void)
 
 /* ── callbacks of the modules, the core and the event loop ── */
 
+/* Passes an event that a module emits to all running modules. Once the initial state has arrived from etcd, first
+ * restores the saved health states and ends the wait for that state. */
 static void on_module_event(void *arg, enum module_event event)
 {
     struct server *s = arg;
@@ -59,6 +61,7 @@ static void on_shut_down(void *arg, enum stop_reason reason)
     server_shut_down(arg, reason);
 }
 
+/* Returns the reason why the served data may be out of date, or NULL if the server is ready. */
 static const char *not_ready(void *arg)
 {
     const struct server *s = arg;
@@ -76,16 +79,19 @@ struct daemon_callbacks server_callbacks(struct server *s)
     };
 }
 
+/* Called by the core to start a health check. */
 static void on_probe(void *arg, const struct probe_job *job)
 {
     probes_run(((struct server *)arg)->probes, job);
 }
 
+/* Called by the core for each registry change, which it passes to the modules. */
 static void on_change(void *arg, const struct effect *change)
 {
     modules_change(&((struct server *)arg)->modules, change);
 }
 
+/* Called by the core for each changed setting, which it passes to the modules. */
 static void on_setting(void *arg, const struct registry_setting *setting)
 {
     modules_setting(&((struct server *)arg)->modules, setting);
@@ -96,6 +102,7 @@ static void on_history_changed(void *arg)
     modules_emit(&((struct server *)arg)->modules, MODULE_HISTORY_CHANGED);
 }
 
+/* Returns true if this node's view of etcd has gone stale during the current event loop iteration. */
 static bool has_stalled(void *arg)
 {
     return modules_status(&((struct server *)arg)->modules).has_stalled;
@@ -106,6 +113,8 @@ static void on_iteration_begin(void *arg)
     modules_emit(&((struct server *)arg)->modules, MODULE_BEGIN);
 }
 
+/* Called at the end of each event loop iteration. Runs the core between the modules' phases, advances any reload or
+ * upgrade, and lets the modules send their replies. */
 static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
@@ -117,6 +126,7 @@ static void on_iteration_end(void *arg)
     modules_emit(&s->modules, MODULE_FLUSH);
 }
 
+/* Returns the earliest time, on the lease clock, at which the core or a module has work. */
 static uint64_t on_next_ms(void *arg)
 {
     const struct server *s = arg;
@@ -126,6 +136,7 @@ static uint64_t on_next_ms(void *arg)
     return clock_earlier(core_next_ms(s->core), modules_ms);
 }
 
+/* Returns true if the core has enough work for this event loop iteration, so that further requests must wait. */
 static bool is_full(void *arg)
 {
     return core_is_full(((struct server *)arg)->core);
@@ -146,6 +157,7 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
 
 /* ── startup ── */
 
+/* Returns the number of DNS worker threads: as configured, else one per configured CPU, else one per usable core. */
 static unsigned count_workers(const struct config *c)
 {
     if (c->server.workers > 0)
@@ -204,6 +216,8 @@ static int make_core_parts(struct server *s, uint64_t revision)
     return rc;
 }
 
+/* Creates the core and its components on the open store. The registry keeps its ID in an upgrade, and otherwise gets a
+ * random one. */
 static int make_core(struct server *s)
 {
     if (s->upgrade_in.fd >= 0)
@@ -267,6 +281,8 @@ void server_defer_signals(int how)
     pthread_sigmask(how, &set, NULL);
 }
 
+/* Installs the server's signal handlers, ignores SIGPIPE, and unblocks the signals that were deferred during
+ * startup. */
 static void watch_signals(struct server *s)
 {
     signal(SIGPIPE, SIG_IGN);
@@ -340,7 +356,8 @@ static int start_core(struct server *s, struct err *e)
     return server_apply(s, s->inputs, e);
 }
 
-/* Fills the registry from the store and the service files. The contents of etcd arrive later, in server_join. */
+/* Fills the registry from the store and the service files. The contents of etcd arrive later, in server_join. Until
+ * then, DNS queries get SERVFAIL and the saved health states are not restored. */
 static int restore_registry(struct server *s, struct err *e)
 {
     int rc = server_store_load(s, e);
@@ -376,7 +393,8 @@ static int start_components(struct server *s, struct err *e)
     return rc;
 }
 
-/* Starts the workers. In an upgrade, server_take_over starts them instead. */
+/* Publishes the first snapshot, installs the signal handlers, restores the resolver cache and starts the workers. In an
+ * upgrade, it pauses the server instead of the last two steps, which server_take_over performs. */
 static int start_serving(struct server *s, bool replaces, struct err *e)
 {
     core_tick(s->core, s->time); /* publish a snapshot before the first query arrives */

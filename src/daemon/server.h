@@ -80,13 +80,17 @@ int server_start(struct server *s, const struct config_source *src, struct input
                  struct err *e) MUST_CHECK;
 /* Opens the remaining DNS sockets and starts the modules of MODULE_STAGE_DNS. */
 int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
-/* Waits for the initial state from etcd, if any. Returns false if the server must shut down instead. */
+/* Runs the event loop until the initial state has arrived from etcd, if any is expected. Returns false if the server
+ * must shut down instead. */
 bool server_join(struct server *s);
-/* Reports readiness. Unless `fd` is -1, writes the listening addresses to it as JSON and closes it. */
+/* Reports readiness to the log and to systemd. Unless `fd` is -1, also writes the listening addresses to it as JSON and
+ * closes it. */
 void server_report_ready(const struct server *s, int fd);
-void server_run(struct server *s);                                /* returns after server_shut_down */
+/* Runs the event loop until server_shut_down. Then tells systemd of the stop, unless a new process has taken over. */
+void server_run(struct server *s);
 void server_shut_down(struct server *s, enum stop_reason reason); /* makes the event loop return */
-void server_leave(struct server *s);                              /* leaves the cluster, waiting at most one second */
+/* Leaves the cluster, waiting at most one second. Does nothing if another process has taken this node's place. */
+void server_leave(struct server *s);
 void server_stop(struct server *s); /* stops the modules, and closes the sockets and the store */
 void server_free(struct server *s); /* frees the memory, after server_stop */
 
@@ -102,7 +106,8 @@ void server_connect_cluster(struct server *s);
 
 /* ── reload.c ── */
 
-/* Reads and applies all files again. After an error it logs the reason and changes nothing. */
+/* Reads and applies all files again; server_reload_tick reports the success. After an error, the previous configuration
+ * stays in effect, and the reason goes to the log and to systemd. */
 int server_reload(struct server *s, struct err *e);
 void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
 /* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
@@ -111,7 +116,8 @@ int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
 
 /* ── limits.c ── */
 
-/* Raises the open file limit to fit `c`, and sets s->limits to fit the result. */
+/* Raises the open file limit to fit `c`, and sets s->limits to fit the result. The first call also fixes the number of
+ * idle probe connections, and later calls warn if they reduce a limit. */
 void server_fit_limits(struct server *s, const struct config *c);
 
 /* ── apply.c ── */
@@ -131,7 +137,8 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
 int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
-/* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
+/* Open the store, after the old process (if any) has released it, and load its contents into the registry. A shared
+ * store is neither opened nor loaded here, because the cluster module does both. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
 /* Returns the path of the file that holds the registry, or "" for a memory store and a shared store. */
@@ -148,7 +155,8 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e) MUST_CHE
 int server_take_over(struct server *s, struct err *e) MUST_CHECK;
 /* While the server is paused, it serves only DNS and no lease expires. */
 void server_pause(struct server *s, bool is_paused);
-/* Writes the registry to a temporary file. server_store_discard removes it and frees `*path`, which may be NULL. */
+/* Writes the registry to a new temporary SQLite file, whose allocated name `*path` receives. server_store_discard
+ * removes the file and its directory and frees `*path`, which may be NULL. */
 int server_store_save(struct server *s, char **path, struct err *e) MUST_CHECK;
 void server_store_discard(char **path);
 int server_store_copy_kv(struct store *from, struct store *to, struct err *e) MUST_CHECK; /* copies key-value state */
@@ -159,7 +167,9 @@ FILE *server_leases_write(const struct server *s);
 void server_leases_read(struct server *s, int fd);
 FILE *server_hosts_write(const struct server *s);
 void server_hosts_read(struct server *s, int fd);
-/* Keep the resolver cache across a restart. server_hosts_restore may run the event loop for up to a second. */
+/* Keep the resolver cache across a restart, in a file in the state directory. A file of an unknown version is left
+ * alone. On a standalone server, server_hosts_restore may run the event loop for up to a second to finish pending
+ * lookups. */
 void server_hosts_save(const struct server *s);
 void server_hosts_restore(struct server *s);
 

@@ -115,6 +115,7 @@ struct saved_health_entry {
     char names[];
 };
 
+/* Keeps a copy of a stored health state until server_restore_health applies it. Returns 0 or ERR_NOMEM. */
 static int push_saved_health(struct server *s, const struct store_record *rec)
 {
     size_t service_size = strlen(rec->service) + 1;
@@ -168,6 +169,8 @@ struct restore_ctx {
     uint64_t instances, blocked, downtime_ms;
 };
 
+/* Called for each record that a store loads. Sets a health state aside for later, and passes any other record to the
+ * core. Counts instances and re-registration blocks in the struct restore_ctx `arg`. */
 static int restore_one(const struct store_record *rec, void *arg)
 {
     struct restore_ctx *r = arg;

@@ -172,6 +172,7 @@ static int start_etcdsync(struct server *s, void *self, const struct module_sett
     return etcdsync_module_start(self, &deps, settings, e);
 }
 
+/* Starts the cluster module, which fills in s->node with this node's name, role and shared store. */
 static int start_cluster(struct server *s, void *self, const struct module_settings *settings, struct err *e)
 {
     const struct cluster_module_deps deps = {

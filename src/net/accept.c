@@ -27,6 +27,8 @@ static void set_accepting(struct listeners *l, bool is_accepting)
             ev_io_stop(l->loop, &listener->io);
 }
 
+/* Reopens the spare descriptor, which is needed to reject clients when no other is free. Accepts connections if that
+ * succeeds and the listeners are not paused. Otherwise stops accepting, and after a failure retries on a timer. */
 static void reserve_spare(struct listeners *l)
 {
     if (l->spare_fd < 0)
@@ -43,6 +45,8 @@ static void on_retry(struct ev_loop *loop, ev_timer *timer, int events)
     reserve_spare(CONTAINER_OF(timer, struct listeners, retry_timer));
 }
 
+/* Rejects one waiting client when the process is out of descriptors. Gives up the spare descriptor to accept it, lets
+ * the `refused` callback close it, and reopens the spare. */
 static void refuse(struct listeners *l, const struct listener *at)
 {
     if (l->spare_fd >= 0)
@@ -54,6 +58,8 @@ static void refuse(struct listeners *l, const struct listener *at)
     reserve_spare(l);
 }
 
+/* Called when a listening socket is readable. Passes up to ACCEPT_BATCH new connections to the `accepted` callback, or
+ * rejects one if the process is out of descriptors. */
 static void on_client(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct listener *at = CONTAINER_OF(io, struct listener, io);

@@ -30,7 +30,9 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer);
 /* Returns the client's address, which points into `peer`, paired with `cookies`. IPv4-mapped addresses become IPv4. */
 struct cookie_client acl_client(const struct sockaddr_storage *peer, const struct cookies *cookies);
 
-/* Sets the address of the client at the other end of a connected socket, and whether it is local. */
+/* Sets the address of the client at the other end of a connected socket, and whether it is local. A client is local on
+ * a Unix socket, from 127.0.0.0/8, or from the address to which it connects. If the socket cannot be queried, only the
+ * address is set, to "unknown". */
 void acl_identify(int fd, struct access_client *out);
 
 #endif

@@ -15,11 +15,13 @@ struct admission_owner {
     uint32_t n;
 };
 
+/* Returns the record of the connections that owner `id`, a hashed address or token, has in `rank`, or NULL. */
 static struct admission_owner *find(const struct admission *a, enum admission_rank rank, uint64_t id)
 {
     return map_entry(map_first(&a->owners, id + rank), offsetof(struct admission_owner, node));
 }
 
+/* Returns the owner with the most connections in `rank`, to within a factor of two, or NULL if there is none. */
 static struct admission_owner *largest(const struct admission *a, enum admission_rank rank)
 {
     for (int i = ADMISSION_SIZES - 1; i >= 0; i--)
@@ -28,7 +30,9 @@ static struct admission_owner *largest(const struct admission *a, enum admission
     return NULL;
 }
 
-static void resize(struct admission *a, struct admission_owner *o, uint32_t n)
+/* Sets an owner's number of connections, and updates its rank's total and its size class. Frees the owner if `n` is
+ * 0. */
+static void set_count(struct admission *a, struct admission_owner *o, uint32_t n)
 {
     a->n[o->rank] = a->n[o->rank] - o->n + n;
     o->n = n;
@@ -46,10 +50,11 @@ void admission_remove(struct admission *a, struct admission_entry *entry)
     if (entry->owner == NULL)
         return;
     list_remove(&entry->link);
-    resize(a, entry->owner, entry->owner->n - 1);
+    set_count(a, entry->owner, entry->owner->n - 1);
     entry->owner = NULL;
 }
 
+/* Removes and closes the owner's least recently used connection. Frees the owner if that was its last. */
 static void evict_from(struct admission *a, struct admission_owner *o)
 {
     struct admission_entry *victim = CONTAINER_OF(o->entries.next, struct admission_entry, link);
@@ -57,6 +62,8 @@ static void evict_from(struct admission *a, struct admission_owner *o)
     a->evict(victim);
 }
 
+/* Moves a connection from its current owner, if any, to owner `id` in `rank`, which is created if necessary. Returns 0,
+ * or ERR_NOMEM with nothing changed. */
 static int assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
 {
     struct admission_owner *o = find(a, rank, id);
@@ -72,7 +79,7 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
     admission_remove(a, entry);
     entry->owner = o;
     list_push(&o->entries, &entry->link);
-    resize(a, o, o->n + 1);
+    set_count(a, o, o->n + 1);
     return 0;
 }
 
@@ -88,7 +95,8 @@ int admission_add(struct admission *a, struct admission_entry *entry, const char
     return assign(a, entry, RANK_NEW, entry->source);
 }
 
-/* Frees a place for an owner with `n_own` connections, at the expense of a lower rank or of a larger owner. */
+/* Returns true if a new connection can be promoted to `rank`, where its owner has `n_own` connections. At the limit,
+ * this evicts a connection of a lower rank, or of an owner in the same rank that has at least two more. */
 static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_own)
 {
     if (a->n[RANK_READER] + a->n[RANK_TRUSTED] < a->limit)

@@ -38,7 +38,8 @@ struct admission {
 
 int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry)) MUST_CHECK; /* or ERR_NOMEM */
 void admission_fini(struct admission *a); /* Remove all entries first. */
-/* Adds a connection with RANK_NEW, and may evict another. Returns 0 or ERR_NOMEM. */
+/* Adds a connection with RANK_NEW, and may evict another. Returns 0 or ERR_NOMEM. That happens if the address has
+ * reached source_limit, or if the server is full and RANK_NEW has used its reserve. */
 int admission_add(struct admission *a, struct admission_entry *entry, const char *address) MUST_CHECK;
 /* Records a request, raises the rank if the connection is entitled to a place, and may evict another connection.
  * `token` is the name of the credential, or NULL. */

@@ -25,6 +25,7 @@ struct socket_watcher { /* watches one curl socket; attached to it with curl_mul
     struct curl_loop *owner;
 };
 
+/* Calls `done` for each finished transfer, after removing its handle unless connections are to stay open. */
 static void report_finished(struct curl_loop *c)
 {
     for (;;) {
@@ -42,6 +43,7 @@ static void report_finished(struct curl_loop *c)
     }
 }
 
+/* Lets curl handle events on a socket, or its timeout, and reports the transfers that have finished. */
 static void step(struct curl_loop *c, curl_socket_t fd, int events)
 {
     int running;
@@ -66,6 +68,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
     step(timer->data, CURL_SOCKET_TIMEOUT, 0);
 }
 
+/* Called by curl to set its single timer. A negative timeout stops the timer. Always returns 0. */
 static int set_timer(CURLM *multi, long timeout_ms, void *arg)
 {
     struct curl_loop *c = arg;
@@ -78,6 +81,8 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     return 0;
 }
 
+/* Called by curl with the events that it needs on a socket. Creates, updates or frees the socket's watcher, which curl
+ * passes back as `assigned`. Returns 0, or -1 if a watcher cannot be created. */
 static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *assigned)
 {
     struct curl_loop *c = arg;

@@ -50,6 +50,7 @@ struct dial {
 
 /* ── name resolution ── */
 
+/* Gives up one of the lookup's two references, of the event loop and of the thread. The second call frees it. */
 static void lookup_release(struct dial_lookup *l)
 {
     if (!atomic_exchange(&l->is_released, true))
@@ -59,12 +60,14 @@ static void lookup_release(struct dial_lookup *l)
     free(l);
 }
 
+/* Resolves the host and port into l->found, which may block. Returns the result of getaddrinfo. */
 static int resolve(struct dial_lookup *l, int flags)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | flags};
     return getaddrinfo(l->host, l->port, &hints, &l->found);
 }
 
+/* The lookup thread. Resolves the host, and then closes its end of the pipe to wake the event loop. */
 static void *lookup_run(void *arg)
 {
     struct dial_lookup *l = arg;
@@ -92,6 +95,7 @@ static int lookup_start(struct dial_lookup *l)
 
 /* ── connection attempts ── */
 
+/* Stops the watchers, and closes the current descriptor: the lookup's pipe or the connecting socket. */
 static void stop(struct dial *d)
 {
     ev_timer_stop(d->loop, &d->timer);
@@ -101,6 +105,7 @@ static void stop(struct dial *d)
     d->io.fd = -1;
 }
 
+/* Records why an attempt has failed: ERR_LIMIT if this host lacks a resource, and otherwise ERR_UNAVAILABLE. */
 static void set_error(struct dial *d, int os_errno)
 {
     bool is_local = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
@@ -109,6 +114,7 @@ static void set_error(struct dial *d, int os_errno)
     snprintf(d->reason, sizeof(d->reason), "%s", dial_strerror(os_errno));
 }
 
+/* Frees the dial, and then calls its callback with `fd`, which is the connected socket or an ERR_* code. */
 static void finish(struct dial *d, int fd)
 {
     dial_done_fn *done = d->done;
@@ -119,6 +125,7 @@ static void finish(struct dial *d, int fd)
     done(arg, fd, fd < 0 ? reason : "");
 }
 
+/* Starts watching the current descriptor for `events`, with a timeout of `s` seconds. Does not block. */
 static void wait_for(struct dial *d, int events, double s)
 {
     ev_io_set(&d->io, d->io.fd, events);
@@ -153,7 +160,7 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
 }
 
 /* Starts connecting to the next address that does not fail immediately, or reports the last failure if none is left.
- * The remaining time is divided equally among the remaining addresses. */
+ * The remaining time is divided equally among the remaining addresses. Reporting the failure frees the dial. */
 static void try_next(struct dial *d)
 {
     while (d->next != NULL) {
@@ -172,6 +179,8 @@ static void try_next(struct dial *d)
     finish(d, d->code);
 }
 
+/* Handles a timeout. During the lookup it fails the dial, and during a connection attempt it moves on to the next
+ * address. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct dial *d = timer->data;
@@ -185,6 +194,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     try_next(d);
 }
 
+/* Called when a connection attempt has ended. On success, frees the dial and passes the socket to the callback.
+ * Otherwise tries the next address. */
 static void on_connected(struct dial *d)
 {
     int fd = d->io.fd, code = 0, on = 1;
@@ -203,6 +214,8 @@ static void on_connected(struct dial *d)
     try_next(d);
 }
 
+/* Called when the lookup has ended. Takes its addresses and connects to the first, or fails the dial if there is
+ * none. */
 static void on_resolved(struct dial *d)
 {
     struct dial_lookup *l = d->lookup;

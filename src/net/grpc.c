@@ -57,6 +57,7 @@ static void call_free(struct grpc_call *c)
     free(c);
 }
 
+/* Moves the call to the end of the list of calls whose handlers grpc_dispatch runs. */
 static void call_mark_ready(struct grpc_call *c)
 {
     list_remove(&c->ready_link);
@@ -86,6 +87,7 @@ static void call_finish(struct grpc_call *c, int status, const char *reason)
     call_mark_ready(c);
 }
 
+/* Called when a call times out. Cancels its stream and runs the pending handlers, which may free the connection. */
 static void on_deadline(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct grpc_call *c = timer->data;
@@ -136,6 +138,8 @@ static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len
     return p + PREFIX;
 }
 
+/* Passes the complete messages of a streaming call to its handler, and removes them from the buffer. Stops if the
+ * handler cancels the call or frees the connection. A compressed message fails the call. */
 static void dispatch_messages(struct grpc_call *c)
 {
     size_t at = 0;
@@ -155,6 +159,8 @@ static void dispatch_messages(struct grpc_call *c)
     }
 }
 
+/* Calls the `ended` handler of a finished call. A successful unary call becomes GRPC_INTERNAL unless it has received
+ * exactly one message. */
 static void dispatch_end(struct grpc_call *c)
 {
     struct grpc_end end = {.status = c->status, .is_unprocessed = c->is_unprocessed};
@@ -176,6 +182,8 @@ static void dispatch_end(struct grpc_call *c)
     c->handler.ended(c->handler.arg, &end);
 }
 
+/* Takes a call off the ready list and delivers its messages and, if it has finished, its end. Frees the call if it has
+ * ended, or if a handler has cancelled it or freed the connection. */
 static void call_dispatch(struct grpc_call *c)
 {
     struct grpc *g = c->grpc;
@@ -185,13 +193,14 @@ static void call_dispatch(struct grpc_call *c)
         dispatch_messages(c);
     if (c->is_finished && !c->is_cancelled && !g->is_freed) {
         dispatch_end(c);
-        c->is_cancelled = true;
+        c->is_cancelled = true; /* The call is over, so it is freed below like a cancelled one. */
     }
     g->current_call = NULL;
     if (c->is_cancelled || g->is_freed)
         call_free(c);
 }
 
+/* Closes the connection, and frees it with all its calls. Runs no handler or callback. */
 static void destroy(struct grpc *g)
 {
     while (!list_is_empty(&g->calls))
@@ -224,6 +233,7 @@ void grpc_dispatch(struct grpc *g)
 
 /* ── nghttp2 event callbacks ── */
 
+/* Returns the call on an HTTP/2 stream, or NULL if there is none or it has been detached. */
 static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
 {
     return nghttp2_session_get_stream_user_data(h2, stream);
@@ -264,6 +274,8 @@ static int parse_code(const uint8_t *text, size_t len)
     return n;
 }
 
+/* Called by nghttp2 for each response header or trailer. Stores the HTTP status, gRPC status and error message in the
+ * call. */
 static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint8_t *name, size_t name_len,
                      const uint8_t *value, size_t len, uint8_t flags, void *arg)
 {
@@ -279,6 +291,8 @@ static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint
     return 0;
 }
 
+/* Called by nghttp2 with a piece of a response body. Buffers it, and queues a streaming call for dispatch. Fails the
+ * call if the connection's buffer limit or memory is exhausted. */
 static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uint8_t *data, size_t len, void *arg)
 {
     struct grpc *g = arg;
@@ -298,7 +312,8 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     return 0;
 }
 
-/* Completes a call after the server has ended its stream normally. */
+/* Finishes a call after the server has ended its stream normally; without grpc-status, the call fails. Detaches the
+ * call from the stream, which is reset if the request side is still open. */
 static void on_end_stream(struct grpc_call *c)
 {
     char text[32];
@@ -317,6 +332,8 @@ static void on_end_stream(struct grpc_call *c)
     c->stream = 0;
 }
 
+/* Called by nghttp2 for each complete frame. The server's first SETTINGS opens the connection and replaces the connect
+ * timeout with the keepalive timer, if any. END_STREAM finishes a call. */
 static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     struct grpc *g = arg;
@@ -348,6 +365,7 @@ static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *ar
     return 0;
 }
 
+/* Called by nghttp2 for each frame that it sends. Once a call's headers are sent, the server may have processed it. */
 static int on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     if (frame->hd.type != NGHTTP2_HEADERS)
@@ -360,6 +378,8 @@ static int on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 
 /* ── sending requests ── */
 
+/* Called by nghttp2 for more of a call's request body: the length prefix and then the message. Returns the number of
+ * bytes written to `out`, or an nghttp2 code that suspends the stream or, for a detached call, resets it. */
 static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
                             nghttp2_data_source *source, void *arg)
 {
@@ -393,6 +413,7 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
     }
 #define NO_COPY (NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE)
 
+/* Queues the call's HTTP/2 request in nghttp2, and sets c->stream. Returns 0, or ERR_NOMEM for any failure. */
 static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request *r)
 {
     char timeout[16];
@@ -456,6 +477,7 @@ int grpc_receive(struct grpc *g, const uint8_t *bytes, size_t len)
     return 0;
 }
 
+/* Creates the HTTP/2 session g->h2, and queues its settings and flow control window. Returns 0 or ERR_NOMEM. */
 static int session_new(struct grpc *g)
 {
     static const nghttp2_settings_entry settings[] = {

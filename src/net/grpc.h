@@ -68,7 +68,8 @@ struct grpc_callbacks {
 
 /* Starts connecting. Returns 0, ERR_NOMEM, or ERR_IO if no descriptor is available. */
 int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callbacks, struct grpc **out) MUST_CHECK;
-/* Closes the connection and frees pending calls without invoking their handlers. Accepts NULL. */
+/* Closes the connection and frees pending calls without invoking their handlers. Accepts NULL. From within a callback,
+ * this takes effect when the callback returns. */
 void grpc_free(struct grpc *g);
 /* Returns true while the host name is being resolved. The lookup thread keeps running after grpc_free. */
 bool grpc_is_resolving(const struct grpc *g);

@@ -31,6 +31,7 @@
 
 /* ── closing ── */
 
+/* Stops all watchers, cancels any connection attempt, and closes TLS and the socket. Leaves the calls alone. */
 static void disconnect(struct grpc *g)
 {
     ev_io_stop(g->loop, &g->io);
@@ -45,7 +46,8 @@ static void disconnect(struct grpc *g)
     g->io.fd = -1;
 }
 
-/* Closes the connection and schedules the callbacks on the event loop. Only the first failure is recorded. */
+/* Closes the connection, fails all its calls, and schedules the callbacks on the event loop. Does nothing if it is
+ * already closed. */
 static void fail(struct grpc *g, int code, const char *reason)
 {
     if (g->state == GRPC_CLOSED)
@@ -77,9 +79,9 @@ static void set_interest(struct grpc *g)
     ev_io_start(g->loop, &g->io);
 }
 
-/* Reads at most READS times, so that a server cannot monopolize the event loop with frames that flow control does not
- * cover. Remaining input keeps the socket readable, because OpenSSL reads one record at a time and returns all of
- * it. */
+/* Passes input to nghttp2, and fails the connection on an error. Reads at most READS times, so that a server cannot
+ * monopolize the event loop with frames that flow control does not cover. Remaining input keeps the socket readable,
+ * because OpenSSL reads one record at a time and returns all of it. */
 static void receive(struct grpc *g)
 {
     uint8_t bytes[READ_BYTES];
@@ -115,6 +117,8 @@ static bool collect_output(struct grpc *g)
     return !g->out.failed;
 }
 
+/* Writes nghttp2's output until none is left or the socket would block. Fails the connection on an error, or if the
+ * HTTP/2 session has ended. */
 static void flush(struct grpc *g)
 {
     struct err e;
@@ -149,6 +153,7 @@ static void flush(struct grpc *g)
 
 /* ── events ── */
 
+/* Called when the socket is ready. Schedules a write, reads the input and runs the handlers, which may free `g`. */
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct grpc *g = io->data;
@@ -158,6 +163,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     grpc_dispatch(g);
 }
 
+/* Called before each poll to write the iteration's output. Stops itself while no call is pending. */
 static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 {
     struct grpc *g = prepare->data;
@@ -200,6 +206,8 @@ static void check_keepalive(struct grpc *g)
     }
 }
 
+/* Serves as the connect timeout while the connection opens, and as the keepalive check while it is open. Then delivers
+ * the pending events, including a close, which may free `g`. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct grpc *g = timer->data;
@@ -210,6 +218,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     grpc_dispatch(g);
 }
 
+/* Called with the connected socket, or with an ERR_* code in `fd`, which fails the connection. Starts TLS if it is
+ * configured, and schedules the first write. */
 static void on_dialled(void *arg, int fd, const char *reason)
 {
     struct grpc *g = arg;

@@ -1,5 +1,6 @@
 #include "net/handshakes.h"
 
+/* Called when the socket is ready. Stops watching it, and queues the handshake's next step as deferred work. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct handshake *h = CONTAINER_OF(io, struct handshake, io);

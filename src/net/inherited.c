@@ -84,6 +84,7 @@ static bool bound_address(int fd, struct config_listen *out)
     return addr.ss_family == AF_INET || addr.ss_family == AF_INET6 || addr.ss_family == AF_UNIX;
 }
 
+/* Returns the socket's type, such as SOCK_DGRAM, or 0 on an error. */
 static int type_of(int fd)
 {
     int type = 0;

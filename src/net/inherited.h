@@ -27,7 +27,8 @@ struct inherited { /* A zeroed struct is an empty set. */
 
 /* Adds a socket. Takes ownership of `fd`, even on failure. Returns 0 or ERR_NOMEM. */
 int inherited_add(struct inherited *set, int fd, enum socket_owner owner) MUST_CHECK;
-/* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. */
+/* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. Always removes
+ * these variables from the environment. */
 int inherited_from_systemd(struct inherited *set) MUST_CHECK;
 /* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `owner` may be NULL. */
 int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner);

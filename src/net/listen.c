@@ -102,8 +102,9 @@ static int set_int(int fd, int level, int name, int value)
     return setsockopt(fd, level, name, &value, sizeof(value));
 }
 
-/* Responses are limited to 1232 bytes, so they need no fragmentation. For IPv4, the DF bit forbids it (RFC 9715 section
- * 3.1) and saves the kernel from generating a fragment ID. ICMP messages that claim a smaller MTU are ignored. */
+/* Tunes a DNS socket. Responses have at most 1232 bytes, so ICMP messages that claim a smaller MTU are ignored, and
+ * IPv4 sets DF (RFC 9715 section 3.1), which also saves generating a fragment ID. A wildcard socket must report each
+ * query's local address; only a failure of that option returns -1. */
 static int set_udp_options(int fd, const struct config_listen *at)
 {
     (void)set_int(fd, SOL_SOCKET, SO_RCVBUF, UDP_BUFFER);
@@ -119,6 +120,7 @@ static int set_udp_options(int fd, const struct config_listen *at)
     return set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 
+/* Stores the port that `fd` is bound to in at->port. Returns 0, or -1 with errno set. */
 static int read_bound_port(struct config_listen *at, int fd)
 {
     struct sockaddr_storage addr;
@@ -147,7 +149,8 @@ static int set_options(int fd, const struct config_listen *at, int socktype, enu
     return rc;
 }
 
-/* Opens and binds a socket without listening. Returns 0, or -1 with errno set; the caller then closes *fd if >= 0. */
+/* Opens and binds a socket without listening. Returns 0, or -1 with errno set; the caller then closes *fd if >= 0. Port
+ * 0 in `at` is replaced by the assigned port. */
 static int open_inet(struct config_listen *at, int socktype, enum sharing sharing, int *fd)
 {
     struct listen_address address;
@@ -164,7 +167,7 @@ static int open_inet(struct config_listen *at, int socktype, enum sharing sharin
     return 0;
 }
 
-/* Returns true if a process is listening on the Unix socket. */
+/* Returns true if a process may be listening on the Unix socket, and false only if a connection is refused. */
 static bool has_listener(const struct listen_address *address)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -185,6 +188,8 @@ static int bind_unix(int fd, const struct listen_address *address)
     return rc;
 }
 
+/* Opens and binds a Unix socket without listening. Replaces a stale socket file; any other existing file gives
+ * EADDRINUSE. Returns 0, or -1 with errno set. */
 static int open_unix(const struct config_listen *at, int *fd)
 {
     struct listen_address address;
@@ -284,7 +289,8 @@ void listen_close_pairs(struct listen_pair *pairs, unsigned n)
     }
 }
 
-/* Binds the first pair exclusively. Returns ERR_MORE (retry) if the port assigned for UDP is in use for TCP. */
+/* Binds the first worker's UDP and TCP sockets exclusively, and then lets the other workers share the port. Returns 0,
+ * ERR_IO, or ERR_MORE (retry) if the port that the kernel assigned for UDP is in use for TCP. */
 static int open_first(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     bool is_ephemeral = at->port == 0;
@@ -317,7 +323,7 @@ static int open_new(struct config_listen *at, struct listen_pair *pair, struct e
     return fail(at, SOCK_STREAM, -1, EADDRINUSE, e);
 }
 
-/* Prepares a socket for use by a worker. Does nothing if `fd` is -1. */
+/* Prepares a socket for use by a worker: sets its options, and listens if it is TCP. Does nothing if `fd` is -1. */
 static int adopt(const struct config_listen *at, int socktype, int fd, struct err *e)
 {
     if (fd < 0)
@@ -357,6 +363,7 @@ int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
     return rc;
 }
 
+/* Opens a UDP and a TCP socket for each of `n` workers on one port, when none is inherited. Returns 0 or ERR_IO. */
 static int open_all_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e)
 {
     int rc = open_new(at, &pairs[0], e);

@@ -50,6 +50,7 @@ int netconf_networks(void (*each)(void *arg, const struct config_network *networ
     return 0;
 }
 
+/* For IPv6, this tests only the first byte, so it also matches the rest of ::/8 and fe00::/8. */
 static bool is_loopback_or_link_local(bool is_v6, const uint8_t *address)
 {
     if (is_v6)
@@ -96,7 +97,8 @@ uint64_t netconf_networks_digest(void)
     return digest;
 }
 
-/* The default server of glibc, 127.0.0.1, is not applied, because it is usually this server. */
+/* Reads up to `cap` name servers from a resolv.conf file. Returns their number, or ERR_IO. The default server of glibc,
+ * 127.0.0.1, is not applied, because it is usually this server. */
 static int read_name_servers(const char *path, struct forward_server *out, size_t cap)
 {
     struct resolv_conf conf = {.n_servers = 0};

@@ -36,6 +36,7 @@ static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct in
     }
 }
 
+/* Opens or inherits the workers' sockets for each address in [dns] listen. After an error, the caller closes them. */
 static int open_dns(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *s,
                     struct err *e)
 {
@@ -60,6 +61,8 @@ int sockets_fill(struct sockets *s, struct err *e)
     return rc;
 }
 
+/* Takes listener `i` from the inherited sockets, or else opens it. A missing directory of a Unix socket is created for
+ * `user`. */
 static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
 {
     s->fds[i] = inherited_take(inherited, &s->at[i], SOCK_STREAM, &s->owner[i]);
@@ -83,6 +86,8 @@ int sockets_open_list(const struct config_listen *at, size_t n, const char *user
     return 0;
 }
 
+/* Closes the listeners, and removes the Unix socket files that this process owns and the directories that it has
+ * created. */
 static void close_list(struct socket_list *s)
 {
     for (size_t i = 0; i < s->n; i++)
@@ -107,6 +112,8 @@ int sockets_open(const struct config *c, unsigned n_workers, struct inherited *i
     return rc;
 }
 
+/* Passes the protocol and HTTP listeners that `from` owns to `to`. Unless `to` is this process, also forgets which
+ * directories it has created, so that they are not removed at shutdown. */
 static void change_owner(struct sockets *s, enum socket_owner from, enum socket_owner to)
 {
     struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};

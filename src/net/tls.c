@@ -39,7 +39,9 @@ struct tls_conn {
 
 /* ── files ── */
 
-static bool files_changed(struct tls *t)
+/* Returns true if the size or modification time of a file differs from that at the previous call, and records the
+ * current values. Missing files are ignored. */
+static bool poll_file_changes(struct tls *t)
 {
     bool has_changed = false;
     for (int i = 0; i < FILES; i++) {
@@ -54,6 +56,7 @@ static bool files_changed(struct tls *t)
     return has_changed;
 }
 
+/* Describes the oldest error in OpenSSL's queue, which is the root cause of the latest failure. */
 static const char *last_error(void)
 {
     unsigned long code = ERR_peek_error();
@@ -95,6 +98,8 @@ static int no_passphrase(char *out, int cap, int is_writing, void *arg)
     return -1;
 }
 
+/* Requires TLS 1.2 or later, and offers HTTP/2 unless the context is for the rollcall protocol. Returns false on
+ * failure. */
 static bool set_protocols(SSL_CTX *ctx, bool is_resp)
 {
     static const unsigned char h2[] = {2, 'h', '2'};
@@ -155,7 +160,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     }
     t->is_insecure = files->is_insecure;
     t->is_resp = files->is_resp;
-    files_changed(t); /* records their current state */
+    poll_file_changes(t); /* records their current state */
     int rc = load(t, e);
     if (rc != 0) {
         tls_free(t);
@@ -175,6 +180,8 @@ void tls_free(struct tls *t)
     free(t);
 }
 
+/* Returns the expiry time in microseconds since the Unix epoch, or 0 if `certificate` is NULL or its time is
+ * invalid. */
 static uint64_t expiry_of(const X509 *certificate)
 {
     struct tm end = {.tm_year = 0};
@@ -241,6 +248,8 @@ int tls_check(const struct tls *t, const char *address, struct err *e)
 
 /* ── connections ── */
 
+/* Requires the server's certificate to match `name`, an IP address or a host name; the latter is also sent as SNI.
+ * Returns false on failure. */
 static bool set_peer_name(SSL *ssl, const char *name)
 {
     unsigned char address[16];
@@ -253,12 +262,13 @@ static bool set_peer_name(SSL *ssl, const char *name)
 
 void tls_share_ca_store(struct tls *t, void *ssl_ctx)
 {
-    if (files_changed(t))
+    if (poll_file_changes(t))
         (void)load(t, NULL);
     SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
 }
 
-/* Makes `ssl` a client of the server `name`, or a server if `name` is NULL. Returns false if out of memory. */
+/* Attaches `ssl` to `fd`, as a client of the server `name`, or as a server if `name` is NULL. Returns false if out of
+ * memory. */
 static bool set_role(SSL *ssl, int fd, const char *name)
 {
     if (SSL_set_fd(ssl, fd) != 1)
@@ -276,7 +286,7 @@ static bool set_role(SSL *ssl, int fd, const char *name)
 
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
-    if (!t->is_resp && files_changed(t))
+    if (!t->is_resp && poll_file_changes(t))
         (void)load(t, NULL);
     struct tls_conn *c = calloc(1, sizeof(*c));
     if (c == NULL)
@@ -301,7 +311,8 @@ void tls_close(struct tls_conn *c)
     free(c);
 }
 
-/* Converts an unsuccessful SSL read or write to 0 (retry later) or an error code. */
+/* Converts the result of an unsuccessful SSL call. Returns 0 if it must be retried, and records whether that needs a
+ * writable socket. Otherwise returns ERR_MORE if the peer has closed the connection cleanly, or ERR_IO. */
 static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct err *e)
 {
     switch (SSL_get_error(c->ssl, rc)) {
@@ -361,7 +372,8 @@ bool tls_wants_write(const struct tls_conn *c)
     return c->wants_write;
 }
 
-/* Converts the result of recv or send to that of tls_read and tls_write. */
+/* Converts the result of recv or send to that of tls_read and tls_write: the byte count, 0 to retry later, ERR_MORE if
+ * the peer has closed the connection, or ERR_IO. */
 static ssize_t socket_result(ssize_t n, struct err *e)
 {
     if (n > 0)

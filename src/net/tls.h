@@ -47,6 +47,7 @@ void tls_close(struct tls_conn *c); /* accepts NULL */
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
 int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK; /* Returns 1 once complete; otherwise as above. */
+/* Returns true if the latest call that had to be retried needs a writable socket, and not a readable one. */
 bool tls_wants_write(const struct tls_conn *c);
 
 /* Like tls_read and tls_write, but use `fd` without encryption if `c` is NULL. */

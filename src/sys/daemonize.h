@@ -9,6 +9,7 @@
 /* Forks and returns 0 in the child, which has no terminal, or returns ERR_IO. The parent exits with status 0 when the
  * child calls daemonize_ready(*fd), or with status 1 if the child exits first. Call before starting threads. */
 int daemonize_begin(int *fd, struct err *e) MUST_CHECK;
+/* Lets the foreground process exit with success, and closes `fd`. */
 void daemonize_ready(int fd);
 /* For PID 1, which inherits all orphans and ignores unhandled signals. Forks and returns 0 in the child, or returns
  * ERR_IO. The parent reaps orphans, forwards signals, and exits with the child's status. */

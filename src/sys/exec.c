@@ -78,6 +78,7 @@ char *program_describe(const struct program_result *r, char *out, size_t cap)
 
 /* ── job completion ── */
 
+/* Sends SIGKILL to the child and its process group. */
 static void kill_group(const struct child_process *j)
 {
     if (kill(-j->pid, SIGKILL) != 0)
@@ -93,6 +94,7 @@ static void close_pipe(struct child_process *j)
     j->pipe = -1;
 }
 
+/* Closes the job's descriptors, unlinks it and frees it. Neither kills nor reaps the child. */
 static void job_free(struct child_process *j)
 {
     close_pipe(j);
@@ -104,7 +106,8 @@ static void job_free(struct child_process *j)
     free(j);
 }
 
-/* Calls the runner's callback. Frees `j` first, unless it is dying and still has to be reaped. */
+/* Calls the runner's callback with the result and the captured output. Frees `j` first, or moves it to the `dying` list
+ * if it was killed and still has to be reaped. */
 static void report_result(struct child_process *j, int status, const char *summary)
 {
     char output[CAPTURE_MAX + 1];
@@ -135,7 +138,8 @@ static void kill_and_report(struct child_process *j, const char *summary)
 
 /* ── event handlers ── */
 
-/* Reads the available output. Returns false if the program has exceeded its output limit. */
+/* Reads the available output, of which it keeps the first CAPTURE_MAX bytes, and closes the pipe at end of file or on
+ * an error. Returns false if the program has exceeded its output limit. */
 static bool read_output(struct child_process *j)
 {
     char scratch[READ_SIZE];
@@ -186,6 +190,8 @@ static int decode_status(const siginfo_t *end, char *summary, size_t cap)
     return end->si_status;
 }
 
+/* Called when the child has exited. Kills what remains of its process group, reaps it and frees the job. Reports the
+ * result, unless that was done when the child was killed. */
 static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct child_process *j = io->data;

@@ -26,12 +26,14 @@
 #define EXIT_CANNOT_RUN 127
 #define FILES_SOFT      1024 /* the usual descriptor limit; the server's own is far higher than programs expect */
 
+/* Writes `text` to stderr without stdio. Exits the child process if that fails. */
 static void write_stderr(const char *text)
 {
     if (write(STDERR_FILENO, text, strlen(text)) < 0)
         _exit(EXIT_CANNOT_RUN); /* The error message cannot be delivered. */
 }
 
+/* Prints "cannot WHAT OBJECT" with the reason in errno, and exits the child process. */
 static _Noreturn void fail(const char *what, const char *object)
 {
 #ifdef HAVE_STRERRORDESC_NP
@@ -66,8 +68,9 @@ static void close_entries(const char *entries, long len, int directory)
     }
 }
 
-/* Replaces close_range where the C library, the kernel (before 5.9) or a container's seccomp filter lacks it. Trying
- * every number could take a billion calls, and opendir allocates memory. */
+/* Closes all descriptors above stderr, or exits on failure. Replaces close_range where the C library, the kernel
+ * (before 5.9) or a container's seccomp filter lacks it. Trying every number could take a billion calls, and opendir
+ * allocates memory. */
 static void close_listed_descriptors(void)
 {
     _Alignas(struct kernel_dirent) char entries[4096];
@@ -85,6 +88,8 @@ static void close_listed_descriptors(void)
     }
 }
 
+/* Makes `input` the child's stdin and `output` its stdout and stderr, and closes all other descriptors. Exits on
+ * failure. */
 static void set_descriptors(int input, int output)
 {
     if (dup2(output, STDOUT_FILENO) < 0 || dup2(output, STDERR_FILENO) < 0)
@@ -99,6 +104,7 @@ static void set_descriptors(int input, int output)
     close_listed_descriptors();
 }
 
+/* Switches the child to the program's user and groups, if it has its own. Exits on failure. */
 static void set_user(const struct program *p)
 {
     if (!p->switches_user)
@@ -107,6 +113,7 @@ static void set_user(const struct program *p)
         fail("switch to the configured user", "");
 }
 
+/* Restores the default action of every signal, and unblocks them all. */
 static void set_signals(void)
 {
     struct sigaction default_action = {.sa_handler = SIG_DFL};
@@ -117,6 +124,7 @@ static void set_signals(void)
     sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
+/* Lowers the child's soft limit of open files to FILES_SOFT if it is higher. Exits on failure. */
 static void set_limits(void)
 {
     struct rlimit files;
@@ -127,6 +135,8 @@ static void set_limits(void)
         fail("lower the file descriptor limit", "");
 }
 
+/* Runs in the forked child: isolates it from the server and executes the program. Exits with status 127 if a step fails
+ * or if `parent` has already died. */
 static _Noreturn void child_main(const struct program *p, char *const *env, int input, int output, pid_t parent)
 {
     set_descriptors(input, output);

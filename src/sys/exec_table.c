@@ -51,6 +51,7 @@ static char **split(const char *command)
     return argv;
 }
 
+/* Stores the groups of user `pw` in p->groups, which it allocates. Returns 0 or ERR_NOMEM. */
 static int lookup_groups(struct program *p, const struct passwd *pw)
 {
     int n = GROUPS_MAX;
@@ -66,7 +67,8 @@ static int lookup_groups(struct program *p, const struct passwd *pw)
     return 0;
 }
 
-/* Makes the program run as `pw`, unless that is the current user. */
+/* Records in `p` that the program must run as `pw`, unless that is the current user. Returns 0, ERR_NOMEM, or
+ * ERR_BADARG if a switch is needed and this process is not root. */
 static int set_user(struct program *p, const char *user, const struct passwd *pw, struct err *e)
 {
     if (pw->pw_uid == geteuid())
@@ -82,6 +84,8 @@ static int set_user(struct program *p, const char *user, const struct passwd *pw
     return lookup_groups(p, pw);
 }
 
+/* Looks up `user` and records in `p` that the program runs as that user. Returns 0, ERR_NOMEM, or ERR_BADARG if the
+ * user is unknown or this process cannot switch to it. */
 static int lookup_user(struct program *p, const char *user, struct err *e)
 {
     struct passwd pw;

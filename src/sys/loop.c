@@ -37,6 +37,7 @@ struct main_loop {
     uint64_t logged_ms; /* time of the last warning about a slow iteration, or 0 */
 };
 
+/* Updates t->time. The lease clock, now_ms, does not advance while it is paused. */
 static void read_clocks(struct main_loop *t)
 {
     t->time.mono_ms = clock_mono_ms();
@@ -54,6 +55,7 @@ void main_loop_begin(struct main_loop *t)
         t->callbacks.begin(t->callbacks.arg);
 }
 
+/* Called after each poll, before any other watcher. */
 static void on_check(struct ev_loop *loop, struct ev_check *check, int events)
 {
     main_loop_begin(CONTAINER_OF(check, struct main_loop, check));
@@ -71,6 +73,7 @@ static void advance_minute(struct main_loop *t, uint64_t now_ms)
     t->minute_ms = now_ms;
 }
 
+/* Adds an iteration's duration to the statistics, and warns about a slow one at most once per LOG_INTERVAL_MS. */
 static void record_duration(struct main_loop *t, uint64_t spent_ms)
 {
     uint64_t now_ms = t->time.mono_ms;
@@ -104,6 +107,7 @@ void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out)
     memcpy(out->buckets, t->buckets, sizeof(out->buckets));
 }
 
+/* Returns true if any deferred work is waiting for a later iteration. */
 static bool has_waiting_slices(const struct main_loop *t)
 {
     for (int kind = 0; kind < N_SLICES_KINDS; kind++)
@@ -112,7 +116,8 @@ static bool has_waiting_slices(const struct main_loop *t)
     return false;
 }
 
-/* Returns how long the next poll may block. The lease clock has stood at the start of the iteration for `spent_ms`. */
+/* Returns how long the next poll may block: until `deadline_ms` on the lease clock, but within SLEEP_MAX_MS, and not at
+ * all if deferred work is waiting. Both times count from the start of the iteration, which was `spent_ms` ago. */
 static uint64_t time_to_sleep_ms(const struct main_loop *t, uint64_t deadline_ms, uint64_t spent_ms)
 {
     if (has_waiting_slices(t) || deadline_ms <= t->time.now_ms)
@@ -123,7 +128,8 @@ static uint64_t time_to_sleep_ms(const struct main_loop *t, uint64_t deadline_ms
     return from_start_ms - spent_ms;
 }
 
-/* Ends the iteration, and sets the timer that ends the next poll. */
+/* Called before each poll. Ends the iteration: runs the deferred work (slices) and the `end` callback, records the
+ * duration, and sets the timer that ends the poll. */
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct main_loop *t = CONTAINER_OF(prepare, struct main_loop, prepare);

@@ -30,7 +30,8 @@ static bool parent_dir(const char *path, char out[PATH_MAX])
     return true;
 }
 
-/* Gives a directory DIR_MODE, whatever the umask. Root also gives it to `user`, if that user exists. */
+/* Gives a directory DIR_MODE, whatever the umask. Root also gives it to `user`, if that user exists. Returns false if
+ * either change fails. */
 static bool set_mode_and_owner(int fd, const char *user)
 {
     if (fchmod(fd, DIR_MODE) != 0)

@@ -20,7 +20,8 @@ uid_t privileges_uid(const char *user);
 /* Sets no_new_privs, so that neither the process nor its children can gain privileges. A non-root process also drops
  * its capabilities, such as CAP_NET_BIND_SERVICE. Returns 0 or ERR_IO. */
 int privileges_seal(struct err *e) MUST_CHECK;
-/* Raises the limit of open files towards `target`, as far as permitted. Returns the resulting limit. */
+/* Raises the limit of open files towards `target`, as far as permitted. Returns the resulting limit, or 0 if the limit
+ * cannot be read. */
 uint64_t privileges_raise_files(uint64_t target);
 
 #endif

@@ -101,8 +101,8 @@ static void resolve_call_names(void)
         call_names[i] = seccomp_syscall_resolve_num_arch(seccomp_arch_native(), i);
 }
 
-/* Handles SIGSYS. Logging is safe here, because the denied call raises the signal synchronously, so it does not
- * interrupt the logger. */
+/* Handles SIGSYS: logs the denied system call and terminates the process. Logging is safe here, because the call raises
+ * the signal synchronously, so it does not interrupt the logger. */
 static void on_sigsys(int number, siginfo_t *info, void *context)
 {
     unsigned call = (unsigned)info->si_syscall;
@@ -127,6 +127,7 @@ static int install_sigsys_handler(void)
 
 /* ── the filter ── */
 
+/* Applies `action` to each system call in a NULL-terminated list, skipping unknown ones. Returns 0 or -errno. */
 static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const *calls)
 {
     for (; *calls != NULL; calls++) {
@@ -140,6 +141,8 @@ static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const 
     return 0;
 }
 
+/* Allows the calls in allowed_calls, clone without new namespaces, and sockets of allowed_families. Returns 0 or
+ * -errno. */
 static int add_allowlist(scmp_filter_ctx filter)
 {
     int rc = add_rules(filter, SCMP_ACT_ALLOW, allowed_calls);
@@ -154,6 +157,8 @@ static int add_allowlist(scmp_filter_ctx filter)
     return rc;
 }
 
+/* Applies `action` to the calls in denied_calls, and to clone with any flag that creates a namespace. Returns 0 or
+ * -errno. */
 static int add_denylist(scmp_filter_ctx filter, uint32_t action)
 {
     int rc = add_rules(filter, action, denied_calls);
@@ -166,6 +171,7 @@ static int add_denylist(scmp_filter_ctx filter, uint32_t action)
     return rc;
 }
 
+/* Installs the filter permanently for all threads. Returns 0 or -errno. */
 static int load(scmp_filter_ctx filter, bool is_logged)
 {
     int rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1);
@@ -197,6 +203,8 @@ static int disable_clone3(void)
     return rc;
 }
 
+/* Installs the main seccomp filter: a denylist if the server runs programs, and otherwise an allowlist. A denied call
+ * fails with ENOSYS, or in strict mode terminates the process. Returns 0 or -errno. */
 static int filter_calls(const struct sandbox_options *o)
 {
     const uint32_t deny = o->is_strict ? SCMP_ACT_TRAP : SCMP_ACT_ERRNO(ENOSYS);

@@ -30,12 +30,14 @@ static ssize_t read_some(int fd, char *out, size_t cap)
     return (ssize_t)len;
 }
 
+/* Describes the error in errno for the file that `option` names, and returns ERR_IO. */
 static int fail(const char *path, const char *option, struct err *e)
 {
     return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
 }
 
-/* secret_load for a file that is already open. */
+/* Reads an open file of at most `max` bytes into an allocated, NUL-terminated string. With `is_private`, rejects a file
+ * that is world-accessible or group-writable. `path` and `option` appear only in error messages. */
 static int load_fd(int fd, const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
                    struct err *e)
 {

@@ -22,11 +22,13 @@ static bool has_time(struct slices *s)
     return now_us < s->until_us;
 }
 
+/* Returns true if the owner's optional callback says that this iteration can take no more work. */
 static bool is_full(const struct slices *s)
 {
     return s->is_full != NULL && s->is_full(s->arg);
 }
 
+/* Returns true if this iteration has room and time for more work. Starts the time budget if it is not running. */
 static bool may_start_slice(struct slices *s)
 {
     if (is_full(s))
@@ -61,7 +63,8 @@ bool slice_cancel(struct slice *slice)
     return true;
 }
 
-/* Returns the first slice of the next queue that has one, going round the queues. A slice must be waiting. */
+/* Returns the first slice of the next queue that has one, going round the queues. A slice must be waiting. It stays in
+ * its queue. */
 static struct slice *next_slice(struct slices *s)
 {
     for (;;) {

@@ -35,12 +35,14 @@ struct slices {
 };
 
 void slices_init(struct slices *s);
-/* Returns true if a slice may run at once, because none is waiting and the budget allows it. */
+/* Returns true if a slice may run at once, because none is waiting and the budget allows it. The first admission in an
+ * iteration starts that time budget. */
 bool slices_admit(struct slices *s);
 /* Calls `run` once, when it is the slice's turn. Does nothing if it is waiting. `source` is a hash of the address. */
 void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source);
 bool slice_cancel(struct slice *slice); /* Returns true if the slice was waiting. */
-/* Call both once per iteration: slices_renew at its start, and slices_run to spend the rest of the budget. */
+/* Call both once per iteration. slices_renew resets the time budget at its start. slices_run runs up to SLICES_MAX
+ * waiting slices, taking the queues in turn, while the budget lasts. */
 void slices_renew(struct slices *s);
 void slices_run(struct slices *s);
 

@@ -96,6 +96,7 @@ enum log_level log_get_level(void)
     return atomic_load_explicit(&log_level, memory_order_relaxed);
 }
 
+/* Appends `s` whole, or marks the line as truncated if it does not fit. A truncated line takes no more text. */
 static void line_puts(struct log_line *l, const char *s)
 {
     size_t len = strlen(s);
@@ -115,6 +116,7 @@ static void line_put_reserved(struct log_line *l, const char *s)
     l->len += len;
 }
 
+/* Returns true if the value can be logged without quotes. */
 static bool is_plain(const char *value)
 {
     if (*value == '\0')
@@ -149,6 +151,8 @@ static const char *quoted_char(const uint8_t *s, size_t len, bool is_json, size_
     return out;
 }
 
+/* Appends a value, quoted and escaped if necessary. NULL becomes "-", or null in JSON. An overlong value is cut short
+ * but keeps its closing quote. */
 static void put_value(struct log_line *l, const char *value)
 {
     if (value == NULL) {
@@ -171,6 +175,7 @@ static void put_value(struct log_line *l, const char *value)
         line_put_reserved(l, "\"");
 }
 
+/* Appends a separator, a key and its value. Appends nothing if no part of the value fits. */
 static void put_pair(struct log_line *l, const char *key, const char *value)
 {
     size_t pair_at = l->len;
@@ -221,6 +226,8 @@ static bool try_write(const struct log_line *l, enum log_sink sink)
     return write(STDERR_FILENO, l->text, l->len) == len;
 }
 
+/* Ends the line and writes it to stderr without blocking. A line that cannot be written is counted, and the next one
+ * that has room reports the count. Preserves errno. */
 static void write_line(struct log_line *l, enum log_sink sink)
 {
     int saved = errno;

@@ -19,11 +19,13 @@ struct nearest {
 
 /* The input and the candidate strings are not copied and must stay valid while `n` is in use. */
 void nearest_init(struct nearest *n, const char *input);
+/* Makes `word` the best candidate if it is close enough to the input, and closer than all earlier ones. */
 void nearest_offer(struct nearest *n, const char *word);
 /* Returns the closest candidate, or NULL if none is within max(1, candidate length / 3) edits of the input. */
 const char *nearest_best(const struct nearest *n);
 
-/* Returns the case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions. */
+/* Returns the case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions. Returns
+ * SIZE_MAX if either word is longer than NEAREST_WORD_MAX. */
 size_t nearest_distance(const char *a, const char *b);
 
 #endif

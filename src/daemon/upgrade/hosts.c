@@ -40,6 +40,7 @@ static FILE *open_stream(int fd, const char *mode)
 
 /* ── writing ── */
 
+/* Writes the header and one line per address in the resolver cache to `f`. Errors are ignored. */
 static void write_hosts(const struct server *s, FILE *f)
 {
     char text[IP_ADDRESS_TEXT_MAX];
@@ -79,7 +80,7 @@ static unsigned read_version(FILE *f)
     return version;
 }
 
-/* Puts the lines after the header into the resolver cache, and publishes the result. The lines of a host are adjacent. */
+/* Puts the lines after the header into the resolver cache, and publishes the result. A host's lines are adjacent. */
 static void read_hosts(struct server *s, FILE *f)
 {
     char name[HOST_NAME_LEN_MAX + 1], text[IP_ADDRESS_TEXT_MAX];
@@ -120,7 +121,8 @@ static const char *saved_path(const struct server *s, char out[PATH_MAX])
     return out;
 }
 
-/* Returns NULL if the file cannot be opened, and with --dev, which keeps no state. */
+/* Opens the resolver cache file in the state directory. Returns NULL if the file cannot be opened, and with --dev,
+ * which keeps no state. */
 static FILE *open_saved(const struct server *s, int flags, const char *mode)
 {
     char path[PATH_MAX];
@@ -129,6 +131,7 @@ static FILE *open_saved(const struct server *s, int flags, const char *mode)
     return open_stream(open(saved_path(s, path), flags | O_CLOEXEC | O_NOFOLLOW, 0640), mode);
 }
 
+/* Returns true for a format version that this server cannot read. 0 means that the file has no header. */
 static bool is_unknown(unsigned version)
 {
     return version != 0 && version != FORMAT_VERSION;
@@ -158,6 +161,7 @@ void server_hosts_save(const struct server *s)
     fclose(f);
 }
 
+/* Returns true if the file was modified recently enough for its addresses to be used. */
 static bool is_recent(FILE *f)
 {
     struct stat st;
@@ -166,6 +170,8 @@ static bool is_recent(FILE *f)
     return time(NULL) - st.st_mtime < (time_t)(HOST_CACHE_STALE_MS / 1000);
 }
 
+/* Loads the resolver cache from the state directory, unless the file is missing or too old. Warns about a file of an
+ * unknown version. */
 static void read_saved(struct server *s)
 {
     char path[PATH_MAX];
@@ -187,7 +193,8 @@ static void on_timeout(struct ev_loop *loop, struct ev_timer *timer, int events)
     /* The timer only interrupts the poll in wait_for_lookups. */
 }
 
-/* Runs the event loop until the pending lookups end, for at most FIRST_LOOKUPS_S. Queries wait in the sockets. */
+/* Runs the event loop until the pending lookups end, for at most FIRST_LOOKUPS_S. Queries wait in the sockets. The
+ * server is paused meanwhile, and the addresses are published at the end. */
 static void wait_for_lookups(struct server *s)
 {
     struct ev_timer limit;

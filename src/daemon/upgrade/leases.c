@@ -12,6 +12,7 @@
 
 #include "daemon/server.h"
 
+/* Writes the line "REMAINING_MS SERVICE ID" for each instance of the service whose lease can expire. */
 static void write_service(const struct server *s, struct service *service, FILE *f)
 {
     LIST_FOR_EACH (struct instance, i, &service->ordered, link) {

@@ -53,7 +53,8 @@ static int receive_greeting(struct incoming_upgrade *u, struct err *e)
     return 0;
 }
 
-/* Adds the descriptors of a HANDOVER_SOCKETS message to `inherited`. On error, closes those that were not added. */
+/* Adds the descriptors of a HANDOVER_SOCKETS message to `inherited`. On error, closes those that were not added. The
+ * message has one letter per descriptor, which is 's' if systemd has opened it. */
 static int take_sockets(const struct handover_message *m, struct inherited *inherited)
 {
     const char *owners = handover_arguments(m, HANDOVER_SOCKETS);
@@ -68,7 +69,8 @@ static int take_sockets(const struct handover_message *m, struct inherited *inhe
     return rc;
 }
 
-/* Receives the messages that follow the greeting, up to HANDOVER_STORE. */
+/* Receives the messages that follow the greeting, up to HANDOVER_STORE. They supply the listening sockets for
+ * `inherited`, systemd's notification socket and u->store. */
 static int receive_sockets(struct incoming_upgrade *u, struct inherited *inherited, struct err *e)
 {
     for (;;) {
@@ -147,7 +149,8 @@ int new_process_take_registry(struct server *s, struct err *e)
     return parse_released(&m, u, e);
 }
 
-/* Announces that this process serves DNS, and waits until the old process has stopped serving it. */
+/* Announces that this process serves DNS, waits until the old process has stopped serving it or has died, and closes
+ * the connection. */
 static void retire_old_process(struct incoming_upgrade *u)
 {
     struct handover_message m;

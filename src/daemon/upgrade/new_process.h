@@ -20,7 +20,7 @@ struct incoming_upgrade {
 };
 
 /* Asks the old process to release the registry, and blocks until it has. Client requests then wait until this process
- * takes over. Returns 0 or ERR_*. */
+ * takes over. Returns 0 or ERR_*. Fails first if the two processes are configured with different stores. */
 int new_process_take_registry(struct server *s, struct err *e) MUST_CHECK;
 
 #endif

@@ -33,6 +33,7 @@
 #define REOPEN_ATTEMPTS     200 /* REOPEN_MS apart; a killed process may hold the store's lock for a moment */
 #define REOPEN_MS           10
 
+/* Sets the stage of the handover, and the coarser upgrade state that the modules see. */
 static void set_stage(struct server *s, enum handover_stage stage)
 {
     s->upgrade_out.stage = stage;
@@ -44,6 +45,7 @@ static void set_stage(struct server *s, enum handover_stage stage)
         s->lifecycle.upgrade = UPGRADE_NONE;
 }
 
+/* Closes the connection to the new process, and deletes the temporary registry file, if any. */
 static void disconnect(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
@@ -90,6 +92,8 @@ static int batch_flush(struct socket_batch *batch)
     return rc;
 }
 
+/* Adds a listening socket to the next message, with the letter 's' if systemd has opened it and 'r' otherwise. Sends
+ * the message when it is full. */
 static int batch_add(void *arg, int fd, enum socket_owner owner)
 {
     struct socket_batch *batch = arg;
@@ -101,6 +105,7 @@ static int batch_add(void *arg, int fd, enum socket_owner owner)
     return 0;
 }
 
+/* Passes the descriptors of all listening sockets to the new process. Returns 0 or ERR_IO. */
 static int send_sockets(struct server *s)
 {
     struct socket_batch batch = {.connection = s->upgrade_out.fd};
@@ -200,8 +205,8 @@ static int change_store(struct server *s, const struct store_vtable *next, struc
     return 0;
 }
 
-/* Makes the registry available to the new process: closes a durable store, or saves a memory store to a temporary file.
- * A shared store needs neither. */
+/* Makes the registry available to the new process, after the modules have saved their state. A durable store is closed
+ * and replaced by a memory store, and a memory store is saved to a temporary file. A shared store needs neither. */
 static int release_registry(struct server *s, struct err *e)
 {
     modules_emit(&s->modules, MODULE_SAVE);
@@ -216,7 +221,8 @@ static int release_registry(struct server *s, struct err *e)
     return rc;
 }
 
-/* Sends HANDOVER_RELEASED. The two memfds are attached together or not at all. */
+/* Tells the new process that it may load the registry. Attaches the resolver cache and the remaining lease times as two
+ * memfds, together or not at all. */
 static void send_released(struct server *s)
 {
     const struct outgoing_upgrade *u = &s->upgrade_out;
@@ -236,6 +242,8 @@ static void send_released(struct server *s)
         fclose(leases);
 }
 
+/* Hands the registry over to the new process. If it cannot be released, resumes normal operation and rejects the
+ * upgrade. */
 static void send_registry(struct server *s)
 {
     struct err e;
@@ -248,7 +256,8 @@ static void send_registry(struct server *s)
     send_released(s);
 }
 
-/* Returns to the durable store that release_registry closed, and undoes what the new process wrote to it. */
+/* Returns to the durable store that release_registry closed, and undoes what the new process wrote to it. Blocks and
+ * retries for a while if the store is still locked. */
 static int reopen_store(struct server *s, struct err *e)
 {
     const struct timespec delay = {.tv_nsec = REOPEN_MS * 1000000L};
@@ -265,7 +274,8 @@ static int reopen_store(struct server *s, struct err *e)
     return ERR_UNAVAILABLE;
 }
 
-/* Resumes normal operation after the new process has failed with the registry in its hands. */
+/* Resumes normal operation after the new process has failed with the registry in its hands. Shuts the server down if
+ * the store cannot be reopened. */
 static void reclaim_registry(struct server *s)
 {
     struct err e;
@@ -285,6 +295,8 @@ static void reclaim_registry(struct server *s)
 
 /* ── draining and exit ── */
 
+/* Called once the new process serves DNS. Makes it systemd's main process, leaves it the socket files and the upgrade
+ * socket, and tells this process's workers to stop reading queries. */
 static void start_draining(struct server *s)
 {
     char state[32];
@@ -300,7 +312,7 @@ static void start_draining(struct server *s)
         worker_drain(s->nameserver->workers[i]);
 }
 
-/* The stage that all workers have reached. */
+/* Returns the shutdown stage of the least advanced worker. */
 static enum worker_stage workers_stage(const struct server *s)
 {
     enum worker_stage least = WORKER_DONE;
@@ -311,7 +323,8 @@ static enum worker_stage workers_stage(const struct server *s)
     return least;
 }
 
-/* Lets the new process accept requests once no worker of this one reads queries. Gives up at the deadline. */
+/* Once no worker of this process reads queries, lets the new process accept requests and tells the modules to finish
+ * their connections. If the deadline passes first, shuts this process down. */
 static void finish_when_workers_stop(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
@@ -324,6 +337,7 @@ static void finish_when_workers_stop(struct server *s)
     }
 }
 
+/* Shuts this process down once its workers, client connections and etcd requests have ended, or at the deadline. */
 static void exit_when_finished(struct server *s)
 {
     struct module_status status = modules_status(&s->modules);
@@ -334,6 +348,8 @@ static void exit_when_finished(struct server *s)
 
 /* ── events ── */
 
+/* Called when the new process has closed the connection. Unless it already serves, the upgrade has failed and this
+ * process resumes: at once, or through old_process_tick if the registry must be reclaimed. */
 static void on_disconnect(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
@@ -352,6 +368,8 @@ static void on_disconnect(struct server *s)
     ev_io_start(s->loop, &u->on_connect);
 }
 
+/* Handles a message from the new process, or its disconnect. Its request for the registry pauses this server, and its
+ * report that it serves starts the shutdown. Other messages are ignored. */
 static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct server *s = io->data;
@@ -369,6 +387,8 @@ static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
     }
 }
 
+/* Called when a new process connects for an upgrade. Refuses it, or sends it the listening sockets and starts its
+ * deadline. */
 static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct server *s = io->data;

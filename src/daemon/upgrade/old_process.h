@@ -50,7 +50,8 @@ struct outgoing_upgrade {
 void old_process_listen(struct server *s);
 /* Advances the upgrade. Call at the end of each event loop iteration, after core_tick. */
 void old_process_tick(struct server *s);
-/* Closes the handover sockets at shutdown. */
+/* Closes the handover sockets at shutdown. If a signal stops the server while the new process loads the registry, that
+ * process is terminated too. */
 void old_process_stop(struct server *s);
 
 #endif
