@@ -33,6 +33,7 @@ struct cluster {
 
 /* ── callbacks of the parts ── */
 
+/* Called when an etcd call succeeds after a failure. Lets the calls that are backing off retry at once. */
 static void on_etcd_recovered(struct cluster_context *ctx)
 {
     struct cluster *c = CONTAINER_OF(ctx, struct cluster, ctx);
@@ -40,12 +41,16 @@ static void on_etcd_recovered(struct cluster_context *ctx)
     cluster_store_cancel_backoffs(c->store);
 }
 
+/* Called when a node without a session has replied to a ping. Queues a write to etcd that restarts its grace period on
+ * all nodes. Returns 0 or an error. */
 static int on_node_reached(void *arg, const struct node *n)
 {
     struct cluster *c = arg;
     return cluster_store_save_reached(c->store, n);
 }
 
+/* Called for an instance that was critical in the local snapshot, and whose record in etcd is no newer. Keeps it
+ * critical and returns true, or returns false if the shared health checks are not running. */
 static bool on_saved_failure(void *arg, const struct store_record *r)
 {
     struct cluster *c = arg;
@@ -57,6 +62,7 @@ static bool on_saved_failure(void *arg, const struct store_record *r)
 
 /* ── lifecycle ── */
 
+/* Returns true for at most PREFIX_MAX printable ASCII characters, without spaces, that end with a slash. */
 static bool is_valid_prefix(const char *prefix)
 {
     size_t len = strlen(prefix);
@@ -81,7 +87,7 @@ static int check_options(const struct cluster_options *o, struct err *e)
     return 0;
 }
 
-/* Returns 0 or ERR_NOMEM. */
+/* Creates the context, the membership and the store. Returns 0, or ERR_NOMEM, after which the caller must free `c`. */
 static int create_parts(struct cluster *c, const struct cluster_options *o, const struct cluster_deps *deps)
 {
     if (context_init(&c->ctx, o, deps, on_etcd_recovered) != 0)

@@ -76,11 +76,15 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us);
 /* Returns the `boot_ms` time at which cluster_begin must next be called. */
 uint64_t cluster_next_ms(const struct cluster *c);
 
-/* Runs confirmations and the overlay for the core's health checks. Call it after each core_begin. The arguments are
- * borrowed until cluster_stop_checks, which must follow the last callback of a probe or a peer, and accepts NULL. */
+/* Runs confirmations and the overlay for the core's health checks. Call it after each core_begin. The first call
+ * creates their state, which borrows the arguments until cluster_stop_checks. The heartbeats and the overlay run only
+ * after the initial load, and until the node leaves. */
 void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_time *time);
+/* Frees the state of cluster_run_checks. It must follow the last callback of a probe or a peer. Accepts NULL. */
 void cluster_stop_checks(struct cluster *c);
-void cluster_receive(struct cluster *c, const struct proxy_request *q); /* Handles a peer's health message. */
+/* Handles a peer's health message. Ignores pings, unknown senders, and messages that arrive before
+ * cluster_run_checks. */
+void cluster_receive(struct cluster *c, const struct proxy_request *q);
 
 /* Returns true if the replica has exceeded max_staleness_ms during this event loop iteration, so that nothing may be
  * acknowledged. Call it before sending the iteration's replies, with a new clock reading in `boot_ms`. */
@@ -103,8 +107,8 @@ bool cluster_is_superseded(const struct cluster *c);
 /* Reclaims the node name after another process that had taken it has exited. Must be called before cluster_begin learns
  * of that process. */
 void cluster_reclaim_name(struct cluster *c, uint64_t wall_us);
-/* Revokes the session, so that other nodes adopt this node's instances immediately. Calls `done` when etcd has
- * responded, or after one second. */
+/* Pauses the store and begins to revoke the session, so that other nodes adopt this node's instances immediately. A
+ * later cluster_begin calls `done`, when etcd has responded or after one second. */
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);
 /* Deletes the leader key, which would otherwise last until the session expires. For use after another process has taken
  * over the node name and cluster_begin is no longer called. Returns false, without calling `done`, if this process is
@@ -148,7 +152,7 @@ struct cluster_member {
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out);
 /* Authenticates a peer: returns true if `token` is this process's token. Compares in constant time. */
 bool cluster_verify_token(const struct cluster *c, const char *token);
-/* Returns the token of `node`, with which this node authenticates to it, or NULL if there is no such live node. */
+/* Returns the latest known token of `node`, with which this node authenticates to it, or NULL if none is known. */
 const char *cluster_token_of(const struct cluster *c, const char *node);
 
 #endif

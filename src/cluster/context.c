@@ -96,7 +96,8 @@ void retry_reset(struct retry *r)
 
 /* ── etcd ── */
 
-/* Failures and recoveries can alternate quickly, so at most one failure is logged per interval. */
+/* Stores why etcd is failing, and whether it is out of space (ERR_LIMIT). Logs an outage once, and at most one per
+ * LOG_INTERVAL_MS, because failures and recoveries can alternate quickly. */
 static void record_failure(struct cluster_context *ctx, int code, const char *reason)
 {
     if (reason[0] == '\0')
@@ -114,7 +115,7 @@ static void record_failure(struct cluster_context *ctx, int code, const char *re
     context_log(ctx, LOG_LEVEL_WARN, "etcd_failing", "etcd", ctx->etcd_error);
 }
 
-/* Ends the current failure, if there is one. */
+/* Ends the current failure, if there is one, and calls on_recovered. Logs the recovery if the failure was logged. */
 static void record_success(struct cluster_context *ctx)
 {
     if (!context_is_etcd_failing(ctx))

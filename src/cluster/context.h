@@ -59,10 +59,13 @@ void retry_reset(struct retry *r);                              /* Allows an imm
 
 /* ── etcd ── */
 
-/* Records the outcome of an etcd call for the status and the log. `code` is 0 for a success. */
+/* Records the outcome of an etcd call for the status and the log. `code` is 0 for a success. ERR_LIMIT starts the
+ * out-of-space state, in which successes are ignored. Otherwise a success after a failure calls on_recovered. */
 void context_record_outcome(struct cluster_context *ctx, int code, const char *reason);
-/* Ends the out-of-space state, after etcd has accepted a write or reported no alarm. */
+/* Ends the out-of-space state, if any, and records etcd as recovered. For use after etcd has accepted a write or
+ * reported no alarm. */
 void context_clear_full(struct cluster_context *ctx);
+/* Returns true if an etcd call has failed and no recovery has been recorded since. */
 bool context_is_etcd_failing(const struct cluster_context *ctx);
 /* Builds an etcd key from the cluster's prefix, a `name` from layout.h and `rest`. Returns its length. */
 size_t context_key(const struct cluster_context *ctx, const char *name, const char *rest, char out[KEY_MAX]);

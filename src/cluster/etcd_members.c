@@ -6,7 +6,8 @@
 
 #define POLL_MS 10000
 
-/* Stores the status of the current member. A node that writes nothing learns only here whether etcd is full. */
+/* Stores the status of the current member, and starts or ends the context's out-of-space state accordingly. A node that
+ * writes nothing learns only here whether etcd is full. */
 static void record_status(struct etcd_members *m, const struct etcd_status *status)
 {
     struct cluster_member *member = &m->members[m->current];
@@ -25,6 +26,8 @@ static void record_status(struct etcd_members *m, const struct etcd_status *stat
         context_clear_full(m->ctx);
 }
 
+/* Receives the status of the polled member, or stores its error. Then advances to the next member, which the next event
+ * loop iteration polls. */
 static void on_status(void *arg, int code, const char *reason, const struct etcd_status *status)
 {
     struct etcd_members *m = arg;

@@ -17,6 +17,7 @@ struct etcd_members {
     uint64_t round_ms; /* When the next round is due. */
 };
 
-void etcd_members_begin(struct etcd_members *m); /* Polls the next member if that is due. */
+/* Requests the status of the next member, unless a request is in flight. A round of all members starts every 10 s. */
+void etcd_members_begin(struct etcd_members *m);
 
 #endif

@@ -60,7 +60,8 @@ static bool read_number(const char *text, uint64_t *out)
     return true;
 }
 
-/* Finds the row for a field name, or returns NULL. The search starts at index `*next`, the most likely match. */
+/* Finds the row for a field name, or returns NULL. The search starts at index `*next`, the most likely match, and a
+ * match sets `*next` to the index after it. */
 static const struct record_field *find_row(const struct record_field *rows, size_t n, const char *name, size_t *next)
 {
     for (size_t i = 0; i < n; i++) {

@@ -103,12 +103,13 @@ static bool is_local(const struct instance *i, const struct check_spec *spec)
 
 /* ── the owner ── */
 
+/* Returns the confirmation that is in progress for a check, or NULL. */
 static struct confirmation *find(const struct confirmer *c, uint64_t check_fingerprint)
 {
     return map_entry(map_first(&c->confirmations, check_fingerprint), offsetof(struct confirmation, by_check));
 }
 
-/* Unlinks a queued or running confirmation, and releases its share. */
+/* Unlinks a queued or running confirmation, and releases its share of the fair queue, including any running slot. */
 static void leave_queue(struct confirmer *c, struct confirmation *x)
 {
     fair_remove(x->share, &x->link);
@@ -117,6 +118,7 @@ static void leave_queue(struct confirmer *c, struct confirmation *x)
     fair_put(&c->queue, x->share);
 }
 
+/* Unlinks and frees a confirmation in any stage, without applying its result. */
 static void discard(struct confirmer *c, struct confirmation *x)
 {
     map_remove(&c->confirmations, &x->by_check);
@@ -136,9 +138,10 @@ static bool may_move(const struct confirmer *c, struct instance *i)
     return instance_is_movable(i, c->deps.time->now_ms);
 }
 
-/* Queues a confirmation of the failed probe `ev`. If out of memory, the result is lost until the next probe. */
-static void enqueue(struct confirmer *c, struct instance *i, const struct event *ev, uint64_t check_fingerprint,
-                    bool is_early)
+/* Queues a request that peers repeat the failed probe `ev`, and schedules the next batch. `is_early` means that the
+ * failure does not make the check critical yet. If out of memory, the result is lost until the next probe. */
+static void queue_confirmation(struct confirmer *c, struct instance *i, const struct event *ev,
+                               uint64_t check_fingerprint, bool is_early)
 {
     struct confirmation *x = calloc(1, sizeof(*x) + strlen(ev->u.probe.output) + 1);
     if (x == NULL)
@@ -174,7 +177,9 @@ static bool is_deciding(const struct confirmer *c, const struct instance *i, uin
     return next.status == CHECK_CRITICAL;
 }
 
-/* Implements core_confirmer: sees each result of this node's own probes, and returns true to withhold it. */
+/* Sees each result of this node's own probes, and returns true to withhold it from the registry. It withholds an
+ * "unreachable" result that would make the check critical, and queues a confirmation by peers, unless they have already
+ * confirmed it or cannot run the check. Any other kind of result cancels the check's confirmation. */
 static bool intercept(void *arg, const struct event *ev)
 {
     struct confirmer *c = arg;
@@ -198,12 +203,12 @@ static bool intercept(void *arg, const struct event *ev)
     const struct check_result result = instance_probe_result(i, ev);
     if (!is_deciding(c, i, ev->u.probe.check, &result)) {
         bool decides_soon = spec->is_adaptive && result.may_fail_fast;
-        if (x == NULL && decides_soon)
-            enqueue(c, i, ev, check_fingerprint, true);
+        if (x == NULL && decides_soon) /* Ask the peers early, but let this result through. */
+            queue_confirmation(c, i, ev, check_fingerprint, true);
         return false;
     }
     if (x == NULL) {
-        enqueue(c, i, ev, check_fingerprint, false);
+        queue_confirmation(c, i, ev, check_fingerprint, false);
         return true;
     }
     if (x->stage == STAGE_CONFIRMED) {
@@ -214,7 +219,8 @@ static bool intercept(void *arg, const struct event *ev)
     return true;
 }
 
-/* Ends a running confirmation in which no peer has succeeded. A withheld failure now applies. */
+/* Ends a running confirmation in which no peer has succeeded. A withheld failure now goes to the registry. An early
+ * confirmation has none: it is kept for EARLY_MS if the failure counts as confirmed, and freed otherwise. */
 static void finish(struct confirmer *c, struct confirmation *x)
 {
     if (!x->is_early) {
@@ -230,7 +236,8 @@ static void finish(struct confirmer *c, struct confirmation *x)
     }
 }
 
-/* Replaces the withheld failure with a peer's success, and raises the alert. */
+/* Submits a peer's success to the registry in place of the withheld failure, and raises or prolongs the alert about a
+ * network partition. A new alert is logged and suspends rebalancing. */
 static void refute(struct confirmer *c, struct confirmation *x, const struct proxy_request *verdict)
 {
     char output[CHECK_OUTPUT_MAX];
@@ -268,7 +275,8 @@ void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
         finish(c, x);
 }
 
-/* Asks the peers to probe. Without working peers, the failure counts as confirmed and applies in the next batch. */
+/* Moves a queued confirmation to the running ones, and asks peers to repeat the probe; PEER_TAKEOVER also offers them
+ * the instance. Without working peers, the failure counts as confirmed and applies in the next batch. */
 static void start(struct confirmer *c, struct confirmation *x)
 {
     struct proxy_request q = {
@@ -323,6 +331,7 @@ void confirm_status(const struct confirmer *c, struct cluster_status *out)
 
 /* ── the peer ── */
 
+/* Sends the result of a probe to the node that requested it. CHECK_NONE means that the probe did not run. */
 static void send_verdict(struct confirmer *c, const struct node *to, const struct proxy_request *request,
                          enum check_status status)
 {
@@ -353,7 +362,8 @@ static const struct check_spec *find_check(const struct instance *i, uint64_t ch
     return NULL;
 }
 
-/* Takes a slot for a probe of the instance, until fair_finish. Returns NULL if its share has none left. */
+/* Reserves a slot for a peer's probe of the instance, from the fair share of its token and service. Returns that share,
+ * with which fair_finish releases the slot, or NULL if the share is full or memory ran out. */
 static struct fair_share *take_slot(struct confirmer *c, const struct instance *i)
 {
     struct fair_share *share = fair_get(&c->peer_slots, spec_token(i->spec), i->service->name);
@@ -363,14 +373,15 @@ static struct fair_share *take_slot(struct confirmer *c, const struct instance *
         fair_put(&c->peer_slots, share);
         return NULL;
     }
-    struct list item;
+    struct list item; /* A placeholder: only a queued item can be started, and fair_start unlinks it again. */
     fair_push(share, &item);
     fair_start(share, &item);
     fair_put(&c->peer_slots, share);
     return share;
 }
 
-/* Starts the probe that `q` requests. Returns false if this node does not know the check or is too busy. */
+/* Starts the probe that `q` requests. Returns false if this node cannot run the check, is too busy or is out of
+ * memory. */
 static bool start_peer_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
 {
     const struct instance *i = registry_find(c->registry, q->service, q->id);
@@ -407,7 +418,8 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
         send_verdict(c, from, q, CHECK_NONE);
 }
 
-/* Returns true if this node has reached the instance, and its owner has offered it and still has it. */
+/* Returns true if this node's probe has succeeded, the owner has offered the instance (PEER_TAKEOVER) and still has it,
+ * and this node can write to etcd. */
 static bool should_take_over(const struct confirmer *c, const struct peer_probe *p, enum check_status status)
 {
     bool has_succeeded = status == CHECK_PASSING || status == CHECK_WARNING;
@@ -417,7 +429,8 @@ static bool should_take_over(const struct confirmer *c, const struct peer_probe 
     return i != NULL && i->owner == &p->from->owner;
 }
 
-/* Implements core_confirmer: receives the result of a probe on behalf of another node. */
+/* Receives the result of a probe on behalf of another node. Sends it to that node, takes over the instance if it was
+ * offered and is reachable, and frees the probe's slot. */
 static void on_peer_probe_done(void *arg, uint64_t probe, enum check_status status)
 {
     struct confirmer *c = arg;

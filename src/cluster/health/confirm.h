@@ -10,10 +10,15 @@ struct confirmer;
 struct confirmer *confirmer_new(const struct shared_health_deps *deps);
 void confirmer_free(struct confirmer *c); /* Accepts NULL. */
 
-void confirm_begin(struct confirmer *c); /* Starts and ends the confirmations that are due. */
-/* Handles PEER_PROBE and PEER_TAKEOVER. */
+/* Ends the confirmations that have timed out and starts queued ones, in periodic batches. Also ends an expired
+ * partition alert, which lets rebalancing resume. */
+void confirm_begin(struct confirmer *c);
+/* Handles PEER_PROBE and PEER_TAKEOVER: starts the probe, or replies with CHECK_NONE at once if it cannot run. */
 void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q);
-void confirm_verdict(struct confirmer *c, const struct proxy_request *q); /* Handles PEER_VERDICT. */
+/* Handles PEER_VERDICT, a peer's probe result. A success ends the confirmation and replaces the withheld failure, if
+ * any. The last unsuccessful verdict confirms the failure. A verdict that matches no running confirmation is
+ * ignored. */
+void confirm_verdict(struct confirmer *c, const struct proxy_request *q);
 void confirm_status(const struct confirmer *c, struct cluster_status *out);
 
 #endif

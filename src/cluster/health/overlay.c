@@ -99,6 +99,7 @@ static const struct node *owner_of(const struct overlay *o, const struct instanc
     return node_of_owner(o->deps.membership, i->owner);
 }
 
+/* Returns true if the instance is host-bound, so that no other node may own it. */
 static bool is_bound(const struct overlay *o, const struct instance *i)
 {
     return cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
@@ -114,6 +115,7 @@ static struct overlay_result *find_by_path(const struct overlay *o, const char *
     return NULL;
 }
 
+/* Returns the recorded check result of the instance, even if it is outdated, or NULL. */
 static struct overlay_result *find(const struct overlay *o, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
@@ -138,7 +140,8 @@ static void discard(struct overlay *o, struct overlay_result *r)
     free(r);
 }
 
-/* Stores the result in a PEER_STATE or PEER_STAND_IN, unless there is one for a newer write of the instance. */
+/* Stores the check result in a PEER_STATE or PEER_STAND_IN, and schedules a wakeup for the scan that applies it. Does
+ * nothing if out of memory, or if the stored result is for a newer write of the instance than the revision q->value. */
 static void record(struct overlay *o, const struct proxy_request *q)
 {
     char path[RECORD_PATH_MAX];
@@ -170,7 +173,8 @@ void overlay_restore_failure(struct overlay *o, const struct store_record *r)
 }
 
 /* Discards the results that have not been repeated although etcd has been writable for a while. If the owner died,
- * another node has adopted the instance with its result by then. */
+ * another node has adopted the instance with its result by then. While etcd is not writable, the lifetime of every
+ * result restarts instead. */
 static void expire_results(struct overlay *o)
 {
     uint64_t lifetime_ms = o->ctx->options.session_ms + 2 * REFRESH_MS;
@@ -190,7 +194,8 @@ static void send_revision(struct overlay *o, const struct node *to, enum peer_ki
                  (struct proxy_request){.kind = kind, .service = "", .id = "", .value = revision});
 }
 
-/* Sends PEER_BEHIND to up to `max` live peers whose names are on one side of this node's. Returns their number. */
+/* Tells up to `max` live peers that this node's replica has stopped at `revision`. Only peers whose names sort after
+ * this node's qualify, or before it if `to_later_names` is false. Returns the number of messages sent. */
 static size_t send_behind(struct overlay *o, uint64_t revision, bool to_later_names, size_t max)
 {
     size_t n_sent = 0;
@@ -224,7 +229,8 @@ static struct lagging_peer *find_lagging_peer(const struct overlay *o, const str
     return NULL;
 }
 
-/* Handles a PEER_BEHIND. */
+/* Handles a PEER_BEHIND: the replica of `from` has stopped at `revision`, so it gets this node's check results for the
+ * next BEHIND_MS. Replies with PEER_AHEAD if a newer revision is known. */
 static void add_subscriber(struct overlay *o, const struct node *from, uint64_t revision)
 {
     if (o->newest_revision > revision)
@@ -246,7 +252,8 @@ static void add_subscriber(struct overlay *o, const struct node *from, uint64_t 
     context_wake(o->ctx);
 }
 
-/* Handles a PEER_STATE or PEER_STAND_IN. A stand-in counts only while this node cannot reach the owner either. */
+/* Records a peer's check result for a known instance. A result from a stand-in, which runs the checks for an
+ * unresponsive owner, counts only while this node cannot reach the owner either. */
 static void receive_result(struct overlay *o, const struct proxy_request *q)
 {
     const struct instance *i = registry_find(o->registry, q->service, q->id);
@@ -273,6 +280,7 @@ void overlay_receive(struct overlay *o, const struct node *from, const struct pr
 
 /* ── standing in ── */
 
+/* Returns true if one of the instance's checks is adaptive. Without checks of its own, it has the service's default. */
 static bool has_adaptive_check(const struct instance *i)
 {
     if (i->spec->n_checks == 0)
@@ -283,10 +291,12 @@ static bool has_adaptive_check(const struct instance *i)
     return false;
 }
 
+/* Returns true if this node should run the checks of an instance whose owner is unresponsive. The instance must be
+ * movable and have an adaptive check, and this node must be the first in line to adopt it. */
 static bool should_stand_in(const struct overlay *o, const struct instance *i)
 {
     const struct node *owner = owner_of(o, i);
-    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL;
+    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL; /* Not draining, held or lost. */
     if (!owner->heartbeat.is_unresponsive || !follows_checks)
         return false;
     if (!has_adaptive_check(i) || is_bound(o, i))
@@ -294,7 +304,8 @@ static bool should_stand_in(const struct overlay *o, const struct instance *i)
     return cluster_store_ranks_first(o->deps.store, owner, i->service->name, i->spec->id);
 }
 
-/* Starts or stops the checks of another node's instance. When its owner is back, only the owner's results count. */
+/* Starts or stops running the checks of another node's instance in place of its unresponsive owner. Once the owner
+ * replies to pings again, discards the result of any stand-in. */
 static void update_stand_in(struct overlay *o, struct instance *i)
 {
     struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->spec->id};
@@ -303,7 +314,7 @@ static void update_stand_in(struct overlay *o, struct instance *i)
     if (ev.u.stands_in != stood_in)
         core_event(o->deps.core, &ev, o->deps.time);
     if (instance_n_checks(i) > 0)
-        o->is_applied = true;
+        o->is_applied = true; /* A later scan must stop the checks. */
     if (owner_of(o, i)->heartbeat.has_failed)
         return;
     struct overlay_result *r = find(o, i);
@@ -313,7 +324,8 @@ static void update_stand_in(struct overlay *o, struct instance *i)
 
 /* ── sending results ── */
 
-/* Returns the state that a result gives the instance. Results do not override draining or an expired lease. */
+/* Returns the state that a check result gives the instance. Results do not override draining or an expired lease, and a
+ * failure changes only a state that is served. CHECK_NONE gives the stored state. */
 static enum instance_state state_with(const struct instance *i, enum check_status status)
 {
     enum instance_state stored = instance_stored_state(i);
@@ -329,7 +341,8 @@ static enum instance_state state_with(const struct instance *i, enum check_statu
     return stored;
 }
 
-/* Returns the message for an instance to which this node's checks give `state`. */
+/* Returns the message for an instance to which this node's checks give `state`. It is a PEER_STAND_IN if another node
+ * owns the instance, and a PEER_STATE otherwise. */
 static struct proxy_request result_message(const struct overlay *o, struct instance *i, enum instance_state state)
 {
     struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
@@ -345,8 +358,9 @@ static struct proxy_request result_message(const struct overlay *o, struct insta
     return q;
 }
 
-/* Records the result `q` of this node's checks if etcd lacks it. `previous` is the instance's valid result, or NULL.
- * Returns true if all peers need the message, because the result has changed or must be repeated. */
+/* Records the result `q` of this node's checks if it has changed or differs from etcd, except for a first result that a
+ * write to etcd will deliver. `previous` is the instance's valid result, or NULL. Returns true if all peers need the
+ * message, because the recorded result is new or changed, or because this scan repeats all messages. */
 static bool record_own_result(struct overlay *o, const struct instance *i, const struct overlay_result *previous,
                               const struct proxy_request *q)
 {
@@ -364,6 +378,8 @@ static bool record_own_result(struct overlay *o, const struct instance *i, const
     return has_changed || o->is_refresh;
 }
 
+/* Returns true if node `n` should be sent the instance's check result. `is_for_all` covers every node that is live or
+ * behind. Otherwise only a node whose replica lacks the instance's latest write needs it. */
 static bool needs_result(const struct overlay *o, const struct node *n, const struct instance *i, bool is_for_all)
 {
     const struct lagging_peer *peer = find_lagging_peer(o, n);
@@ -394,8 +410,9 @@ static void announce(struct overlay *o, struct instance *i)
 
 /* ── applying results ── */
 
-/* Returns the state that the instance should have. The senders of results do not know of each other's, so each node
- * decides itself what a service can spare. */
+/* Returns the state that the instance should have: critical if it is bound to a silent host, otherwise that of its
+ * recorded result, or else its stored state. A silent host or a fast failure counts only if the service can spare the
+ * instance. Each node decides that itself, because the senders of results do not know of each other's. */
 static enum instance_state latest_state(const struct overlay *o, const struct instance *i)
 {
     bool is_on_silent_host = owner_of(o, i)->heartbeat.is_silent && is_bound(o, i);
@@ -424,8 +441,9 @@ static bool has_survivor(const struct overlay *o, const struct service *s)
     return false;
 }
 
-/* Gives the instance its latest state. If all instances of a service have failed, all get their stored states, so that
- * the last to fail does not get all the traffic. */
+/* Gives the instance its latest state on this node only, unless its host is drained. If it would be critical and the
+ * service has no other instance to serve, it gets its stored state, so that the last to fail does not get all the
+ * traffic. */
 static void apply_result(struct overlay *o, struct instance *i)
 {
     if (i->is_host_drained)
@@ -439,7 +457,7 @@ static void apply_result(struct overlay *o, struct instance *i)
         core_event(o->deps.core, &ev, o->deps.time);
     }
     if (i->overlaid != STATE_NONE)
-        o->is_applied = true;
+        o->is_applied = true; /* A later scan must restore the stored state. */
 }
 
 /* ── the scan ── */
@@ -457,6 +475,8 @@ static bool has_unresponsive_owner(const struct overlay *o)
     return false;
 }
 
+/* Returns true if there are results to apply or effects of a scan to undo, or if etcd may not deliver check results:
+ * this node cannot write, a peer is behind, or an owner is unresponsive. */
 static bool needs_scan(const struct overlay *o)
 {
     if (o->results.len > 0 || o->is_applied)
@@ -465,6 +485,8 @@ static bool needs_scan(const struct overlay *o)
     return !cluster_store_can_write(o->deps.store) || has_lagging_peer || has_unresponsive_owner(o);
 }
 
+/* Starts a scan of the registry. Every REFRESH_MS, and when the replica becomes stale or fresh, the scan is a refresh:
+ * it repeats all messages, expires old results and, if the replica is stale, asks peers for their results. */
 static void start_scan(struct overlay *o)
 {
     uint64_t age_ms = cluster_store_age_ms(o->deps.store);
@@ -484,7 +506,8 @@ static void start_scan(struct overlay *o)
     expire_results(o);
 }
 
-/* Visits the next instance, moves to the next service, or ends the scan. */
+/* Visits the next instance to send and apply its check result, moves to the next service, or ends the scan and
+ * schedules the next one. */
 static void scan_step(struct overlay *o)
 {
     struct instance *i = registry_walk_instance(&o->cursor);

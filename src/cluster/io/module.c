@@ -70,6 +70,8 @@ static const char *token_of(void *arg, const char *name)
     return cluster_token_of(((struct local_node *)arg)->cluster, name);
 }
 
+/* Iterates over the nodes, starting with *cursor NULL. Returns "" for a node without a session, and NULL past the
+ * end. */
 static const char *next_node_address(void *arg, const void **cursor)
 {
     struct cluster_node node;
@@ -83,6 +85,7 @@ static struct tls *node_tls(void *arg)
     return protocol_module_node_tls(((struct local_node *)arg)->late.protocol);
 }
 
+/* Passes a peer's health message to the cluster, unless this is the old process of an upgrade. */
 static void receive(void *arg, const struct proxy_request *q)
 {
     struct local_node *n = arg;
@@ -90,7 +93,8 @@ static void receive(void *arg, const struct proxy_request *q)
         cluster_receive(n->cluster, q);
 }
 
-/* Another node has saved a value in the store. */
+/* Called when a value of the key-value state has changed in etcd. Passes it to alerting, which stores its silences
+ * there. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
@@ -99,12 +103,14 @@ static int on_kv_changed(void *arg, const char *key, const void *value, size_t l
     return 0;
 }
 
-/* If etcd did not receive the request, the session expires by itself. */
+/* Called when the delete of the leader key has ended, so that the shutdown need not wait any longer. If etcd did not
+ * receive the request, the session expires by itself. */
 static void on_resigned(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     ((struct local_node *)arg)->is_leaving = false;
 }
 
+/* Called when the node has left the cluster, or has given up waiting for etcd. Stops the event loop. */
 static void on_left(void *arg)
 {
     struct local_node *n = arg;
@@ -114,6 +120,7 @@ static void on_left(void *arg)
 
 /* ── startup ── */
 
+/* Reads the etcd password into `*files` and verifies the TLS files, if the server is a cluster node. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (!config_is_cluster(c))
@@ -137,6 +144,7 @@ static void set_identity(struct local_node *n)
         n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }
 
+/* Callback of netconf_networks: appends the address and a comma to the buffer `addresses`. */
 static void add_own_address(void *addresses, const struct config_network *network, const uint8_t *address)
 {
     char text[IP_ADDRESS_TEXT_MAX];
@@ -231,7 +239,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 
 /* ── events ── */
 
-/* Periodically logs why startup is waiting, and extends systemd's startup timeout. */
+/* Logs why startup is waiting, and extends systemd's startup timeout, at most once per WAIT_LOG_MS. */
 static void log_waiting(struct local_node *n)
 {
     struct cluster_status st;
@@ -248,7 +256,7 @@ static void log_waiting(struct local_node *n)
     n->log_ms = n->time->mono_ms + WAIT_LOG_MS;
 }
 
-/* Logs that the replica has become stale or is fresh again. */
+/* Logs that the replica has become stale, and remembers since when, or logs that it is fresh again. */
 static void log_staleness(struct local_node *n)
 {
     struct cluster_status st;
@@ -267,7 +275,8 @@ static void log_staleness(struct local_node *n)
 }
 
 /* Ends the startup of a node that has loaded the registry, once etcd has confirmed that the replica is current. That
- * requires an etcd quorum, so startup continues without the confirmation after max_staleness_ms. */
+ * requires an etcd quorum, so startup continues without the confirmation after max_staleness_ms. The other modules then
+ * receive MODULE_SYNCED. */
 static void finish_joining_if_due(struct local_node *n, bool is_stale)
 {
     if (n->loaded_ms == 0)
@@ -278,6 +287,7 @@ static void finish_joining_if_due(struct local_node *n, bool is_stale)
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
 }
 
+/* Tells the DNS workers whether their data is current, stale, from a snapshot or missing, if that has changed. */
 static void set_view(struct local_node *n, enum answer_db_view view)
 {
     if (view != n->view)
@@ -285,7 +295,8 @@ static void set_view(struct local_node *n, enum answer_db_view view)
     n->view = view;
 }
 
-/* Follows the staleness of a loaded replica. Each change also restarts the election of the outage reporter. */
+/* Passes the staleness of a loaded replica to DNS, and ends the startup when that is due. After startup, each change of
+ * staleness is logged and restarts the election of the node that reports an etcd outage. */
 static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
@@ -311,6 +322,8 @@ static void update_nodes(struct local_node *n)
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
 }
 
+/* Runs the cluster's due work, and applies its updates to the registry before any request is read. Selects the data
+ * that DNS serves, or shuts the server down if another process has taken over the node name. */
 static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
@@ -332,6 +345,7 @@ static void begin_iteration(struct local_node *n)
         cluster_run_checks(n->cluster, n->late.core, n->time);
 }
 
+/* Handles an event of the daemon, and updates role.is_leader after each one. */
 static void on_event(void *self, enum module_event event)
 {
     struct local_node *n = self;
@@ -347,11 +361,11 @@ static void on_event(void *self, enum module_event event)
         alerting_check_certificate(n->late.alerting, "etcd client certificate", n->certificate_expiry_us);
     } else if (event == MODULE_UPSTREAMS_CHANGED) {
         read_own_addresses(n);
-    } else if (event == MODULE_RETAKE) {
+    } else if (event == MODULE_RETAKE) { /* An upgrade has failed, so this process continues. */
         cluster_reclaim_name(n->cluster, n->time->wall_us);
-    } else if (event == MODULE_FINISH) {
+    } else if (event == MODULE_FINISH) { /* An upgrade has succeeded, so the new process serves. */
         n->is_leaving = cluster_resign(n->cluster, on_resigned, n);
-    } else if (event == MODULE_LEAVE) {
+    } else if (event == MODULE_LEAVE) { /* The process exits, and none replaces it. */
         n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SAVE);
         n->is_leaving = true;
         cluster_leave(n->cluster, on_left, n);
@@ -359,16 +373,19 @@ static void on_event(void *self, enum module_event event)
     n->role.is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
 }
 
+/* Called when a setting has changed. Marks the local snapshot as outdated. */
 static void on_setting(void *self, const struct registry_setting *setting)
 {
     ((struct local_node *)self)->snapshot.has_changes = true;
 }
 
+/* Called for each change of the registry. Marks the local snapshot as outdated. */
 static void on_change(void *self, const struct effect *change)
 {
     ((struct local_node *)self)->snapshot.has_changes = true;
 }
 
+/* Returns when the cluster next has work, or UINT64_MAX (never) once an upgrade has handed it to the new process. */
 static uint64_t next_ms(const void *self)
 {
     const struct local_node *n = self;

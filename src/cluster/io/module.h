@@ -45,6 +45,8 @@ struct cluster_module_outputs {
 };
 
 extern const struct module cluster_module;
+/* Creates the etcd client, the peer connections and the cluster node, and fills in `out`. The node joins later, from
+ * the event loop. Returns 0 or an error, after which the module's `fini` frees what was created. */
 int cluster_module_start(struct local_node *n, const struct cluster_module_deps *deps,
                          const struct module_settings *settings, struct cluster_module_outputs *out,
                          struct err *e) MUST_CHECK;

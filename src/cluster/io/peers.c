@@ -97,6 +97,7 @@ static uint64_t now_ms(const struct peer_pool *p)
 
 /* ── request slots ── */
 
+/* Takes a request slot from the free list, or else one that was never used. Aborts if all slots are busy. */
 static struct peer_call *alloc_slot(struct peer_pool *p)
 {
     struct peer_call *q;
@@ -150,7 +151,8 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     }
 }
 
-/* Completes a request that has no usable connection. */
+/* Completes a request that has no usable connection with ERR_UNAVAILABLE. A ping gets ERR_IO instead if the host has
+ * neither accepted nor refused the connection. */
 static void fail_request(struct peer_pool *p, struct peer_call *q, const struct peer *peer)
 {
     if (q->is_ping && peer->is_host_silent)
@@ -159,7 +161,8 @@ static void fail_request(struct peer_pool *p, struct peer_call *q, const struct 
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
 }
 
-/* Runs the callbacks of completed requests. They may send new requests, so call this last in a libev callback. */
+/* Frees the slots of completed requests and runs their callbacks. These may send new requests, so call this last in a
+ * libev callback. */
 static void run_callbacks(struct peer_pool *p)
 {
     struct list batch;
@@ -213,7 +216,8 @@ static bool is_silence(int connect_error)
     return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
 }
 
-/* Disconnects a failed peer and delays reconnecting. Its requests fail, which makes the caller take over the leases. */
+/* Disconnects a failed peer, delays reconnecting, and logs the first failure of an outage. The peer's requests fail,
+ * which makes their callers take over the leases. */
 static void fail_peer(struct peer *peer, const char *reason)
 {
     if (!peer->is_down_logged)
@@ -233,7 +237,8 @@ static void set_events(struct peer *peer, int events)
     ev_io_start(peer->peers->options.loop, &peer->io);
 }
 
-/* Sends as much buffered output as the socket accepts. Disconnects the peer on error. */
+/* Sends as much buffered output as the socket accepts, and sets the events to wait for. On error, disconnects the peer
+ * and fails its requests. */
 static void send_output(struct peer *peer)
 {
     while (peer->sent < peer->out.len) {
@@ -260,7 +265,7 @@ static void send_output(struct peer *peer)
  *
  * An error from any function in this section closes the connection. */
 
-/* Verifies the peer's handshake reply. */
+/* Verifies the peer's handshake reply, and marks the connection as authenticated. Returns 0 or ERR_NOAUTH. */
 static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, struct err *reason)
 {
     struct peer_pool *p = peer->peers;
@@ -278,6 +283,8 @@ static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, 
     return 0;
 }
 
+/* Handles the handshake reply, which comes first, or completes the request that a reply belongs to. A reply to no
+ * pending request is ignored. Returns 0, or an error after which the caller must close the connection. */
 static int handle_reply(struct peer *peer, const struct proxy_reply *reply, struct err *reason)
 {
     struct peer_call *q;
@@ -296,7 +303,8 @@ static int handle_reply(struct peer *peer, const struct proxy_reply *reply, stru
     return 0;
 }
 
-/* Handles the complete replies in the input buffer, and removes them from it. */
+/* Handles the complete replies in the input buffer, and removes them from it. Returns 0, or an error after which the
+ * caller must close the connection. */
 static int parse_replies(struct peer *peer, struct err *reason)
 {
     struct proxy_reply reply;
@@ -317,6 +325,8 @@ static int parse_replies(struct peer *peer, struct err *reason)
     return 0;
 }
 
+/* Reads once from the socket and handles the complete replies. Returns 0, also if there was no data or the peer has
+ * closed an idle connection, or an error after which the caller must close the connection. */
 static int read_replies(struct peer *peer, struct err *reason)
 {
     uint8_t *to = buf_reserve(&peer->in, READ_MAX);
@@ -354,7 +364,8 @@ static void finish_connecting(struct peer *peer)
         peer->state = PEER_OPEN;
 }
 
-/* Each step may close the connection. */
+/* Called when the socket is readable or writable. Completes the connect, sends and receives; each of these steps may
+ * close the connection. Then runs the callbacks of completed requests. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct peer *peer = CONTAINER_OF(io, struct peer, io);
@@ -373,7 +384,8 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 
 /* ── requests ── */
 
-/* Starts to connect the socket, and prepares TLS if it is enabled. Returns 0 or ERR_IO. */
+/* Starts to connect the socket, and prepares TLS if it is enabled. Returns 0 or ERR_IO. If the host is unreachable,
+ * also sets peer->is_host_silent. */
 static int start_connecting(struct peer *peer, int fd, const struct config_listen *at, struct err *e)
 {
     struct tls *tls = peer->peers->options.tls(peer->peers->options.arg);
@@ -422,6 +434,7 @@ static int connect_peer(struct peer *peer, struct err *e)
     return 0;
 }
 
+/* Adds a disconnected peer to the pool. Returns NULL if out of memory. */
 static struct peer *new_peer(struct peer_pool *p, const char *node)
 {
     struct peer *peer = calloc(1, sizeof(*peer) + strlen(node) + 1);
@@ -444,7 +457,8 @@ static void free_peer(struct peer *peer)
     free(peer);
 }
 
-/* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. */
+/* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. Returns
+ * NULL if out of memory. */
 static struct peer *find_peer(struct peer_pool *p, const char *node)
 {
     struct peer *found = NULL;
@@ -459,7 +473,9 @@ static struct peer *find_peer(struct peer_pool *p, const char *node)
     return found;
 }
 
-/* Connects to `to` if necessary. Returns false if the peer is currently unreachable. */
+/* Starts to connect to `to` if necessary, after closing a connection whose token, address or lack of TLS is outdated.
+ * Returns true if requests can be queued, or false if the peer is unreachable. Shortly after a failure, only pings may
+ * try again. */
 static bool ensure_connection(struct peer *peer, const struct peer_address *to, bool is_ping)
 {
     struct peer_pool *p = peer->peers;
@@ -487,6 +503,8 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
     return false;
 }
 
+/* Implements peers_vtable.request: buffers the request for peers_flush, and connects if necessary. If the peer is
+ * unreachable or there is no room, the request fails. `done` always runs later, from the event loop. */
 static void send_request(struct peers *peers, const struct peer_address *to, const struct proxy_request *request,
                          uint32_t timeout_ms, peer_done_fn *done, void *arg)
 {
@@ -527,7 +545,8 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
 
 /* ── timeouts ── */
 
-/* Fails the requests that have timed out. If the peer has sent nothing since one of them, the connection is broken. */
+/* Fails the requests that have timed out. If the peer has sent nothing since one of them, the connection counts as
+ * broken: it is closed, and all its requests fail. */
 static void expire_requests(struct peer *peer)
 {
     while (!list_is_empty(&peer->pending)) {
@@ -546,6 +565,7 @@ static void expire_requests(struct peer *peer)
     }
 }
 
+/* Called at the earliest request deadline. Fails the requests that have timed out, and runs their callbacks. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct peer_pool *p = CONTAINER_OF(timer, struct peer_pool, timer);

@@ -70,15 +70,18 @@ struct local_node {
     char name[HOST_NAME_SIZE];
 };
 
-/* Determines the snapshot's path. */
+/* Determines the snapshot's path, the identity of its source, and whether snapshots are enabled. */
 void node_snapshot_init(struct local_node *n);
-/* Returns the view to serve until the registry is loaded from etcd. Loads the snapshot when etcd first fails. */
+/* Returns the view to serve until the registry is loaded from etcd: VIEW_SAVED while a loaded snapshot is recent
+ * enough, otherwise VIEW_NONE. Loads the snapshot when etcd first fails, and logs when it expires. */
 enum answer_db_view node_snapshot_view(struct local_node *n);
 /* Starts or continues a save if one is due. The cluster's freshness timer ensures regular calls. */
 void node_snapshot_tick(struct local_node *n);
-/* Implements module.stop: saves the remaining changes, and waits for the disk. */
+/* Implements module.stop: completes a save in progress and, if a signal is stopping the server, saves the remaining
+ * changes. Blocks until they are on disk, and disables further saves. */
 void node_snapshot_stop(void *self);
-/* Raises or resolves the alerts about etcd and the other nodes. */
+/* Raises or resolves the alerts about etcd and the other nodes. During an etcd outage, the alerts about dead nodes and
+ * the quota stay as they are. */
 void node_self_check(struct local_node *n);
 /* Returns why etcd is unusable. The result may point into `status`. */
 const char *node_outage_reason(const struct cluster_status *status);

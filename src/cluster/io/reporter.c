@@ -22,7 +22,8 @@ static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 
     (void)snprintf(out, HOST_NAME_SIZE + 1, "%c%s", node->is_leader ? '0' : '1', node->name);
 }
 
-/* Finds the next live node after reporter.after and advances that cursor. Returns false if there is none. */
+/* Finds the live node that follows reporter.after in election order, and advances that cursor. If there is none, resets
+ * the cursor and returns false. */
 static bool next_candidate(struct local_node *n, struct cluster_node *out)
 {
     char key[HOST_NAME_SIZE + 1];
@@ -44,7 +45,8 @@ static bool next_candidate(struct local_node *n, struct cluster_node *out)
     return is_found;
 }
 
-/* A node that replies is the reporter, until the search starts over. After a failure, the search continues. */
+/* Receives the outcome of a probe of a candidate. If that node has replied, even with an error, it reports the outage,
+ * and the search starts over after PROBE_INTERVAL_MS. Otherwise the search continues with the next candidate. */
 static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct local_node *n = arg;
@@ -55,6 +57,7 @@ static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *t
     }
 }
 
+/* Sends a request to find out whether the node is alive. on_probe_reply receives the outcome. */
 static void probe(struct local_node *n, const struct cluster_node *node)
 {
     const struct peer_address to = {
@@ -65,7 +68,8 @@ static void probe(struct local_node *n, const struct cluster_node *node)
     n->peers->vtable->request(n->peers, &to, &q, PROBE_TIMEOUT_MS, on_probe_reply, n);
 }
 
-/* Probes the next candidate if that is due. When none is left before this node, sets reporter.is_self. */
+/* Advances the election of the node that reports an etcd outage: probes the next candidate if that is due. When none is
+ * left before this node, sets reporter.is_self. */
 static void advance_election(struct local_node *n)
 {
     struct outage_reporter *reporter = &n->reporter;
@@ -79,7 +83,8 @@ static void advance_election(struct local_node *n)
         reporter->is_self = true;
 }
 
-/* Raises the alert about an outage. Only the leader sends a cluster-wide alert, so the reporter marks it as its own. */
+/* Advances the election of the reporting node, and raises the alert about an etcd outage. Only the leader sends a
+ * cluster-wide alert, so the elected reporter marks it as its own. */
 static void report_outage(struct local_node *n, const struct cluster_status *status)
 {
     advance_election(n);
@@ -92,6 +97,7 @@ static void report_outage(struct local_node *n, const struct cluster_status *sta
 
 /* The following functions raise an alert, or resolve it by reporting it without a reason. */
 
+/* Raises an alert if an etcd member is near its storage quota. Otherwise resolves it, by reporting no reason. */
 static void check_quota(struct local_node *n)
 {
     struct condition condition = {.subject = "etcd storage", .severity = SEVERITY_WARNING, .is_cluster_wide = true};
@@ -110,6 +116,8 @@ static void check_quota(struct local_node *n)
     alerting_report(n->late.alerting, &condition);
 }
 
+/* Raises an alert if recently only other nodes could reach an instance. Otherwise resolves it, by reporting no
+ * reason. */
 static void check_partition(struct local_node *n, const struct cluster_status *status)
 {
     char subject[SUBJECT_MAX];
@@ -120,6 +128,8 @@ static void check_partition(struct local_node *n, const struct cluster_status *s
     alerting_report(n->late.alerting, &condition);
 }
 
+/* Raises an alert for each listed node without a session, and resolves that of each live node by reporting no
+ * reason. */
 static void check_nodes(struct local_node *n)
 {
     char subject[SUBJECT_MAX];

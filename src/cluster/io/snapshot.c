@@ -36,6 +36,7 @@ void node_snapshot_init(struct local_node *n)
 
 /* ── loading ── */
 
+/* Called for each record of the snapshot file. Queues it for the registry, and returns 0 or an error. */
 static int preload(const struct store_record *rec, void *arg)
 {
     struct local_node *n = arg;
@@ -48,6 +49,8 @@ static void log_unusable(const char *reason)
               "queries for services get SERVFAIL until etcd is reachable", NULL);
 }
 
+/* Makes the only attempt to read the snapshot file, queues its records for the registry and logs the outcome. On
+ * success, sets the time at which the snapshot becomes too old to serve. */
 static void load(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
@@ -88,7 +91,8 @@ enum answer_db_view node_snapshot_view(struct local_node *n)
 
 /* ── saving ── */
 
-/* Starts to collect the registry, unless the node has nothing worth saving. */
+/* Starts to collect the registry for a snapshot. Does nothing while the node is joining or upgrading, or if etcd has
+ * never confirmed the replica. */
 static void begin_save(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
@@ -134,7 +138,7 @@ static bool collect_service(struct local_snapshot *s)
     return !s->rows.failed;
 }
 
-/* Returns false if out of memory. */
+/* Appends a row for the instance, which holds a reference to its spec. Returns false if out of memory. */
 static bool collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     struct sqlite_copy_row row = {
@@ -160,7 +164,7 @@ static bool collect_next(struct local_snapshot *s)
     return collect_instance(s, i);
 }
 
-/* Runs on the snapshot thread. */
+/* Runs on the snapshot thread. Writes the collected rows, stores the result in s->error, and sets is_written. */
 static void *write_file(void *arg)
 {
     struct local_snapshot *s = arg;
@@ -170,7 +174,8 @@ static void *write_file(void *arg)
     return NULL;
 }
 
-/* Hands the collected rows to a new thread, and schedules the next save. */
+/* Hands the collected rows to a new thread, and schedules the next save. If the collection ran out of memory or the
+ * thread cannot start, records the error and skips to releasing the rows. */
 static void start_writing(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
@@ -189,6 +194,7 @@ static void start_writing(struct local_node *n)
     }
 }
 
+/* Collects up to SLICE items of the registry. At its end, or if out of memory, moves on to writing the file. */
 static void collect_slice(struct local_node *n)
 {
     for (size_t i = 0; i < SLICE; i++) {
@@ -200,7 +206,8 @@ static void collect_slice(struct local_node *n)
     }
 }
 
-/* Releases some of the collected rows. After the last one, ends the save and reports its outcome. */
+/* Releases up to SLICE of the collected rows. After the last one, ends the save. A failed save is repeated later, and
+ * only the first of consecutive failures is logged. */
 static void release_slice(struct local_snapshot *s)
 {
     for (size_t i = 0; i < SLICE && s->rows.len > 0; i++) {

@@ -13,7 +13,8 @@
  * so a pause of three seconds does not qualify. */
 #define SILENT_MS 3500
 
-/* A node without a session matters until its instances are adopted or critical. */
+/* Returns true for another node that takes part in the ring of heartbeats. Its token must be known. Without a session,
+ * it matters only until its instances are adopted or it is down. */
 static bool is_in_ring(const struct node *n)
 {
     if (node_is_self(n) || n->token == NULL)
@@ -47,7 +48,8 @@ static uint64_t next_distance(const struct membership *m, uint64_t after)
     return nearest;
 }
 
-/* Returns the distance up to which this node pings. Failing nodes do not count, because they cannot report. */
+/* Returns the distance in the ring up to which this node pings: that of its WATCHERS-th responsive successor, or
+ * UINT64_MAX if there are fewer. Failing nodes do not count, because they cannot report. */
 static uint64_t watched_distance(const struct membership *m)
 {
     uint64_t watched = 0;
@@ -56,6 +58,7 @@ static uint64_t watched_distance(const struct membership *m)
     return watched;
 }
 
+/* Tells all responsive nodes that `failed` has not replied to a ping, and whether its host is silent too. */
 static void report_failure(struct membership *m, const struct node *failed)
 {
     const struct proxy_request q = {
@@ -77,6 +80,8 @@ void heartbeat_receive(struct membership *m, const struct proxy_request *q)
     context_wake(m->ctx);
 }
 
+/* Records the outcome of a ping of the node `arg`: whether it failed, whether peers must be told, and whether the host
+ * has left connection attempts unanswered for SILENT_MS. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct node *n = arg;
@@ -110,7 +115,9 @@ static void ping_if_due(struct membership *m, struct node *n)
     node_ping(n, on_reply, n);
 }
 
-/* Silence lasts until the node itself replies, so that the instances of a rebooting host do not return too early. */
+/* Returns true if the node's host seems to be off: it has left the connection attempts of both this node and a peer
+ * unanswered. Silence lasts while the node is unresponsive, so that the instances of a rebooting host do not return too
+ * early. */
 static bool is_host_silent(const struct node *n, bool is_unresponsive, uint64_t now_ms)
 {
     const struct heartbeat *beat = &n->heartbeat;
@@ -122,7 +129,8 @@ static bool is_host_silent(const struct node *n, bool is_unresponsive, uint64_t 
     return beat->is_silent || is_silent_to_two;
 }
 
-/* Combines this node's pings with the reports of its peers. Returns true if the conclusion has changed. */
+/* Sets the node's is_unresponsive, is_silent and unreachable_ms from this node's pings and the reports of its peers,
+ * and logs when it turns silent. Returns true if one of the two flags has changed. */
 static bool conclude(struct membership *m, struct node *n)
 {
     struct heartbeat *beat = &n->heartbeat;
@@ -141,7 +149,8 @@ static bool conclude(struct membership *m, struct node *n)
     return has_changed;
 }
 
-/* Pings the node if it is a successor of this one (within `watched`), or if a peer has reported it. */
+/* Pings the node if it is a successor of this one (within the distance `watched`), or if a peer has reported it as
+ * failed. Otherwise forgets its failed pings. Also reports a successor's failed ping to the other nodes. */
 static void monitor(struct membership *m, struct node *n, uint64_t watched)
 {
     struct heartbeat *beat = &n->heartbeat;

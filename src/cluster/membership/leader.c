@@ -11,7 +11,8 @@ const struct node *leader_node(const struct membership *m)
     return m->leader.node;
 }
 
-/* The name alone is not enough, because the key may belong to an earlier session of this node. */
+/* Returns true if the key `leader` belongs to this node's current session. The name alone is not enough, because the
+ * key may belong to an earlier session. */
 static bool holds_leader_key(const struct membership *m)
 {
     return m->leader.node == m->self && m->leader.lease == m->session.lease;
@@ -63,7 +64,8 @@ void leader_forget(struct membership *m)
     m->leader = (struct leader){.is_campaigning = m->leader.is_campaigning};
 }
 
-/* The result is ignored, because the watch reports which node won the election. */
+/* Called when the attempt to become the leader has ended. The watch reports which node won, so this only records the
+ * outcome of the etcd call and delays the next attempt. */
 static void on_campaign_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct membership *m = arg;

@@ -13,7 +13,7 @@
 
 /* ── the node list ── */
 
-/* Implements node_list.report. */
+/* Implements node_list.report: describes the node `owner` in `out`. Returns true if clients should see it listed. */
 static bool report_owner(const struct node_list *list, const struct owner *owner, struct node_report *out)
 {
     const struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
@@ -75,6 +75,7 @@ void node_restart_grace(struct node *n)
     n->grace_from_ms = n->membership->ctx->now_ms;
 }
 
+/* Notes that a node without a session has replied to a ping. try_to_reach then informs the other nodes. */
 static void on_ping_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct node *n = arg;
@@ -82,7 +83,8 @@ static void on_ping_reply(void *arg, int code, uint32_t lease_ms, const char *te
         n->was_reached = true;
 }
 
-/* Pings a node that has no session, and restarts its grace period on all nodes after a reply. */
+/* Pings a node that has no session, if that is due. If an earlier ping got a reply, restarts the node's grace period,
+ * both here and, through on_reached, on all other nodes. */
 static void try_to_reach(struct membership *m, struct node *n)
 {
     uint32_t interval_ms = m->ctx->options.grace_ms / PINGS;
@@ -98,7 +100,8 @@ static void try_to_reach(struct membership *m, struct node *n)
         node_ping(n, on_ping_reply, n);
 }
 
-/* Runs the grace period of a node that has no session. Returns true if it has ended, so that the node is down. */
+/* Runs the grace period of a node that has no session: pings it if it owns instances, or restarts the period while this
+ * node cannot use etcd. Returns true if the period has ended, so that the node is down. */
 static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd)
 {
     if (!n->owner.is_down) {
@@ -110,7 +113,8 @@ static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd
     return context_is_due(m->ctx, n->grace_from_ms + m->ctx->options.grace_ms);
 }
 
-/* Updates the node's flags in the node list. Returns true if any of them has changed. */
+/* Updates whether the node is live, down and listed. For a node without a session, this runs its grace period, which
+ * may ping it, and logs when it goes down with instances. Returns true if any of the three flags has changed. */
 static bool update_flags(struct membership *m, struct node *n, bool has_etcd)
 {
     struct owner *o = &n->owner;

@@ -69,14 +69,15 @@ const struct node *node_of_owner(const struct membership *m, const struct owner 
 bool node_is_self(const struct node *n);
 bool node_has_session(const struct node *n);
 bool node_is_working_peer(const struct node *n); /* It is another node, has a session and responds. */
-bool node_is_listed(const struct node *n);       /* It has a session, owns instances, or has left recently. */
+/* Returns true if it is this node, has a session, owns instances, or has left recently. */
+bool node_is_listed(const struct node *n);
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 uint64_t node_incarnation(const struct etcd_kv *kv); /* Returns 0 if `kv` is not a valid node key. */
 void node_add_instance(struct node *n);
 void node_remove_instance(struct node *n);
-/* Sets the IP address of a node whose key this process has never seen. Has no effect on other nodes. */
+/* Sets the IP address of the node's host, unless one is already known. */
 void node_assume_host(struct node *n, const char *host);
 
 /* ── this node's session ── */
@@ -87,7 +88,7 @@ int64_t session_fence(const struct membership *m);
 /* Returns the condition that the node key still has the revision `fence`. It points to `key`. */
 struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX]);
 /* Schedules a rewrite of the node key, so that no write that compares `fence` can commit afterwards. Does nothing if
- * the key has changed since. FENCE_CURRENT always causes a rewrite. */
+ * the key has changed since. FENCE_CURRENT always causes a rewrite. Until the rewrite, this node cannot write. */
 void session_advance_fence(struct membership *m, int64_t fence);
 #define FENCE_CURRENT INT64_MAX
 void session_reset_key(struct membership *m); /* Forgets the node key's revisions after etcd was replaced. */
@@ -105,14 +106,17 @@ const struct session_status *session_status(const struct membership *m);
 /* See cluster_reclaim_name and cluster_leave. */
 void session_reclaim_name(struct membership *m, uint64_t wall_us);
 void session_leave(struct membership *m, void (*done)(void *arg), void *arg);
-/* Advances session_leave. A pending write gets some time to finish, because it would fail without the session. */
+/* Advances session_leave, if it was called: revokes the session, and calls `done` when etcd has responded or the time
+ * is up. A pending write gets some time to finish first, because it would fail without the session. */
 void session_continue_leaving(struct membership *m, bool has_pending_write);
 
 /* ── the leader ── */
 
 /* Stands for election if there is no leader. Call it only while the replica is current. */
 void leader_begin(struct membership *m);
-int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete) MUST_CHECK; /* 0 or ERR_NOMEM */
+/* Applies a change of the key `leader`, and logs a change of leader. A delete or an invalid value means that there is
+ * none. Returns 0 or ERR_NOMEM. */
+int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 void leader_forget(struct membership *m);                   /* For the start of a resync, which reads the key again. */
 const struct node *leader_node(const struct membership *m); /* Returns NULL if there is no leader. */
 bool leader_is_self(const struct membership *m);            /* This process leads and can write. */
@@ -128,13 +132,17 @@ struct replica_progress {
     bool is_delivered; /* The registry has all events that the store has received. */
     uint64_t revision; /* The public revision of the latest of them, or 0 if there is none. */
 };
+/* Updates which nodes are live, down and listed, and pings those without a session that own instances. After a change,
+ * raises the version of the node list, and updates its revision once the registry has caught up. */
 void liveness_begin(struct membership *m, struct replica_progress replica);
 const struct node_list *liveness_node_list(const struct membership *m);
 void node_restart_grace(struct node *n); /* A peer has reached the node. */
 
 /* Sends the due pings and reports. Returns true if is_unresponsive or is_silent has changed for any node. */
 bool heartbeat_begin(struct membership *m);
-void heartbeat_receive(struct membership *m, const struct proxy_request *q); /* Handles PEER_FAILED. */
+/* Handles PEER_FAILED, a peer's report that the node q->id does not reply to pings. Records the report for a limited
+ * time, during which this node pings that node too. */
+void heartbeat_receive(struct membership *m, const struct proxy_request *q);
 
 /* ── messages ── */
 

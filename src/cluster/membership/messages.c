@@ -5,6 +5,7 @@
 #define CONTACT_MS      3000 /* A reply proves for this long that the node is not isolated. */
 #define SETTLE_SESSIONS 5    /* Session durations that checks get to recover after an isolation. */
 
+/* Sends a request to another node, with this node as the sender. `done` later receives the reply or the failure. */
 static void request(const struct node *to, struct proxy_request q, uint32_t timeout_ms, peer_done_fn *done, void *arg)
 {
     struct peers *peers = to->membership->ctx->deps.peers;
@@ -18,6 +19,7 @@ void node_ping(const struct node *n, peer_done_fn *done, void *arg)
     request(n, (struct proxy_request){.kind = PEER_PING, .service = "", .id = ""}, PING_MS, done, arg);
 }
 
+/* Called when a message has been acknowledged or has failed. A reply shows that this node is not isolated. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct membership *m = arg;
@@ -67,7 +69,8 @@ static bool has_peers(const struct membership *m)
     return false;
 }
 
-/* Pings some peers, at most once per CONTACT_MS. If the previous pings got no reply, the node has been isolated. */
+/* Pings some peers, at most once per CONTACT_MS. If the previous pings got no reply, the node has been isolated, and
+ * contact does not count as confirmed for the next SETTLE_SESSIONS session durations. */
 static void seek_contact(struct membership *m)
 {
     struct peer_contact *contact = &m->contact;

@@ -26,6 +26,7 @@ static const struct record_field rows[] = {
 
 /* ── lifecycle ── */
 
+/* Generates the random token with which peers authenticate to this process. */
 static void create_token(struct membership *m)
 {
     uint64_t high = rng_u64(&m->ctx->rng);
@@ -179,7 +180,8 @@ uint64_t node_incarnation(const struct etcd_kv *kv)
     return value.incarnation;
 }
 
-/* The address and the token remain, because the node may only have lost etcd. */
+/* Records that the node has no session, and starts its grace period. The address and the token remain, because the node
+ * may only have lost etcd. */
 static void node_left(struct node *n)
 {
     struct cluster_context *ctx = n->membership->ctx;
@@ -190,7 +192,8 @@ static void node_left(struct node *n)
     n->grace_from_ms = ctx->now_ms;
 }
 
-/* Applies a new or rewritten node key. Returns 0 or ERR_NOMEM. */
+/* Applies a new or rewritten node key: stores the node's address, token and key revision, and logs the join if it had
+ * no session. Returns 0 or ERR_NOMEM. */
 static int node_joined(struct node *n, const struct node_value *value, int64_t revision)
 {
     struct cluster_context *ctx = n->membership->ctx;

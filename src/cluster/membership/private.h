@@ -63,10 +63,14 @@ struct membership {
 
 /* Appends the value of this node's key to `out`. */
 void node_format_own_key(const struct membership *m, struct buf *out);
-/* Handles an event for this node's own key. `incarnation` is that in its value. */
+/* Handles an event for this node's own key; `incarnation` is the process identity in its value. Sets the fence that
+ * writes compare if this is the process's latest write of the key, and clears it otherwise. A delete ends the session,
+ * and a key from a newer process supersedes this one. */
 void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete);
+/* Sets this node's host address, and initialises the public node list. */
 void liveness_init(struct membership *m);
-void node_set_host(struct node *n, const char *address);             /* `address` is "IP:PORT". */
+/* Sets the node's host to the IP address in "IP:PORT". A change marks the node list as outdated. */
+void node_set_host(struct node *n, const char *address);
 void node_ping(const struct node *n, peer_done_fn *done, void *arg); /* `n` must have a token. */
 
 #endif

@@ -61,7 +61,8 @@ void session_reset_key(struct membership *m)
     s->has_key = false;
 }
 
-/* Handles a node key that the process `incarnation` has written under this node's name. */
+/* Handles a node key that the process `incarnation` has written under this node's name. If that process is newer, it
+ * supersedes this one. But if this one has never held the key, it raises its own incarnation instead. */
 static void handle_name_conflict(struct membership *m, uint64_t incarnation)
 {
     struct session_status *status = &m->session.status;
@@ -86,6 +87,7 @@ void session_reclaim_name(struct membership *m, uint64_t wall_us)
 
 /* ── the node key ── */
 
+/* Handles the deletion of this node's key. If this process held the key, its session has ended and is forgotten. */
 static void on_key_deleted(struct membership *m)
 {
     struct etcd_session *s = &m->session;
@@ -119,7 +121,8 @@ void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t inca
     handle_name_conflict(m, incarnation);
 }
 
-/* Handles a write of the node key that failed its comparison, and returned the current key instead. */
+/* Handles a write of the node key that failed its comparison, and returned the current key instead. Remembers the
+ * revision that the next attempt must compare, and checks whether another process has taken the name. */
 static void on_key_differs(struct membership *m, const struct etcd_txn_result *result)
 {
     if (result->n == 0 || result->ops[0].kv == NULL) {
@@ -131,6 +134,8 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
     handle_name_conflict(m, node_incarnation(kv));
 }
 
+/* Receives the result of write_node_key. After a success, this process holds the key, unless it has changed again. An
+ * error delays the next attempt, and a failed comparison updates the revision that it compares. */
 static void on_key_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct membership *m = arg;
@@ -187,6 +192,8 @@ static void write_node_key(struct membership *m)
 
 /* ── the lease ── */
 
+/* Receives the etcd lease of a new session, and sets the time of its first renewal. An error delays the next
+ * attempt. */
 static void on_granted(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct membership *m = arg;
@@ -203,6 +210,8 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
     s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RENEWALS_PER_TTL;
 }
 
+/* Receives the result of a keepalive. An error brings the next one forward, and a TTL of 0 means that the session has
+ * expired. A result for an earlier session is ignored. */
 static void on_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct membership *m = arg;
@@ -268,7 +277,8 @@ void session_leave(struct membership *m, void (*done)(void *arg), void *arg)
     context_wake(m->ctx);
 }
 
-/* The outcome does not matter: if the revocation failed, the session expires by itself. */
+/* Called when the revocation of the session has ended, and lets the departure complete at once. The outcome does not
+ * matter: if the revocation failed, the session expires by itself. */
 static void on_revoked(void *arg, int code, const char *reason)
 {
     struct membership *m = arg;
@@ -276,6 +286,7 @@ static void on_revoked(void *arg, int code, const char *reason)
     context_wake(m->ctx);
 }
 
+/* Asks etcd, once, to revoke the session of a leaving node. A pending write delays this by up to half of LEAVE_MS. */
 static void revoke_if_due(struct membership *m, bool has_pending_write)
 {
     struct departure *d = &m->departure;

@@ -52,7 +52,9 @@ bool cluster_store_ranks_first(const struct cluster_store *s, const struct node 
     return ranks_first(s, owner, path);
 }
 
-/* Returns the time from which the first-ranked node may act on the instances of a node without a session. */
+/* Returns the time from which the first-ranked node may act on the instances of a node without a session. For a node
+ * that is down, this is the end of its grace period. Otherwise it is the end of its session, or later after an
+ * outage. */
 static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *owner)
 {
     const struct node *self = s->keys.self->node;
@@ -122,8 +124,9 @@ bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner)
     return true;
 }
 
-/* Takes over one imported instance if its owner is overloaded. Other instances are rebalanced on renewal (proxy.c), but
- * imported ones are never renewed. */
+/* If `owner` is overloaded and an attempt is due, asks the registry to take over one of its imported instances for
+ * which this node ranks first. Other instances are rebalanced on renewal (proxy.c), but imported ones are never
+ * renewed. */
 static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
 {
     if (!should_relieve(s, owner->node))
@@ -144,7 +147,8 @@ static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
 
 /* ── adoption ── */
 
-/* Returns true if the registry should write the instance now. Its owner is this node or has no session. */
+/* Returns true if the registry should write the instance now: to restore it after an etcd restore has lost it
+ * (is_lost), to adopt it, or to make it critical. Its owner is this node or has no session. */
 static bool should_adopt(const struct cluster_store *s, const struct key *k)
 {
     if (write_find(s, k->path) != NULL)
@@ -159,7 +163,8 @@ static bool should_adopt(const struct cluster_store *s, const struct key *k)
     return k->binding == KEY_BOUND && k->owner->node->owner.is_down && has_waited_for_rank(s, k);
 }
 
-/* Starts or continues a scan of the owner's instances. Each adoption takes one from `*budget`. */
+/* Starts a scan of the owner's instances every ROUND_MS, or continues one, and asks the registry to write those that
+ * should_adopt selects. Each takes one from `*budget`, and running out of memory sets it to 0. */
 static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_t *budget)
 {
     if (owner->node->n_instances == 0)
@@ -187,7 +192,8 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
         context_wake(s->ctx);
 }
 
-/* Removes the instances that were lost in an etcd restore and that their live owners have not rewritten in time. */
+/* Removes the instances that were lost in an etcd restore and that their live owners have not rewritten in time. Only
+ * this node's replica and registry change. Also schedules the next purge. */
 static void purge_lost(struct cluster_store *s)
 {
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
@@ -203,7 +209,8 @@ static void purge_lost(struct cluster_store *s)
     }
 }
 
-/* When a node goes down, its host-bound instances must not wait for the next round. */
+/* Makes the adoption scan of each node that has just gone down due at once, so that its host-bound instances turn
+ * critical without waiting for the next round. */
 static void hasten_scans_of_down_nodes(struct cluster_store *s)
 {
     LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {

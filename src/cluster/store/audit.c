@@ -26,7 +26,7 @@ static bool copy_name(const struct cluster_store *s, const struct etcd_kv *kv, c
     return strlen(out) == len;
 }
 
-/* Reads the keys below `directory`. `range` supplies the other parameters. */
+/* Starts to read the keys below `directory`, and marks the audit as pending. `range` supplies the other parameters. */
 static void read_directory(struct cluster_store *s, const char *directory, struct etcd_range range,
                            etcd_range_done *done)
 {
@@ -70,8 +70,9 @@ static bool do_nodes_match(const struct cluster_store *s, const struct etcd_rang
     return n_valid == count_sessions(s);
 }
 
-/* Verifies the node keys. If this node wrongly considered a peer dead, it would take over that peer's instances on
- * every renewal. Node keys rarely change, so if one changed during the request, the check is left to the next audit. */
+/* Verifies the node keys, and triggers a resync if they differ from the membership. If this node wrongly considered a
+ * peer dead, it would take over that peer's instances on every renewal. Node keys rarely change, so if one changed
+ * during the request, the check is left to the next audit. */
 static void on_nodes_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;
@@ -84,6 +85,7 @@ static void on_nodes_read(void *arg, int code, const char *reason, const struct 
     context_wake(s->ctx);
 }
 
+/* Starts the last read of an audit, that of the node keys, and resets the stage for the next audit. */
 static void read_nodes(struct cluster_store *s)
 {
     s->audit.stage = AUDIT_INSTANCES;
@@ -93,7 +95,9 @@ static void read_nodes(struct cluster_store *s)
 
 /* ── instance and setting keys ── */
 
-/* Verifies the result for a directory in which the replica has `n_keys`. Returns true if the audit can continue. */
+/* Verifies the result for a directory in which the replica has `n_keys`, and resets the audit to its first stage.
+ * Returns true if the keys match. Returns false after an error or an intervening resync, or after a mismatch, which
+ * triggers a resync. */
 static bool verify_keys(struct cluster_store *s, int code, const char *reason, const struct etcd_range_result *result,
                         uint64_t n_keys)
 {
@@ -118,6 +122,8 @@ static void on_instances_read(void *arg, int code, const char *reason, const str
         s->audit.stage = AUDIT_SETTINGS;
 }
 
+/* Verifies the setting keys, after which the audit continues with the node keys. The next audit starts after the
+ * verified revisions, unless a key was deleted meanwhile. */
 static void on_settings_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;
@@ -137,6 +143,7 @@ static void read_modified(struct cluster_store *s, const char *directory, etcd_r
     read_directory(s, directory, range, done);
 }
 
+/* Records the replica's revision and its numbers of keys, and starts to read the instance keys at that revision. */
 static void start_audit(struct cluster_store *s)
 {
     struct audit *audit = &s->audit;
@@ -148,7 +155,8 @@ static void start_audit(struct cluster_store *s)
     read_modified(s, KEY_INSTANCES, on_instances_read);
 }
 
-/* An audit makes etcd read every instance and node, so a fixed interval would cost the square of the cluster size. */
+/* Returns the interval between audits, which grows with the number of live nodes above AUDITORS. An audit makes etcd
+ * read every instance and node, so a fixed interval would cost the square of the cluster size. */
 static uint32_t interval_ms(const struct cluster_store *s)
 {
     uint32_t n_sessions = count_sessions(s);

@@ -44,6 +44,7 @@ static int delete_key(struct cluster_store *s, const struct key *k)
     return writes_submit(s, &op);
 }
 
+/* Submits deletes for up to SWEEP_MAX re-registration blocks that expired at least SWEEP_MS ago. */
 static void delete_expired_blocks(struct cluster_store *s)
 {
     size_t n_deleted = 0;

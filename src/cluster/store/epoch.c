@@ -85,7 +85,8 @@ uint64_t epoch_recovery_ms(const struct cluster_store *s)
     return LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
 }
 
-/* Adopts a new epoch, and forgets all etcd revisions of the previous one. */
+/* Adopts a new epoch after etcd was replaced or restored, and forgets all etcd revisions of the previous one. All keys
+ * count as lost until they are read or written again, and this node must rewrite its node key. */
 static void change_epoch(struct cluster_store *s, const struct epoch *epoch)
 {
     s->epoch = *epoch;
@@ -97,7 +98,8 @@ static void change_epoch(struct cluster_store *s, const struct epoch *epoch)
     s->kv.stale_fence = 0;
 }
 
-/* The result is ignored: the resync restarts and reads the current epoch, whichever node wrote it. */
+/* Called when the write of a new epoch has ended. An error delays the next attempt. It does not matter which node won,
+ * because the resync restarts and reads the current epoch. */
 static void on_raised(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct cluster_store *s = arg;
@@ -108,7 +110,8 @@ static void on_raised(void *arg, int code, const char *reason, const struct etcd
     context_wake(s->ctx);
 }
 
-/* Writes a new epoch for the etcd cluster with this ID, provided that the key still has `key_revision`. */
+/* Writes a new epoch for the etcd cluster with this ID, provided that the key still has `key_revision`. Its offset is
+ * above all revisions that this node has issued. If out of memory, only schedules a retry. */
 static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t key_revision)
 {
     struct etcd *etcd = s->ctx->deps.etcd;

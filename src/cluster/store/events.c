@@ -29,6 +29,7 @@ struct transaction {
 
 /* ── instances and settings ── */
 
+/* Records in the key table that the transaction has written the key, with its owner, revision and position. */
 static void track_key(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms,
                       const struct transaction *txn)
 {
@@ -63,8 +64,8 @@ static const char *find_actor(struct transaction *txn, const char *path)
     return NULL;
 }
 
-/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction.
- * If out of memory, it leaves the change to the resync that follows. */
+/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. If out of
+ * memory, it leaves the change to the resync that follows. Returns 0 or ERR_NOMEM. */
 static int report(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
 {
     r->actor = find_actor(txn, path);
@@ -75,7 +76,8 @@ static int report(struct cluster_store *s, const char *path, struct store_record
     return rc;
 }
 
-/* A manual delete in etcd has no reason and counts as a deregistration. */
+/* Queues the removal of an instance or a setting for the registry, with the transaction's reason. A manual delete in
+ * etcd has no reason and counts as a deregistration. Returns 0 or ERR_NOMEM. */
 static int report_removed(struct cluster_store *s, const char *path, struct transaction *txn)
 {
     struct store_record removal = {.reason = CHANGE_DEREGISTERED};
@@ -84,7 +86,8 @@ static int report_removed(struct cluster_store *s, const char *path, struct tran
     return report(s, path, &removal, txn);
 }
 
-/* Applies a re-registration block. One that has expired but is still stored is reported with 1 ms left. */
+/* Tracks a re-registration block and queues it for the registry. One that has expired but is still stored is reported
+ * with 1 ms left. Returns 0 or ERR_NOMEM. */
 static int apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct store_record block = {.service = r->service, .id = r->id, .hold_ms = 1, .reason = (uint8_t)txn->last.reason};
@@ -94,7 +97,8 @@ static int apply_block(struct cluster_store *s, struct key *k, const struct reco
     return report(s, k->path, &block, txn);
 }
 
-/* Applies an instance that another process has written, or this one with a write that it has abandoned. */
+/* Tracks an instance and queues it for the registry. Another process has written it, or this one with a write that it
+ * has abandoned. Returns 0 or ERR_NOMEM. */
 static int apply_instance(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct key_owner *owner = key_owner_find_or_add(s, r->owner);
@@ -125,7 +129,8 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
     return report(s, k->path, &instance, txn);
 }
 
-/* Applies a new value of an instance key. After an invalid one, the key is tracked but the instance is absent. */
+/* Applies a new value of an instance key: an instance or a re-registration block. An invalid value is logged and
+ * reported to the registry as a removal, but its key stays tracked. Returns 0 or ERR_NOMEM. */
 static int apply_value(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
 {
     struct record r;
@@ -148,7 +153,8 @@ static int apply_value(struct cluster_store *s, const char *path, const struct e
     return rc;
 }
 
-/* Applies a new value of a setting's key. After an invalid one, the key is tracked but the setting is absent. */
+/* Tracks a setting's key and queues its new value for the registry. An invalid value is logged and reported as a
+ * removal. Returns 0 or ERR_NOMEM. */
 static int apply_setting(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
 {
     struct key *k = key_find_or_add(s, path);
@@ -169,7 +175,8 @@ static int apply_setting(struct cluster_store *s, const char *path, const struct
     return report(s, path, &(struct store_record){.setting = &setting}, txn);
 }
 
-/* Updates the key after one of this node's own writes. Returns 0 or ERR_NOMEM. */
+/* Updates the key table after one of this node's own writes, and counts an instance that it has taken over from a live
+ * node or adopted from a dead one. Returns 0 or ERR_NOMEM. */
 static int track_own_write(struct cluster_store *s, const struct write *w, const struct transaction *txn)
 {
     if (w->value == NULL) {
@@ -213,7 +220,8 @@ static int track_invalid_key(struct cluster_store *s, const char *path, const st
     return 0;
 }
 
-/* The key stays until the removal is queued, so that a resync would repeat it. */
+/* Queues the removal of a deleted key for the registry, if its path is valid, and forgets the key. After ERR_NOMEM the
+ * key stays, so that a resync repeats the removal. */
 static int apply_delete(struct cluster_store *s, const char *path, struct transaction *txn)
 {
     if (key_path_is_valid(path)) {
@@ -225,7 +233,8 @@ static int apply_delete(struct cluster_store *s, const char *path, struct transa
     return 0;
 }
 
-/* Applies a change of the instance or setting at `path`. */
+/* Applies a change of the instance or setting at `path`. If it is a pending write of this node, completes that write;
+ * otherwise queues the change for the registry. Returns 0 or ERR_NOMEM. */
 static int event_for_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
                           struct transaction *txn)
 {
@@ -268,6 +277,8 @@ int event_for_node(struct cluster_store *s, const char *name, const struct etcd_
     return 0;
 }
 
+/* Applies a change of the key `leader`. Restarts the compaction interval, and drops unsaved leader-only values if
+ * another node leads. Returns 0 or ERR_NOMEM. */
 static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
 {
     int rc = leader_event(s->membership, kv, is_delete);
@@ -278,6 +289,8 @@ static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, b
     return 0;
 }
 
+/* Records a change of the key `last`, which every transaction of instances or settings writes. Its revision serves the
+ * freshness check, and its value the detection of an etcd restore. */
 static void event_for_last(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
 {
     if (is_delete) {
@@ -288,6 +301,7 @@ static void event_for_last(struct cluster_store *s, const struct etcd_kv *kv, bo
     history_record(s, kv);
 }
 
+/* A peer has recorded in etcd that the node `name` replies although it has no session. Restarts its grace period. */
 static void event_for_reached(struct cluster_store *s, const char *name)
 {
     struct node *n = node_find(s->membership, name);
@@ -370,7 +384,8 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
 
 /* ── resync ── */
 
-/* Applies an instance or setting key that a resync has read, unless the registry has it with the right owner. */
+/* Applies an instance or setting key that a resync has read, unless the registry has it with the right owner. Marks the
+ * key as found by this resync. Returns 0 or ERR_NOMEM. */
 static int resync_path(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
 {
     struct transaction txn = {.revision = kv->mod_revision};
@@ -434,7 +449,8 @@ static bool is_of_other_epoch(const struct cluster_store *s, const struct transa
     return txn->last.epoch != 0 && txn->last.epoch != s->epoch.offset;
 }
 
-/* Applies the events of one revision, or triggers a resync. */
+/* Applies the events of one revision, unless they were already received, and resolves this node's batch if it wrote
+ * them. An unknown format, another epoch or a lack of memory triggers a resync instead. */
 static void apply_transaction(struct cluster_store *s, const struct etcd_event *events, size_t n)
 {
     struct transaction txn = {.revision = events[0].kv.mod_revision};

@@ -13,6 +13,8 @@ bool cluster_store_knows_format(const struct cluster_store *s)
     return s->replica.format == FORMAT_ACCEPTED;
 }
 
+/* Stops using etcd, because its data has the unknown `format` (0 if it names none). Logs this once, records etcd as
+ * failing, requests a resync, and schedules another check. */
 static void refuse(struct cluster_store *s, uint64_t format)
 {
     char found[48] = "no format version";
@@ -40,6 +42,8 @@ bool format_verify(struct cluster_store *s, const struct etcd_kv *epoch_key)
     return false;
 }
 
+/* Receives the key `epoch`. Accepts the format if it is known or the key is absent, and refuses it otherwise. After an
+ * error, schedules a retry. */
 static void on_checked(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;

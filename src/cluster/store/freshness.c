@@ -79,6 +79,9 @@ static void discard_read(struct cluster_store *s, struct freshness_read *read)
     read->stage = READ_UNUSED;
 }
 
+/* Receives the revision of etcd's latest write, which the registry must reach before the read proves freshness. The
+ * read is discarded after an error or an intervening resync. A response from a replaced or restored etcd triggers a
+ * resync. */
 static void on_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct freshness_read *read = arg;
@@ -111,7 +114,8 @@ static struct freshness_read *find_unused_read(struct freshness *f)
     return NULL;
 }
 
-/* Sends a read, unless all are in use. It serves the STORE_SYNC requests that are waiting. */
+/* Sends a linearizable read of the key `last` to confirm the replica's freshness, unless all read slots are in use. The
+ * read serves the STORE_SYNC requests that are waiting. */
 static void start_read(struct cluster_store *s)
 {
     struct etcd *etcd = s->ctx->deps.etcd;

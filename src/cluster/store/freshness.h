@@ -40,8 +40,12 @@ void freshness_init(struct cluster_store *s);
 void freshness_free(struct cluster_store *s);
 /* Queues a STORE_SYNC request. Returns 0 or ERR_NOMEM. */
 int freshness_sync(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
-void freshness_begin(struct cluster_store *s);  /* Sends the due reads, and pauses a stale node. */
-void freshness_update(struct cluster_store *s); /* Re-evaluates freshness after the registry has received updates. */
+/* Sends the due reads, fails STORE_SYNC requests that have timed out, ends a stalled watch, and pauses a stale node. */
+void freshness_begin(struct cluster_store *s);
+/* Re-evaluates freshness after the registry has received updates. Completes the reads and STORE_SYNC requests that it
+ * has caught up with, and may start another read. Once it has all updates, the node is ready, and resumes if it is
+ * fresh. */
+void freshness_update(struct cluster_store *s);
 /* Returns true if this process is a cluster member and its replica is younger than max_staleness_ms. */
 bool freshness_is_fresh(const struct cluster_store *s);
 

@@ -31,12 +31,15 @@ static bool is_intact(const struct etcd_history *h, const struct etcd_range_resu
     return last->mod_revision > h->revision;
 }
 
+/* Records that etcd has lost an acknowledged write, and triggers a resync, which then requires a new epoch. */
 static void declare_lost(struct cluster_store *s)
 {
     s->history.is_lost = true;
     replica_resync(s, "etcd was replaced or restored");
 }
 
+/* Receives the key `last` as of the remembered revision. If etcd no longer has that write, it was restored, which
+ * triggers a resync. After a compaction (ERR_NOTFOUND) or another error, the check is repeated. */
 static void on_checked(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;

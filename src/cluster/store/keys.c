@@ -153,8 +153,8 @@ void keys_mark_lost(struct cluster_store *s)
 
 /* ── host-bound instances ── */
 
-/* An instance that was restored from the backup of a standalone server has no node. If it has a loopback check, it
- * stays with its current owner. */
+/* Returns true if the instance must stay with its node. An instance that was restored from the backup of a standalone
+ * server names no node. It is bound if it has a loopback check, unless all nodes share one host. */
 static bool is_host_bound(const struct cluster_store *s, const struct instance_spec *spec)
 {
     if (attribute_count(spec, ATTRIBUTE_NODE) > 0)

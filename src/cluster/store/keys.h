@@ -64,7 +64,9 @@ struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *nam
 /* `path` is SERVICE/ID, or the path of a setting. */
 struct key *key_find(const struct cluster_store *s, const char *path);  /* NULL if there is none. */
 struct key *key_find_or_add(struct cluster_store *s, const char *path); /* NULL if out of memory. */
-/* Records a write of the key. `owner` is NULL if the value is not an instance. */
+/* Records a write of the key. `owner` is NULL if the value is not an instance. Moves the key to its owner's list,
+ * updates the nodes' instance counts, and notes the time if the write adopts the instance from a node without a
+ * session. */
 void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the key. Accepts NULL. */
 bool key_path_is_valid(const char *path);              /* False if the registry cannot know a key with this path. */

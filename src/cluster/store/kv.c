@@ -87,6 +87,9 @@ void cluster_kv_on_leader(struct cluster_store *s)
             kv_remove(&s->kv.unsaved, entry);
 }
 
+/* Receives the result of a batch of key-value writes. After a failure, the values are queued again for a retry, except
+ * leader-only ones if another node leads. After a failed comparison or an unknown outcome, the node key is rewritten
+ * first, so that the batch cannot commit later. */
 static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct cluster_store *s = arg;
@@ -129,7 +132,8 @@ static void fill_batch(struct cluster_store *s)
     }
 }
 
-/* Writes the values in `sending`. */
+/* Sends the values in `sending` in one transaction; an empty value deletes its key. The transaction requires the node
+ * key to have the revision `fence` and, if a key is leader-only, the leader key to be unchanged. */
 static void send_batch(struct cluster_store *s, int64_t fence)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
@@ -173,7 +177,8 @@ void cluster_kv_begin(struct cluster_store *s)
 
 /* ── replication ── */
 
-/* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. */
+/* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. Returns the
+ * callback's result, or 0 if it was not called. */
 static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
 {
     const struct cluster_deps *deps = &s->ctx->deps;

@@ -115,16 +115,21 @@ struct cluster_store {
 };
 
 /* ── proxy.c ── */
-/* Proxies a renewal or check report to the lease owner. The result arrives as an update. Returns 0 or ERR_NOMEM. */
+/* Proxies a renewal or check report to the lease owner. The result arrives as an update. If the owner has left, or this
+ * node should take over the instance, the request fails without being sent. Returns 0 or ERR_NOMEM. */
 int proxy_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 
 /* ── adopt.c ── */
+/* While the replica is current, asks the registry to adopt the instances of nodes without a session, to take imported
+ * ones from overloaded nodes, and to rewrite or remove what an etcd restore has lost. */
 void adopt_begin(struct cluster_store *s);
 /* Returns true if this node should take over an instance from `owner` on this renewal, and counts that it does. */
 bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner);
 
 /* ── cleanup.c, audit.c ── */
+/* On a leader with a current replica, compacts etcd and deletes expired re-registration blocks when that is due. */
 void cleanup_begin(struct cluster_store *s);
+/* Starts the periodic comparison of the replica with etcd, or sends its next read. A mismatch triggers a resync. */
 void audit_begin(struct cluster_store *s);
 
 /* ── kv.c ── */
@@ -135,6 +140,7 @@ void cluster_kv_free(struct cluster_store *s);
 /* Implement store_vtable.kv_put and kv_load. Leader-only keys fail with ERR_UNAVAILABLE if another node leads. */
 int cluster_kv_put(struct store *interface, const char *key, const void *value, size_t len);
 int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struct err *e);
+/* Sends the next batch of unsaved values, unless one is in flight, a retry is not due, or the node cannot write. */
 void cluster_kv_begin(struct cluster_store *s);
 void cluster_kv_on_leader(struct cluster_store *s); /* Drops unsaved leader-only values if another node leads. */
 /* Applies an event for `key` below KEY_STATE. Returns 0 or ERR_NOMEM. */

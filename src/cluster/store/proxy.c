@@ -7,6 +7,8 @@
 
 #define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
 
+/* Completes a proxied request for the registry: with UPDATE_DONE and the owner's reply, or with UPDATE_FAILED if the
+ * owner is unavailable, which makes the registry take over. A host-bound instance gets an error reply instead. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct item *i = arg;
@@ -24,7 +26,9 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     item_complete(i->store, i, is_reached ? UPDATE_DONE : UPDATE_FAILED, code, message);
 }
 
-/* Returns true if this node takes over the movable instance from its live owner instead of proxying the request. */
+/* Returns true if this node takes over the movable instance from its live owner instead of proxying the request. It
+ * must be able to write, and either the request prefers a takeover or the owner is overloaded. The latter counts
+ * against a rate limit. */
 static bool decide_takeover(struct cluster_store *s, const struct store_op *op, const struct node *owner)
 {
     if (!cluster_store_can_write(s))
@@ -34,6 +38,7 @@ static bool decide_takeover(struct cluster_store *s, const struct store_op *op, 
     return adopt_claim_takeover(s, owner);
 }
 
+/* Sends the renewal or check report to the owner. The item `i` waits in s->proxied until on_reply completes it. */
 static void send_request(struct cluster_store *s, const struct store_op *op, const struct node *owner, struct item *i)
 {
     struct peers *peers = s->ctx->deps.peers;

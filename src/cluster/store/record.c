@@ -77,6 +77,8 @@ static void write_attributes(const struct instance_spec *spec, struct buf *out)
         out->len = header_len;
 }
 
+/* Appends the etcd value of an instance: its fields, without those that have default values, and then its
+ * attributes. */
 static void write_instance(const struct store_op *op, const char *owner, struct buf *out)
 {
     const struct instance_spec *spec = op->spec;

@@ -50,8 +50,9 @@ void replica_resync(struct cluster_store *s, const char *reason)
 
 /* ── completing a resync ── */
 
-/* Removes the instances and settings that the resync did not find. One that was lost in an etcd restore stays if it
- * will be written again (adopt.c, settings.c). Returns 0 or ERR_NOMEM. */
+/* Removes the instances and settings that the resync did not find from the key table, and queues their removal for the
+ * registry. One that was lost in an etcd restore stays if it will be written again (adopt.c, settings.c). Returns 0 or
+ * ERR_NOMEM. */
 static int sweep_keys(struct cluster_store *s)
 {
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
@@ -114,7 +115,8 @@ static int complete_resync(struct cluster_store *s)
 
 /* ── reading pages ── */
 
-/* Starts a resync at the revision of its first page. */
+/* Starts a resync at the revision of its first page. Begins a new generation, by which the keys that it finds are
+ * marked, and forgets the leader until its key is read again. */
 static void begin_resync(struct cluster_store *s, int64_t revision)
 {
     struct cluster_replica *replica = &s->replica;
@@ -143,7 +145,8 @@ static void continue_after(struct cluster_replica *replica, const struct etcd_kv
     replica->next_len = len + 1;
 }
 
-/* Returns 0, ERR_NOMEM, or ERR_UNAVAILABLE if etcd was replaced since the first page. */
+/* Applies the keys of one page of a resync. The last page completes the resync, and any other sets the start of the
+ * next. Returns 0, ERR_NOMEM, or ERR_UNAVAILABLE if etcd was replaced since the first page. */
 static int apply_page(struct cluster_store *s, const struct etcd_range_result *page)
 {
     if (page->header.cluster != s->epoch.cluster)
@@ -159,7 +162,8 @@ static int apply_page(struct cluster_store *s, const struct etcd_range_result *p
     return 0;
 }
 
-/* Schedules a new resync from the first page. `etcd_code` is the result of the latest read. */
+/* Schedules a new resync from the first page. `etcd_code` is the result of the latest read. If its response was too
+ * large, the pages become smaller. */
 static void retry_resync(struct cluster_store *s, int etcd_code)
 {
     struct cluster_replica *replica = &s->replica;
@@ -174,6 +178,8 @@ static void retry_resync(struct cluster_store *s, int etcd_code)
     retry_later(s->ctx, &replica->retry);
 }
 
+/* Receives one page of a resync and applies it. The first page must have a usable epoch, and fixes the revision of the
+ * others. After any failure, the resync starts over. */
 static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
     struct cluster_store *s = arg;
@@ -194,6 +200,7 @@ static void on_page(void *arg, int code, const char *reason, const struct etcd_r
         retry_resync(s, 0);
 }
 
+/* Requests the first page of a resync, or the next one at the revision of the first. */
 static void read_page(struct cluster_store *s)
 {
     struct cluster_replica *replica = &s->replica;
@@ -218,6 +225,8 @@ static void read_page(struct cluster_store *s)
 
 /* ── watch ── */
 
+/* Called when the watch has failed. Schedules a new one, which follows a check that etcd was not restored. If the
+ * missed events cannot be delivered, triggers a resync. */
 static void on_watch_ended(void *arg, int code, const char *reason)
 {
     struct cluster_store *s = arg;
@@ -232,6 +241,7 @@ static void on_watch_ended(void *arg, int code, const char *reason)
     context_wake(s->ctx);
 }
 
+/* Watches the cluster's prefix from the first revision not yet received. If out of memory, schedules a retry. */
 static void start_watch(struct cluster_store *s)
 {
     struct etcd *etcd = s->ctx->deps.etcd;

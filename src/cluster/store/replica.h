@@ -48,21 +48,28 @@ struct etcd_history {
 };
 
 /* ── replica.c ── */
-void replica_begin(struct cluster_store *s);                      /* Reads the next page or starts the watch. */
-void replica_resync(struct cluster_store *s, const char *reason); /* Pauses the node and schedules a full reload. */
-bool replica_is_watching(const struct cluster_store *s);          /* The replica is loaded and its watch is running. */
+/* Sends the replica's next request if one is due: a check of etcd's format or history, the next page of a resync, or
+ * the watch. Also triggers a resync if this process has acquired its node key since the load. */
+void replica_begin(struct cluster_store *s);
+/* Pauses the node, cancels the watch, reports the outcome of in-flight writes as unknown, and schedules a full reload.
+ * Does nothing if a resync is already needed. */
+void replica_resync(struct cluster_store *s, const char *reason);
+bool replica_is_watching(const struct cluster_store *s); /* The replica is loaded and its watch is running. */
 /* Returns true if no resync has begun or become necessary since replica.generation had this value. */
 bool replica_is_generation(const struct cluster_store *s, uint32_t generation);
-void replica_end_watch(struct cluster_store *s); /* Cancels the watch. The next replica_begin starts a new one. */
+/* Cancels the watch. replica_begin starts a new one, after checking that etcd was not restored meanwhile. */
+void replica_end_watch(struct cluster_store *s);
 
 /* ── events.c ── */
 /* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
 int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv) MUST_CHECK;
 /* For the audit: returns true if the replica has missed this version of an instance or setting key. */
 bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv);
-/* Applies a change of the key nodes/NAME. Returns 0 or ERR_NOMEM. */
+/* Applies a change of the key nodes/NAME to the membership; an invalid name is ignored. If the node has no session, its
+ * instances are due for an adoption scan. If it is this node, in-flight writes are requeued. Returns 0 or ERR_NOMEM. */
 int event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-/* Watch callback that applies the events. `arg` is the store. */
+/* Watch callback that applies the events, one revision at a time, until a resync becomes necessary. Events from another
+ * etcd cluster trigger one. `arg` is the store. */
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
 
 /* ── epoch.c ── */
@@ -85,7 +92,10 @@ void format_check(struct cluster_store *s); /* Reads the key and verifies it. Se
 
 /* ── history.c ── */
 void history_record(struct cluster_store *s, const struct etcd_kv *last); /* Remembers a write of the key `last`. */
+/* Returns true if the node must verify that etcd still has the remembered write, because the watch was interrupted. */
 bool history_needs_check(const struct cluster_store *s);
-void history_check(struct cluster_store *s); /* Starts the check, and sets replica.is_pending meanwhile. */
+/* Starts to read the key `last`, to verify that etcd still has the remembered write. Sets replica.is_pending
+ * meanwhile. */
+void history_check(struct cluster_store *s);
 
 #endif

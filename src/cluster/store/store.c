@@ -106,6 +106,8 @@ struct store *cluster_store_interface(struct cluster_store *s)
     return &s->interface;
 }
 
+/* Implements store_vtable.submit. Returns 0 if the operation is accepted or ignored, or ERR_NOMEM. A removal after
+ * failed checks (CHANGE_REMOVED) gets ERR_UNAVAILABLE unless this node is known to reach its peers. */
 static int submit(struct store *interface, const struct store_op *op)
 {
     struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
@@ -136,6 +138,7 @@ static uint64_t received_revision(const struct store *interface)
     return epoch_public(s, s->replica.received, 0);
 }
 
+/* Returns the offset at which the public revisions of the current epoch start, or 0 before the initial load. */
 static uint64_t first_revision(const struct store *interface)
 {
     const struct cluster_store *s = CONTAINER_OF((uintptr_t)interface, struct cluster_store, interface);

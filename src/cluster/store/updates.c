@@ -81,7 +81,8 @@ int64_t updates_delivered(const struct cluster_store *s)
 
 /* ── queueing ── */
 
-/* Points the item's record to the instance's names, which it makes from the path in i->text. */
+/* Splits the path SERVICE/ID in i->text in place, and points the record's names to the two parts. If the record already
+ * has names, their original spelling overwrites the case-folded one. */
 static void set_names(struct item *i)
 {
     char *slash = strchr(i->text, '/');
@@ -143,6 +144,7 @@ static struct item *item_for_path(enum store_update_kind kind, const char *path,
     return i;
 }
 
+/* Returns true if the record removes a setting, or removes an instance without blocking its re-registration. */
 static bool is_deletion(const struct store_record *r)
 {
     if (r->setting != NULL)
@@ -150,7 +152,8 @@ static bool is_deletion(const struct store_record *r)
     return r->spec == NULL && r->hold_ms == 0;
 }
 
-/* Cancels a pending write to the key if it is based on an older revision. The registry applies the same rule. */
+/* Cancels a pending write to the key if it is based on an older revision than the update `i`. A create survives a
+ * deletion, because the key is still absent. The registry applies the same rule. */
 static void check_conflict(struct cluster_store *s, const char *path, const struct item *i)
 {
     struct write *w = write_find(s, path);
@@ -226,7 +229,8 @@ static void finish_delivery(struct cluster_store *s)
     s->updates.delivering = NULL;
 }
 
-/* Takes the next update from the queue, or returns NULL if there is none. */
+/* Takes the next update from the queue, results before events, and keeps it in updates.delivering. Cancels a pending
+ * write that conflicts with it. Returns NULL if there is none. */
 static const struct item *begin_delivery(struct cluster_store *s)
 {
     struct item *i = first_item(&s->updates.results);

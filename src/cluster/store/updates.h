@@ -37,13 +37,15 @@ void updates_free(struct update_queue *q);
 /* Returns the etcd revision up to which the registry has received all changes. */
 int64_t updates_delivered(const struct cluster_store *s);
 /* Queues the current state of an instance or a setting for the registry, and takes a reference to its spec. For a
- * deletion, `r` needs neither names nor a setting, because `path` supplies them. Returns 0 or ERR_NOMEM. */
+ * deletion, `r` needs neither names nor a setting, because `path` supplies them. Returns 0 or ERR_NOMEM. A pending
+ * write that conflicts with it is cancelled. */
 int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
                 size_t position) MUST_CHECK;
 /* Queues an update that makes the registry take ownership of the instance, unless it is host-bound, or write a
  * lost setting again. Returns 0 or ERR_NOMEM. */
 int updates_add_orphan(struct cluster_store *s, const char *path) MUST_CHECK;
-/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
+/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. A change between paused
+ * and resumed goes first. If no update is left, sends the queued writes to etcd and returns 0. */
 size_t updates_poll(struct store *interface, struct store_update *out, size_t cap);
 
 #endif

@@ -75,7 +75,8 @@ static void unlink_write(struct cluster_store *s, struct write *w)
     list_remove(&w->item.link);
 }
 
-/* `kind` is UPDATE_FAILED or UPDATE_OUTCOME_UNKNOWN. */
+/* Ends a pending write, and queues the result ERR_UNAVAILABLE for the registry. `kind` is UPDATE_FAILED or
+ * UPDATE_OUTCOME_UNKNOWN. */
 static void fail_write(struct cluster_store *s, struct write *w, enum store_update_kind kind, const char *text)
 {
     unlink_write(s, w);
@@ -94,8 +95,8 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
     s->counts.writes++;
 }
 
-/* Moves the write to the end of the queue. */
-static void enqueue(struct cluster_store *s, struct write *w)
+/* Takes the write out of its batch, if it is in one, and appends it to the queue of writes that wait to be sent. */
+static void move_to_queue(struct cluster_store *s, struct write *w)
 {
     list_remove(&w->item.link);
     list_push(&s->writes.queued, &w->item.link);
@@ -115,6 +116,7 @@ bool writes_has_abandoned(const struct cluster_store *s)
     return !list_is_empty(&s->writes.abandoned);
 }
 
+/* Returns true if a create of `path` has lost a conflict but is still in flight, so that it may yet commit. */
 static bool has_abandoned_create(const struct cluster_store *s, const char *path)
 {
     LIST_FOR_EACH (const struct write, w, &s->writes.abandoned, item.link)
@@ -136,7 +138,8 @@ void write_abandon(struct cluster_store *s, struct write *w)
 
 /* ── submission ── */
 
-/* Returns the owner that the write names, or NULL if out of memory. */
+/* Returns the owner that the write names: the node of a host-bound instance, or the operation's owner, or else this
+ * node. Adds an unknown node to the table. Returns NULL if out of memory. */
 static struct key_owner *owner_to_write(struct cluster_store *s, const struct store_op *op)
 {
     if (op->kind == STORE_PUT && spec_is_bound(op->spec))
@@ -175,7 +178,8 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     return w;
 }
 
-/* Returns a new write of an instance or a re-registration block, or NULL if out of memory. */
+/* Returns a new write that puts an instance, deletes it, or replaces it with a re-registration block (a delete with
+ * hold_ms). Returns NULL if out of memory. */
 static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
 {
     char path[RECORD_PATH_MAX];
@@ -189,13 +193,14 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
     return write_new(s, op, KEY_INSTANCES, path, (const char *)s->value.data, s->value.len);
 }
 
+/* Indexes a new write by its path and queues it for sending. An earlier write to the same key is cancelled. */
 static void add_pending(struct cluster_store *s, struct write *w)
 {
     struct write *earlier = write_find(s, w->path);
     if (earlier != NULL) /* A second write to a key means that the registry has abandoned the first. */
         write_abandon(s, earlier);
     map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
-    enqueue(s, w);
+    move_to_queue(s, w);
 }
 
 int writes_submit(struct cluster_store *s, const struct store_op *op)
@@ -258,7 +263,8 @@ struct last_writer last_writer_parse(const struct cluster_store *s, const struct
     return last;
 }
 
-/* Marks a batch as resolved. It must have no writes left, and it is freed once etcd has also responded. */
+/* Ends a batch whose outcome is settled, and frees its abandoned creates. It must have no other writes left. The batch
+ * is freed now if etcd has responded, and otherwise when it does. */
 static void resolve_batch(struct cluster_store *s, struct batch *b)
 {
     must(list_is_empty(&b->writes));
@@ -274,8 +280,9 @@ static void resolve_batch(struct cluster_store *s, struct batch *b)
         list_push(&s->writes.resolved, &b->link);
 }
 
-/* Fails the remaining writes of the batch, and resolves it. */
-static void fail_batch(struct cluster_store *s, struct batch *b, enum store_update_kind kind, const char *text)
+/* Fails the writes that are still in the batch, if there are any, and resolves the batch, which may free it. */
+static void fail_rest_and_resolve(struct cluster_store *s, struct batch *b, enum store_update_kind kind,
+                                  const char *text)
 {
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         fail_write(s, w, kind, text);
@@ -295,6 +302,7 @@ static int64_t expected_revision(const struct cluster_store *s, const struct wri
     return 0;
 }
 
+/* Returns the unresolved batch with this number, or NULL. */
 static struct batch *find_batch(const struct cluster_store *s, uint64_t number)
 {
     LIST_FOR_EACH (struct batch, b, &s->writes.batches, link)
@@ -303,9 +311,9 @@ static struct batch *find_batch(const struct cluster_store *s, uint64_t number)
     return NULL;
 }
 
-/* Writes that lost a conflict were already removed by the conflicting event. A remaining write was rejected because a
- * key that the registry treats as absent (an expired re-registration block or an invalid value) appeared or
- * disappeared, and it is requeued. A rejection without such a cause triggers a resync. */
+/* Committed writes, and those that lost a conflict, have already left the batch with their events. The revision to
+ * compare changes for a remaining write if a key that the registry treats as absent (an expired re-registration block
+ * or an invalid value) has appeared or disappeared. */
 void batch_committed(struct cluster_store *s, uint64_t number)
 {
     struct batch *b = find_batch(s, number);
@@ -313,14 +321,16 @@ void batch_committed(struct cluster_store *s, uint64_t number)
         return;
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         if (w->compared != expected_revision(s, w))
-            enqueue(s, w);
+            move_to_queue(s, w);
     bool has_missed_event = !list_is_empty(&b->writes);
-    fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+    fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message); /* Normally no write is left to fail. */
     if (has_missed_event)
         replica_resync(s, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
 }
 
-/* Handles etcd's response. A success changes nothing, because the watch delivers the outcome. */
+/* Handles etcd's response to a batch, and frees the batch if it is already resolved. After a success, the watch
+ * resolves it. After a lost response or a failed fence comparison, the node key is rewritten, which requeues the writes
+ * if they have not committed. Any other error fails the writes. */
 static void on_batch_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct batch *b = arg;
@@ -338,9 +348,9 @@ static void on_batch_done(void *arg, int code, const char *reason, const struct 
     } else if (code == ERR_UNAVAILABLE || was_fenced) {
         session_advance_fence(s->membership, b->fence);
     } else if (code == ERR_LIMIT) { /* etcd is full, so the node key cannot be rewritten to resolve the outcome. */
-        fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+        fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
     } else if (code != 0) { /* etcd rejected the request itself, so nothing was written. */
-        fail_batch(s, b, UPDATE_FAILED, s->ctx->etcd_error);
+        fail_rest_and_resolve(s, b, UPDATE_FAILED, s->ctx->etcd_error);
     }
     context_wake(s->ctx);
 }
@@ -365,7 +375,7 @@ void writes_mark_unknown(struct cluster_store *s)
     if (writes_has_abandoned(s))
         session_advance_fence(s->membership, FENCE_CURRENT); /* This keeps the abandoned creates from committing. */
     LIST_FOR_EACH_SAFE (struct batch, b, &s->writes.batches, link)
-        fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+        fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
 }
 
 /* Fails the writes at the front of the list whose deadlines have passed. */
@@ -396,7 +406,8 @@ static bool is_already_deleted(const struct cluster_store *s, const struct write
     return k == NULL || k->is_lost;
 }
 
-/* Completes such a delete at the replica's current revision. If it were sent, it would produce no watch event. */
+/* Reports a delete whose key is already missing from etcd as done, at the replica's current revision, and forgets the
+ * key. If it were sent, it would produce no watch event. */
 static void complete_needless_delete(struct cluster_store *s, struct write *w)
 {
     key_free(s, key_find(s, w->path));
@@ -405,7 +416,9 @@ static void complete_needless_delete(struct cluster_store *s, struct write *w)
     item_complete(s, &w->item, UPDATE_DONE, 0, NULL);
 }
 
-/* Moves queued writes into the batch. All deletes in one batch must have the same reason, which `last` records. */
+/* Moves queued writes into the batch, up to its limits, and completes the deletes of missing keys at once. A write
+ * stays queued while an abandoned create of its key is in flight. All deletes in one batch must have the same reason,
+ * which the key `last` records. */
 static void fill_batch(struct cluster_store *s, struct batch *b)
 {
     size_t n_writes = 0;
@@ -476,7 +489,9 @@ static size_t format_last_and_actors(struct cluster_store *s, const struct batch
     return last_len;
 }
 
-/* Sends the transaction that the top of this file shows. */
+/* Sends the batch as one transaction, which requires this node's key to be unchanged. It writes the key `last`, each
+ * write under its own revision comparison, and the key `actors` if there are any. on_batch_done receives the
+ * response. */
 static void send_batch(struct cluster_store *s, struct batch *b)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
