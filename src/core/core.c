@@ -95,6 +95,7 @@ uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg)
     return (uint64_t)c->n_handlers++ << CORE_REQUEST_BITS;
 }
 
+/* Calls the reply handler that the top bits of the request ID select. */
 static void deliver_reply(const struct core *c, const struct effect *reply)
 {
     size_t i = reply->u.reply.request >> CORE_REQUEST_BITS;
@@ -119,12 +120,14 @@ void core_set_store(struct core *c, const struct store_vtable *vtable, struct st
     c->deps.store = store;
 }
 
+/* Makes the next tick due in RETRY_MS, after an allocation failure. */
 static void schedule_retry(struct core *c, const struct loop_time *t)
 {
     c->retry_ms = t->now_ms + RETRY_MS;
 }
 
-/* Queues a reply. Takes a reference to its instance spec, which the next registry step could otherwise free. */
+/* Copies a reply to its slot in the queue, which may be the same one. Takes a reference to its instance spec, which the
+ * next registry step could otherwise free. */
 static void queue_reply(struct effect *to, const struct effect *from)
 {
     if (to != from)
@@ -133,7 +136,8 @@ static void queue_reply(struct effect *to, const struct effect *from)
         spec_ref(to->u.reply.spec);
 }
 
-/* Passes a change to the probe scheduler and to host name resolution. */
+/* Passes a change to the probe scheduler and to host name resolution. If either runs out of memory, schedules a full
+ * resync of both. */
 static void update_monitoring(struct core *c, const struct effect *change, const struct loop_time *t)
 {
     int hosts_rc = 0;
@@ -184,6 +188,7 @@ static void report_change(struct core *c, const struct effect *x, const struct l
         c->callbacks.log(c->callbacks.arg, x);
 }
 
+/* Passes a changed setting to its callback and, unless the change is quiet, to the watchers and the log. */
 static void apply_setting(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     if (c->callbacks.setting != NULL)
@@ -192,6 +197,8 @@ static void apply_setting(struct core *c, const struct effect *x, const struct l
         report_change(c, x, t);
 }
 
+/* Passes an EFFECT_CHANGE or an EFFECT_LEASE to the DNS publisher. A change also goes to monitoring and the `change`
+ * callback and, unless it is quiet, to the saved health of static instances, the watchers and the log. */
 static void apply_change(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     publish_effect(c->deps.publisher, x);
@@ -255,8 +262,9 @@ static void mark_outcome_unknown(struct effect *reply)
     reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
 }
 
-/* Publishes changes, then delivers the queued replies. Replies to events that a handler submits wait for the next
- * call. Returns false, without delivering any reply, if memory ran out. */
+/* Applies pending overrides and publishes the changes to DNS, then delivers the queued replies. If the node has
+ * stalled, successes become errors. Replies to events that a handler submits wait for the next call. If memory ran out,
+ * schedules a retry and returns false without delivering any reply. */
 static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
     size_t from = c->queue.n;
@@ -323,6 +331,7 @@ static int step_registry(struct core *c, const struct event *ev, const struct lo
     return rc;
 }
 
+/* Remembers a closed session that the registry could not process for lack of memory, so that core_tick reports it. */
 static void queue_closed_session(struct core *c, uint64_t session)
 {
     uint64_t *closed = array_reserve(c->closed, sizeof(*closed), c->closed_n, &c->closed_cap, 16);
@@ -364,6 +373,7 @@ void core_renewals(struct core *c, struct event *renewals, size_t n, const struc
         core_event(c, &renewals[i], t);
 }
 
+/* Tells the registry that the store operation `ticket` has failed. Returns 0, or the error of the registry step. */
 static int report_rejected(struct core *c, uint64_t ticket, const struct loop_time *t)
 {
     const struct store_update update = {.kind = UPDATE_FAILED, .ticket = ticket};
@@ -480,7 +490,8 @@ static bool is_untracked(const struct store_update *update)
     return update->ticket == 0 && (update->kind == UPDATE_DONE || update->kind == UPDATE_FAILED);
 }
 
-/* Passes at most `max` store updates to the registry. Returns true if none remain. */
+/* Polls the store, and passes at most `max` of its updates to the registry. Returns true if none remain, or false if
+ * the limit was reached or memory ran out. The next call continues where this one stopped. */
 static bool process_updates(struct core *c, size_t max, const struct loop_time *t)
 {
     for (size_t n = 0; n < max; n++) {
@@ -500,7 +511,8 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
     return false;
 }
 
-/* Passes a batch of host name resolution results to the registry. Returns true if none remain. */
+/* Passes a batch of host name resolution results to the registry. Returns true if none remain. Returns false if the
+ * batch is full or memory ran out. */
 static bool process_resolved_hosts(struct core *c, const struct loop_time *t)
 {
     struct event ev;
@@ -525,6 +537,8 @@ static int resync_monitoring(struct core *c, const struct loop_time *t)
     return host_instances_resync(c->deps.host_instances, c->deps.registry, t->mono_ms);
 }
 
+/* Starts a batch of the probes that are due. First resyncs the monitoring if it has missed a change for lack of
+ * memory. */
 static void start_probes(struct core *c, const struct loop_time *t)
 {
     if (c->must_resync && c->retry_ms == 0) {

@@ -63,7 +63,8 @@ uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg);
 /* Starts an event loop iteration; call it before submitting requests. Applies all updates from a cluster store, because
  * one of them may pause the registry. The store limits their number. Does nothing in standalone mode. */
 void core_begin(struct core *c, const struct loop_time *t);
-/* Submits an event. core_tick delivers the reply, which is ERR_UNAVAILABLE if memory ran out. */
+/* Submits an event. core_tick delivers the reply, which is ERR_UNAVAILABLE if memory ran out. An event without a
+ * request has no reply and is then lost, except for a closed session, which is retried. */
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t);
 /* Submits a batch of renewals. This is faster than calling core_event for each. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t);
@@ -73,11 +74,13 @@ bool core_is_full(const struct core *c);
 /* Calls registry_restore before the first iteration and returns its result. The instance is published and probed, but
  * not logged or reported to watchers. */
 int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t) MUST_CHECK;
-/* Deletes the saved health state of a static instance that no file defines any more. */
+/* Deletes the saved health state of a static instance that no file defines any more. Does nothing unless the store is
+ * durable. */
 void core_delete_saved_health(struct core *c, const char *service, const char *id);
 /* Executes and clears the effects of direct registry calls, such as registry_configure and registry_reserve. */
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
-/* Submits the result of a probe. CHECK_NONE means that the probe could not start. */
+/* Submits the result of a probe. CHECK_NONE means that the probe could not start. The result of a probe for another
+ * node (CORE_PEER_PROBE) goes to the confirmer instead of the registry. */
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct loop_time *t);
 
@@ -89,6 +92,7 @@ struct core_confirmer {
 };
 /* Lets a cluster node confirm probe results. core_start_probe runs its probes, which bypass the scheduler. */
 void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
+/* Adds the resolved addresses of the instance to `job`, and starts the probe without the scheduler. */
 void core_start_probe(struct core *c, struct probe_job *job);
 
 /* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the

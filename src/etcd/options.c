@@ -71,6 +71,7 @@ static int import_parse(const char *text, struct config_import *out, struct err 
     return 0;
 }
 
+/* Callback of option_list: parses `element` into entry `i` of the option's array. */
 static int import_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     return import_parse(element, (struct config_import *)option_field(row, base) + i, e);
@@ -204,6 +205,7 @@ const struct config_section etcd_section = {
     .help = "Connection to etcd and cluster settings. With type = etcd in [store], several rollcall servers (nodes) "
             "share one registry that is stored in etcd. The import and export options work with any store type."};
 
+/* Verifies the characters of the key prefix and the node name. Returns 0, or an error that names the option. */
 static int verify_names(const struct ini_section *s, const struct config_etcd *o, struct err *e)
 {
     const char *prefix = o->prefix;
@@ -237,6 +239,8 @@ int config_node_listener(const struct config *c)
     return c->is_dev ? loopback : -1;
 }
 
+/* Verifies that other nodes can connect to this one: at [etcd] address or, if that is not set, at a [registry]
+ * listener. */
 static int verify_address(const struct ini_section *s, const struct config *c, struct err *e)
 {
     const struct config_etcd *o = s->values;
@@ -327,7 +331,8 @@ static bool keys_overlap(const char *first, const char *second)
     return false;
 }
 
-/* Two exports of the same key would overwrite each other, and the keys of the cluster are reserved. */
+/* Rejects exports that overlap, because they would overwrite each other, and in a cluster those below its own
+ * prefix. */
 static int verify_export(const struct ini_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
 {
     for (size_t i = 0; i < o->n_export; i++) {

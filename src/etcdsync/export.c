@@ -64,7 +64,9 @@ static struct export_key *create_key(struct export *x, const struct import_sourc
 
 /* ── instances ── */
 
-/* Sets the desired value of a key, and queues the key if the value has changed. */
+/* Sets the desired value of a key from the spec, the service's TTL (SkyDNS only), and the instance's weight and
+ * priority including overrides. Keeps a reference to `spec`, and queues the key for writing if the value has
+ * changed. */
 static void set_value(struct export *x, struct export_key *k, const struct service *service, const char *id,
                       struct instance_spec *spec)
 {
@@ -103,7 +105,8 @@ static void clear_value(struct export *x, struct export_key *k)
     }
 }
 
-/* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. */
+/* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. Does nothing if the
+ * target does not cover the service. Returns 0 or ERR_NOMEM. */
 static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
                       struct instance_spec *spec)
 {
@@ -140,6 +143,7 @@ static void update_keys(struct export *x, const struct service *service, const c
     }
 }
 
+/* Makes the instance's keys exist if DNS serves it and it was not imported, and otherwise queues their deletion. */
 static void sync_instance(struct export *x, const struct instance *i)
 {
     bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
@@ -171,6 +175,7 @@ static void end_walk(struct export *x)
     x->is_walking = false;
 }
 
+/* Starts a scan of the whole registry, and abandons any scan in progress. */
 static void begin_walk(struct export *x)
 {
     end_walk(x);
@@ -179,7 +184,7 @@ static void begin_walk(struct export *x)
     registry_walk(x->registry, NULL, &x->walk);
 }
 
-/* Continues the scan of the registry, if one is in progress. */
+/* Continues the scan of the registry for up to SLICE steps, if one is in progress, and updates each instance's keys. */
 static void walk_slice(struct export *x)
 {
     for (unsigned n = 0; n < SLICE && x->is_walking; n++) {

@@ -44,7 +44,8 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
 /* Frees the exporter. The keys stay until their lease expires, so readers do not notice a restart. Call it before
  * freeing the registry; callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void export_free(struct export *x);
-/* Updates the desired keys for an EFFECT_CHANGE that the registry has applied. */
+/* Updates the desired keys for an EFFECT_CHANGE that the registry has applied. A change of a whole service schedules a
+ * full scan. Does nothing unless this process is the writer. */
 void export_change(struct export *x, const struct effect *change);
 /* export_tick runs due work; `is_writer` is true if this process is the one that writes the keys. export_next_ms
  * returns the time of the next tick, or UINT64_MAX if none is needed before the `wake` callback. */

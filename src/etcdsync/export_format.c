@@ -26,7 +26,8 @@
 
 /* ── keys ── */
 
-/* Writes the last component of a key, not NUL-terminated, and returns its length. */
+/* Writes the last component of a key, not NUL-terminated, and returns its length. It is EXPORT_MARKER and the folded
+ * ID, which is cut and followed by a hash if it would not fit in a DNS label. */
 static size_t write_label(const char *id, char *out)
 {
     char folded[INSTANCE_ID_MAX + 1], label[LABEL_MAX + 1];
@@ -41,6 +42,7 @@ static size_t write_label(const char *id, char *out)
     return (size_t)len;
 }
 
+/* Returns true if the target exports the service. A key prefix covers all services, and a name only that service. */
 static bool covers_service(const struct import_source *s, const struct service *service)
 {
     char name[IMPORT_KEY_MAX], folded[IMPORT_KEY_MAX];
@@ -85,7 +87,8 @@ static void add_host_port(const struct instance_spec *spec, struct buf *out)
         buf_printf(out, "%s:%u", address, spec->port);
 }
 
-/* Metadata is always null, because Go decodes an object as a map, and gRPC clients panic when they compare maps. */
+/* Appends the JSON value of an endpoint of etcd's Go client. Metadata is always null, because Go decodes an object as a
+ * map, and gRPC clients panic when they compare maps. */
 static void add_endpoint(const struct instance_spec *spec, struct buf *out)
 {
     buf_puts(out, "{\"Op\":0,\"Addr\":\"");
@@ -93,7 +96,8 @@ static void add_endpoint(const struct instance_spec *spec, struct buf *out)
     buf_puts(out, "\",\"Metadata\":null}");
 }
 
-/* "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
+/* Appends the JSON value of a SkyDNS record, with the priority and weight shifted and scaled to the SkyDNS defaults.
+ * "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
 static void add_skydns(const struct instance_spec *spec, uint16_t weight, unsigned priority, uint32_t ttl_s,
                        struct buf *out)
 {

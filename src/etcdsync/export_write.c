@@ -26,6 +26,7 @@
 
 /* ── status reporting ── */
 
+/* Counts a failed etcd call and delays the next batch. Reports only the first failure of an outage to the sink. */
 static void note_failure(struct export *x, const char *reason)
 {
     x->counts.failures++;
@@ -35,6 +36,7 @@ static void note_failure(struct export *x, const char *reason)
     x->is_failing = true;
 }
 
+/* Ends an outage, if there is one, and reports the recovery to the sink. */
 static void note_success(struct export *x)
 {
     if (x->is_failing)
@@ -54,7 +56,8 @@ static void schedule_lease(struct export *x, int code, int64_t ttl_s)
         x->lease_ms = x->now_ms + RETRY_MS;
 }
 
-/* With a new lease, every key must be written again, because the keys of the previous lease expire with it. */
+/* Receives the result of a lease request, and schedules the next lease call. A new lease queues every key for writing
+ * again, because the keys of the previous lease expire with it. */
 static void on_granted(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
@@ -69,6 +72,8 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
     x->sink.wake(x->sink.arg);
 }
 
+/* Receives the result of a keepalive, and schedules the next lease call. A TTL of 0 means that the lease has
+ * expired. */
 static void on_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
@@ -125,7 +130,9 @@ static void finish_delete(struct export *x, struct export_key *k)
         export_key_free(x, k);
 }
 
-/* Handles the key that a verification or a failed comparison has read. `kv` is NULL if the key is absent. */
+/* Handles the key that a verification or a failed comparison has read. `kv` is NULL if the key is absent. Queues the
+ * key for writing if etcd differs from the desired state, and otherwise marks it as synced or completes its delete.
+ * Also notes another writer's lease, which is kept alive during a takeover. */
 static void handle_read(struct export *x, struct export_key *k, const struct etcd_kv *kv)
 {
     bool should_exist = k->spec != NULL;
@@ -154,7 +161,8 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
     }
 }
 
-/* Handles a put or delete that etcd has committed at `revision`. */
+/* Handles a put or delete that etcd has committed at `revision`. Unless the key was queued again meanwhile, a put marks
+ * it as synced and a delete may free it. */
 static void handle_written(struct export *x, struct export_key *k, bool is_put, int64_t revision)
 {
     k->mod_revision = is_put ? revision : 0;
@@ -180,6 +188,8 @@ static void handle_result(struct export *x, struct export_key *k, const struct e
         handle_read(x, k, op->txn->ops[0].kv);
 }
 
+/* Receives the result of a batch, and handles each of its keys. After an error, all are queued again, and the writes
+ * count as possibly committing for VERIFY_MS. */
 static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct export *x = arg;
@@ -211,8 +221,8 @@ struct export_txn {
     size_t value_offset; /* Offset of the key's value in export.values. */
 };
 
-/* Builds the put or delete of a key. The value is appended to x->values, which may still move, so the caller sets the
- * pointer to it later. */
+/* Builds the put or delete of a key, which reads the key instead if its revision has changed. A put records the lease
+ * in k->lease. The value is appended to x->values, which may still move, so the caller sets the pointer to it later. */
 static void prepare_txn(struct export *x, struct export_key *k, struct export_txn *out)
 {
     out->value_offset = x->values.len;

@@ -26,12 +26,14 @@ static uint64_t hash_reason(const char *reason)
     return hash_bytes(last_quote, strlen(last_quote), hash) | 1;
 }
 
+/* Counts a key that is skipped or only partly served, and reports it to the sink. */
 static void report(struct import *m, const char *key, const char *reason)
 {
     m->counts.skipped++;
     m->sink.report(m->sink.arg, key, reason);
 }
 
+/* Reports a problem with the key, unless it is the same as the key's previous one. */
 static void report_once(struct import_key *k, const char *reason)
 {
     struct import *m = k->range->import;
@@ -103,13 +105,15 @@ const struct import_instance *import_each(const struct import *m, const struct i
     return &CONTAINER_OF(next, struct import_key, by_name)->instance;
 }
 
+/* Schedules another attempt, in RETRY_MS, to add the instances that were rejected. */
 static void retry_soon(struct import *m)
 {
     m->retry_ms = m->now_ms + RETRY_MS;
     m->sink.wake(m->sink.arg);
 }
 
-/* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. */
+/* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. A removal schedules a
+ * retry of the rejected instances. */
 static int remove_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
@@ -175,6 +179,7 @@ static struct import_key *find_key(const struct import_range *r, const struct et
     return NULL;
 }
 
+/* Starts to track an etcd key, without an instance. Returns NULL if out of memory. */
 static struct import_key *make_key(struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
 {
     struct import_key *k = calloc(1, sizeof(*k) + kv->key_len + 1);
@@ -196,7 +201,8 @@ static void free_key(struct import_key *k)
     free(k);
 }
 
-/* Gives the key a new instance, and takes over the reference to its spec. Returns 0 or ERR_NOMEM. */
+/* Gives the key a new instance and adds it to the sink, after withdrawing a previous one of another name. Takes over
+ * the reference to its spec, even on failure. Returns 0 or ERR_NOMEM. */
 static int replace_instance(struct import_key *k, const struct import_instance *parsed)
 {
     if (k->is_added && !has_same_name(&k->instance, parsed)) {
@@ -222,7 +228,8 @@ static int clear_instance(struct import_key *k)
     return 0;
 }
 
-/* Applies the new value of a key. An invalid value removes the key's instance. Returns 0 or ERR_NOMEM. */
+/* Applies the new value of a key. An invalid value is reported once and removes the key's instance. So does a key that
+ * is not meant for import (ERR_NOTFOUND), but without a report. Returns 0 or ERR_NOMEM. */
 static int apply_value(struct import_key *k, const struct etcd_kv *kv)
 {
     struct import_instance parsed;
@@ -241,6 +248,7 @@ static int apply_value(struct import_key *k, const struct etcd_kv *kv)
     return rc;
 }
 
+/* A key that is too long is only reported. A known key whose revision has not changed is only marked as seen. */
 int import_put(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import *m = r->import;

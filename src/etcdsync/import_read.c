@@ -31,6 +31,7 @@ struct import_fields {
 
 /* ── keys ── */
 
+/* Copies the `len` bytes of `name` to out->service, and validates them. Returns 0, or an error for an invalid name. */
 static int parse_service(const char *name, size_t len, struct import_instance *out, struct err *e)
 {
     if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
@@ -80,8 +81,9 @@ static bool may_be_queried(const char *label, bool is_last)
     return !is_last || label[0] == '*' || label[0] == '_' || tag_is_label(label);
 }
 
-/* SkyDNS serves a key under its own name and every parent. "web/eu/r1/x" therefore gets the tags eu, r1.eu and x.r1.eu.
- * A single component needs no tag, because it is the instance ID. */
+/* Derives tags from the part of a SkyDNS key after the service. SkyDNS serves a key under its own name and every
+ * parent, so "web/eu/r1/x" gets the tags eu, r1.eu and x.r1.eu. A single component needs no tag, because it is the
+ * instance ID. Stops at a component that is invalid or too deep, with a warning if clients might query it. */
 static void parse_key_tags(const char *rest, size_t len, struct import_fields *p)
 {
     char *name = p->subdomain + sizeof(p->subdomain); /* It grows to the left, by one label for each component. */
@@ -124,7 +126,8 @@ static char *find_port_colon(char *text)
     return is_only_colon ? last_colon : NULL;
 }
 
-/* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5". */
+/* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5" into the address and port of p->in, which are validated
+ * later. The port defaults to "0". Returns 0, or ERR_BADARG if the text is empty, too long or contains a NUL. */
 static int parse_host_port(const char *text, size_t len, struct import_fields *p, struct err *e)
 {
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
@@ -169,7 +172,8 @@ static const char *member_text(const json_t *object, const char *key, char buffe
     return buffer;
 }
 
-/* Borrows both strings. Does nothing for a NULL or empty text, or if there is no room. */
+/* Appends an entry to the instance's metadata. Borrows both strings. Does nothing for a NULL or empty text, or if there
+ * is no room. */
 static void add_meta(struct import_fields *p, const char *key, const char *text)
 {
     if (text != NULL && text[0] != '\0' && p->in.n_meta < META_MAX)
@@ -244,7 +248,8 @@ static bool is_domain_key(const struct import_source *s, const struct etcd_kv *k
     return s->form == IMPORT_SKYDNS && kv->key_len + 1 == s->prefix_len && memcmp(kv->key, s->prefix, kv->key_len) == 0;
 }
 
-/* The range of a service name also contains other names that start with it. Nor is etcd trusted to respect a range. */
+/* Returns true if the key belongs to the source. The range of a service name also contains other names that start with
+ * it, and etcd is not trusted to respect a range. */
 static bool is_in_source(const struct import_source *s, const struct etcd_kv *kv)
 {
     if (kv->key_len < s->prefix_len || memcmp(kv->key, s->prefix, s->prefix_len) != 0)
@@ -254,7 +259,8 @@ static bool is_in_source(const struct import_source *s, const struct etcd_kv *kv
     return kv->key_len == s->prefix_len || kv->key[s->prefix_len] == '/';
 }
 
-/* Reads the service name into `out`, and the instance ID and the tags into `p`. */
+/* Reads the service name into `out`, and the instance ID and the tags into `p`. Returns 0, ERR_NOTFOUND if the key is
+ * outside the source or was written by an export, or another error if it is invalid. */
 static int parse_key(const struct import_source *s, const struct etcd_kv *kv, struct import_fields *p,
                      struct import_instance *out, struct err *e)
 {

@@ -13,7 +13,8 @@
 #define RETRY_MS 1000 /* Delay before a retry after a failure. */
 #define AUDIT_MS 60000
 
-/* A SkyDNS range starts before the final slash, so that it includes the key of the domain itself. */
+/* Returns how many bytes of the source's prefix form the first key of its range. A SkyDNS range starts before the final
+ * slash, so that it includes the key of the domain itself. */
 static size_t range_start_len(const struct import_range *r)
 {
     if (r->source.form == IMPORT_SKYDNS)
@@ -48,6 +49,7 @@ static void schedule_in(struct import_range *r, uint64_t ms)
     r->import->sink.wake(r->import->sink.arg);
 }
 
+/* Cancels the watch, and schedules a full read of the source in RETRY_MS. */
 static void request_resync(struct import_range *r)
 {
     import_unwatch(r);
@@ -95,6 +97,8 @@ static int apply_page(struct import_range *r, const struct etcd_range_result *pa
     return 0;
 }
 
+/* Receives one page of a resync, applies it, and schedules the next step. The first page fixes the revision of the
+ * others. After an error, or if etcd was replaced, the resync starts over. */
 static void page_done(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
     struct import_range *r = arg;
@@ -136,6 +140,7 @@ static void read_page(struct import_range *r)
 
 /* ── watch ── */
 
+/* Applies the events of the watch to the imported keys. Running out of memory triggers a resync. */
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
     struct import_range *r = arg;
@@ -158,6 +163,8 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
         r->received = events[n - 1].kv.mod_revision;
 }
 
+/* Called when the watch has failed. Schedules a resync if etcd has compacted its revisions (ERR_NOTFOUND), and
+ * otherwise an audit, which restarts the watch. */
 static void on_ended(void *arg, int code, const char *reason)
 {
     struct import_range *r = arg;
@@ -169,6 +176,8 @@ static void on_ended(void *arg, int code, const char *reason)
         schedule_in(r, RETRY_MS);
 }
 
+/* Watches the source from the first revision not yet received, and sets the time of the next audit. If the watch cannot
+ * start, that audit comes soon and tries again. */
 static void start_watch(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
@@ -185,8 +194,9 @@ static void start_watch(struct import_range *r)
         r->due_ms = r->import->now_ms + RETRY_MS;
 }
 
-/* Checks the cluster ID, revision and key count. Undelivered events can explain one wrong count, so two are
- * required. */
+/* Receives the result of an audit. Requests a resync if etcd was replaced or restored, or if the key count is wrong
+ * twice in a row, since undelivered events can explain one wrong count. Otherwise restarts a lost watch, or schedules
+ * the next audit. */
 static void audit_done(void *arg, int code, const char *reason, const struct etcd_range_result *found)
 {
     struct import_range *r = arg;
@@ -211,6 +221,7 @@ static void audit_done(void *arg, int code, const char *reason, const struct etc
         schedule_in(r, AUDIT_MS);
 }
 
+/* Requests the number of keys in the source, which audit_done compares with the tracked keys. */
 static void start_audit(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];

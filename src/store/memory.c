@@ -72,6 +72,7 @@ static int grow(struct memory_store *s)
     return 0;
 }
 
+/* Stores nothing, and queues the operation's success for the next poll. Returns 0 or ERR_NOMEM. */
 static int memory_submit(struct store *store, const struct store_op *op)
 {
     struct memory_store *s = (struct memory_store *)store;
@@ -99,6 +100,7 @@ static size_t memory_poll(struct store *store, struct store_update *out, size_t 
     return n;
 }
 
+/* Sets a value, or deletes the key if `len` is 0. */
 static int memory_kv_set(struct store *store, const char *key, const void *value, size_t len)
 {
     struct memory_store *s = (struct memory_store *)store;

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "registry/override/override.h"
 
+/* Writes the reason for a flap suppression to `out`, with its count and the check's message, and returns `out`. */
 static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
     char health[CHECKS_REASON_MAX];
@@ -49,6 +50,7 @@ static void log_state(const struct effect *x, struct actor_fields by)
               instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
 }
 
+/* Logs a change of the tags that come from passing checks, and also the change of state if there is one. */
 static void log_tags(const struct effect *x, struct actor_fields by)
 {
     char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
@@ -59,6 +61,7 @@ static void log_tags(const struct effect *x, struct actor_fields by)
         log_state(x, by);
 }
 
+/* Logs a change of a service's options at debug level, or warns if the zone file hides the service. */
 static void log_policy(const struct effect *x)
 {
     const struct service *s = x->u.change.service;

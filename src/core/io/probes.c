@@ -50,6 +50,7 @@ static void warn_not_started(struct probes *p, const char *reason)
     log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", reason, "count", LOG_NUM((long long)n.failed + 1), NULL);
 }
 
+/* Passes the result of a probe to the core. CHECK_NONE means that it could not start, which causes a warning. */
 static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
 {
     struct probes *p = arg;
@@ -60,6 +61,8 @@ static void on_done(void *arg, uint64_t probe, enum check_status status, const c
     core_probe_done(p->deps.core, probe, status, output, p->deps.time);
 }
 
+/* Called when a target has closed a connection that a probe had opened. Its process may have died, so the scheduler
+ * makes the adaptive checks of that endpoint due. */
 static void on_closed(void *arg, uint64_t endpoint)
 {
     struct probes *p = arg;
@@ -72,6 +75,7 @@ static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
     health_set_cost(p->health, probe, cost);
 }
 
+/* Warns, at a limited rate, that the job's service or token has used up its share of the concurrent probes. */
 static void warn_share_reached(struct probes *p, const struct probe_job *job)
 {
     if (!may_warn(p, &p->share_warned_ms))
@@ -93,6 +97,8 @@ static void warn_late(struct probes *p, const struct probe_job *job, const struc
               LOG_NUM((long long)n->running), "waiting", LOG_NUM((long long)n->waiting), "reason", reason, NULL);
 }
 
+/* Logs warnings if the job fills its share of the concurrent probes or starts late, and once if there are more checks
+ * than connections that may stay open. */
 static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
@@ -111,6 +117,7 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
     }
 }
 
+/* Callback of netconf_networks: appends one of this host's addresses to the buffer `own`. */
 static void add_own(void *own, const struct config_network *network, const uint8_t *address)
 {
     struct in6_addr a = guard_address(network->is_v6, address);
@@ -128,6 +135,7 @@ static void add_endpoints(struct guard *g, unsigned kind, const struct config_li
     }
 }
 
+/* Adds the addresses of the cluster's nodes to the endpoints that the guard protects from probes. */
 static void add_nodes(struct guard *g, const struct probes_module_deps *deps)
 {
     const void *cursor = NULL;
@@ -141,6 +149,7 @@ static void add_nodes(struct guard *g, const struct probes_module_deps *deps)
     }
 }
 
+/* Adds the etcd members to the endpoints that the guard protects from probes. */
 static void add_etcd(struct guard *g, const struct config_etcd *etcd)
 {
     for (size_t i = 0; i < etcd->n_endpoints; i++) {
@@ -154,6 +163,8 @@ static void add_etcd(struct guard *g, const struct config_etcd *etcd)
     }
 }
 
+/* Protects the cluster's nodes from probes, and also etcd if the server uses it as its store or for import or
+ * export. */
 static void add_cluster(struct guard *g, const struct probes *p)
 {
     const struct config_etcd *etcd = etcd_config(p->config);
@@ -170,8 +181,8 @@ static void guard_fini(struct guard *g)
     buf_fini(&g->endpoints);
 }
 
-/* Lists the addresses of this host, its listeners, its peers and etcd again, at most once per GUARD_TTL_MS. On failure,
- * running probes keep the previous guard. */
+/* Rebuilds the guard, which restricts the targets of probes, from the addresses of this host, its listeners, its peers
+ * and etcd. Does nothing within GUARD_TTL_MS of a success. Returns 0, or ERR_IO and keeps the previous guard. */
 static int refresh_guard(struct probes *p, struct err *e)
 {
     if (p->deps.time->mono_ms < p->guard_expiry_ms)
@@ -205,7 +216,8 @@ void probes_run(struct probes *p, const struct probe_job *job)
         on_done(p, job->probe, CHECK_NONE, e.text);
 }
 
-/* Rejects a registration with a check that is certain to be denied. Host names are judged when they are probed. */
+/* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks, and
+ * 0 otherwise. Host names are judged when they are probed. */
 static int verify_targets(void *arg, const struct event *ev, struct err *e)
 {
     struct probes *p = arg;

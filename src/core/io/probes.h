@@ -23,10 +23,11 @@ struct probes_module_deps {
 };
 
 extern const struct module probes_module;
+/* Creates the prober, and makes the registry reject registrations whose checks have a denied target. */
 int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
                         struct err *e) MUST_CHECK;
 
-/* Implements core_callbacks.probe. */
+/* Implements core_callbacks.probe. If the probe cannot start, reports CHECK_NONE to the core before it returns. */
 void probes_run(struct probes *p, const struct probe_job *job);
 
 #endif

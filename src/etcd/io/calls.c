@@ -37,7 +37,8 @@ static struct etcd_client *client_of(struct etcd *e)
     return (struct etcd_client *)e;
 }
 
-/* Maps a decoding error to ERR_UNAVAILABLE, because the outcome of the request is unknown. */
+/* Returns 0 if decoding has succeeded. Otherwise sets `*reason` and returns ERR_UNAVAILABLE, because the outcome of the
+ * request is unknown. */
 static int check_decoded(int code, const char **reason)
 {
     if (code == 0)
@@ -48,6 +49,8 @@ static int check_decoded(int code, const char **reason)
 
 /* ── reading and writing ── */
 
+/* Completes a range call: decodes a successful response, and passes the result or the error to the caller's
+ * callback. */
 static void finish_range(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_range_result r;
@@ -56,6 +59,8 @@ static void finish_range(const struct etcd_caller *k, int code, const char *reas
     ((etcd_range_done *)k->done)(k->arg, code, reason, code == 0 ? &r : NULL);
 }
 
+/* Completes a transaction: decodes a successful response, and passes the result or the error to the caller's
+ * callback. */
 static void finish_txn(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_txn_result r;
@@ -105,6 +110,7 @@ static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, 
 
 /* ── leases ── */
 
+/* Completes a grant or a keepalive: passes the lease ID and its TTL, or the error, to the caller's callback. */
 static void finish_lease(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_lease lease = {.id = k->lease};
@@ -172,6 +178,8 @@ static void finish_status(const struct etcd_caller *k, int code, const char *rea
         done(k->arg, code, without_endpoint(reason, s.endpoint), &s);
 }
 
+/* Requests the status of the member at index `endpoint`, and connects to it if necessary. The call never fails over to
+ * another member. For an index past the last member, `done` later receives ERR_BADARG. */
 static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_status_done *done, void *arg)
 {
     static const struct etcd_method method = {.path = "/etcdserverpb.Maintenance/Status", .finish = finish_status};
@@ -189,6 +197,8 @@ static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, et
 
 /* ── watches ── */
 
+/* Frees the watcher of a stream that has ended, and calls its `ended` callback, always with an error. Notes for the
+ * next watch whether a response was too large (ERR_NOMEM). */
 static void finish_watch(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_watcher *w = k->arg;
@@ -201,6 +211,7 @@ static void finish_watch(const struct etcd_caller *k, int code, const char *reas
         handler.ended(handler.arg, code, reason);
 }
 
+/* Cancels the stream, frees the watcher, and calls its `ended` callback with this error. */
 static void end_watch(const struct etcd_caller *k, int code, const char *reason)
 {
     struct etcd_watcher *w = k->arg;
@@ -229,6 +240,8 @@ static void on_watch_cancelled(const struct etcd_caller *k, const struct etcd_wa
     end_watch(k, is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, reason);
 }
 
+/* Handles one message of a watch stream, and passes its new events to the handler. A malformed message ends the watch,
+ * and a cancellation by etcd ends or restarts it. Any other message confirms the watch, which stops its timeout. */
 static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes message)
 {
     struct etcd_watcher *w = k->arg;
@@ -253,6 +266,7 @@ static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes mess
     w->handler.events(w->handler.arg, &update.header, update.events, update.n); /* The callback may free `w`. */
 }
 
+/* Starts a watch that delivers the events from revision watch->from on. Returns NULL if out of memory. */
 static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *watch,
                                        const struct etcd_watch_handler *h)
 {

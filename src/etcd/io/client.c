@@ -39,6 +39,7 @@ void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms)
     ev_timer_start(c->loop, &c->dispatch);
 }
 
+/* Makes `p` the member that serves all calls, and logs this. */
 static void use_endpoint(struct etcd_client *c, struct etcd_endpoint *p)
 {
     c->current = p;
@@ -47,7 +48,8 @@ static void use_endpoint(struct etcd_client *c, struct etcd_endpoint *p)
     log_event(LOG_LEVEL_INFO, "etcd_endpoint_selected", "endpoint", p->text, NULL);
 }
 
-/* Selects a connected member, or starts connecting to one more. */
+/* Goes through the members that are not backing off, up to the first that is ready or has no connection. Selects it if
+ * it is ready, and otherwise starts to connect to it. Without a selection, schedules the next attempt. */
 static void select_endpoint(struct etcd_client *c)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -70,6 +72,8 @@ static void select_endpoint(struct etcd_client *c)
         etcd_client_schedule(c, (uint32_t)(next_ms - now_ms));
 }
 
+/* Runs on the dispatch timer. Selects a member and starts a login if necessary, then sends the calls that can be
+ * sent. */
 static void on_dispatch(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_client *c = timer->data;
@@ -84,7 +88,8 @@ static void on_dispatch(struct ev_loop *loop, ev_timer *timer, int events)
 
 /* ── endpoints ── */
 
-/* Takes a failed endpoint out of use for an exponentially growing, jittered delay. */
+/* Takes a failed endpoint out of use for an exponentially growing, jittered delay. Stores the reason as the client's
+ * last error. If it was the current member, deselects it and logs the failure. */
 static void back_off(struct etcd_endpoint *p, const char *reason)
 {
     struct etcd_client *c = p->client;
@@ -100,12 +105,15 @@ static void back_off(struct etcd_endpoint *p, const char *reason)
     log_event(LOG_LEVEL_WARN, "etcd_endpoint_failed", "endpoint", p->text, "reason", reason, NULL);
 }
 
+/* Called when the connection to a member is ready. Schedules the dispatch of the waiting calls. */
 static void on_opened(void *arg)
 {
     struct etcd_endpoint *p = arg;
     etcd_client_schedule(p->client, 0);
 }
 
+/* Called when the connection to a member has failed or closed. Backs the member off, frees the connection, and fails
+ * the waiting calls that are pinned to it. The other waiting calls are dispatched again. */
 static void on_closed(void *arg, int code, const char *reason)
 {
     struct etcd_endpoint *p = arg;
@@ -236,6 +244,8 @@ static int copy_strings(struct etcd_client *c, const struct etcd_client_options 
     return 0;
 }
 
+/* Validates and copies the credentials, loads the TLS files and parses the endpoints. After an error, the caller must
+ * free the client. */
 static int apply_options(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
 {
     if (o->n_endpoints == 0)

@@ -83,8 +83,10 @@ struct etcd_client {
 void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms);
 /* Connects to the endpoint unless it already has a connection. Returns 0, ERR_NOMEM or ERR_IO. */
 int etcd_endpoint_connect(struct etcd_endpoint *p) MUST_CHECK;
-/* Record the success or failure of a request that needs the etcd leader. Persistent failures cause a failover. */
+/* Records that a request that needs the etcd leader has succeeded, which resets the member's backoff. */
 void etcd_endpoint_succeeded(struct etcd_endpoint *p);
+/* Records that a request that needs the etcd leader has failed. Fails over to another member if `p` is the current one
+ * of several, and has had no such success for longer than an election takes. */
 void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason);
 
 /* ── rpc.c ── */

@@ -35,7 +35,8 @@ bool etcd_is_auth_error(int status, const char *reason)
            strstr(reason, "revision of auth store is old") != NULL || strstr(reason, "user name is empty") != NULL;
 }
 
-/* Stores the token, or fails the waiting calls if etcd has rejected the login. Without a token, schedules a retry. */
+/* Completes a login. Stores the token, which is "" if etcd has authentication disabled, and sends the waiting calls. If
+ * etcd has rejected the login, fails them with ERR_NOAUTH instead. Without a token, schedules a retry. */
 static void finish(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_client *c = k->client;

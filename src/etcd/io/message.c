@@ -43,6 +43,7 @@ static void *alloc_array(struct arena *arena, size_t n, size_t size)
     return arena_alloc(arena, MAX(n, 1) * size);
 }
 
+/* Serialises the message into the arena. Returns 0 or ERR_NOMEM. */
 static int pack(struct arena *arena, const ProtobufCMessage *m, struct etcd_bytes *out)
 {
     size_t len = protobuf_c_message_get_packed_size(m);
@@ -62,6 +63,7 @@ static size_t unpacked_max(size_t len)
     return MIN(small_limit, large_limit);
 }
 
+/* Resets the arena and parses a message into it. Returns NULL if the message is malformed or needs too much memory. */
 static void *unpack(struct arena *arena, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
 {
     ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = arena};
@@ -121,7 +123,8 @@ static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
 
 static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
 
-/* `depth` is 0 in the outer transaction. Only that one may contain others. */
+/* Builds the protobuf message of one operation in the arena. `depth` is 0 in the outer transaction, and only that one
+ * may contain others. Returns 0, ERR_NOMEM, or ERR_BADARG for deeper nesting. */
 static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
 {
     Pb__RequestOp *m = alloc_message(arena, &pb__request_op__descriptor);
@@ -267,7 +270,8 @@ static struct etcd_header header_of(const Pb__Header *h)
     return (struct etcd_header){.cluster = h->cluster_id, .member = h->member_id, .revision = h->revision};
 }
 
-/* protobuf-c represents an empty field as NULL, which memcpy and memchr do not accept even with a length of 0. */
+/* Returns the field's bytes, which are not NUL-terminated, or "" if it is empty. protobuf-c represents an empty field
+ * as NULL, which memcpy and memchr do not accept even with a length of 0. */
 static const char *text_of(ProtobufCBinaryData bytes)
 {
     if (bytes.data == NULL)
@@ -301,7 +305,8 @@ int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_ran
     return 0;
 }
 
-/* Converts the result of an ETCD_GET operation, which has at most one key. */
+/* Converts the result of an ETCD_GET operation, which has at most one key. Returns 0, or ERR_FORMAT if the arena is
+ * exhausted. */
 static int fill_get_result(struct arena *arena, const Pb__RangeResponse *m, struct etcd_op_result *out)
 {
     *out = (struct etcd_op_result){.type = ETCD_GET};
@@ -324,7 +329,7 @@ static int fill_plain(struct arena *arena, const Pb__RangeResponse *range, bool 
     return 0;
 }
 
-/* Converts the result of a nested transaction. */
+/* Converts the result of a nested transaction. Returns 0, or ERR_FORMAT if the arena is exhausted. */
 static int fill_inner(struct arena *arena, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
 {
     struct etcd_txn_result *txn = arena_alloc(arena, sizeof(*txn));

@@ -41,6 +41,7 @@ static void rpc_free(struct etcd_rpc *r)
     free(r);
 }
 
+/* Frees the call, cancelling it if it is in flight, and then runs its completion handler. */
 static void finish(struct etcd_rpc *r, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_caller k = r->caller;
@@ -48,7 +49,7 @@ static void finish(struct etcd_rpc *r, int code, const char *reason, struct etcd
     k.method->finish(&k, code, reason, response);
 }
 
-/* Completes the call with an error, whose message names the member if there is one. */
+/* Frees the call and runs its completion handler with an error, whose message names the member if there is one. */
 static void fail(struct etcd_rpc *r, int code, const char *reason)
 {
     char text[ERR_TEXT_MAX];
@@ -59,7 +60,8 @@ static void fail(struct etcd_rpc *r, int code, const char *reason)
     finish(r, code, text, (struct etcd_bytes){0});
 }
 
-static void requeue(struct etcd_rpc *r)
+/* Moves the call from its current list to the end of those that wait to be sent. */
+static void move_to_waiting(struct etcd_rpc *r)
 {
     list_remove(&r->link);
     list_push(&r->caller.client->waiting, &r->link);
@@ -101,8 +103,9 @@ static bool may_retry(const struct etcd_rpc *r, const struct grpc_end *end, int 
     return code == ERR_UNAVAILABLE && r->caller.method->is_idempotent && !r->is_established;
 }
 
-/* Retries or fails a call that has ended with an error, and counts the error against the member if it may have lost its
- * leader. */
+/* Retries or fails a call that has ended with an error. An authentication error first causes a new login, and an
+ * oversized read fails with ERR_NOMEM. An error that suggests a lost leader counts against the member, which may cause
+ * a failover. */
 static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
 {
     struct etcd_client *c = r->caller.client;
@@ -117,7 +120,7 @@ static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
         code = ERR_NOMEM;
     bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
     if (may_retry(r, end, code)) {
-        requeue(r);
+        move_to_waiting(r);
         etcd_client_schedule(c, ETCD_RETRY_MS);
     } else {
         fail(r, code, end->reason);
@@ -126,6 +129,7 @@ static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
         etcd_endpoint_failed(p, end->reason);
 }
 
+/* Called when the gRPC call has ended. Completes the call with its response, or retries or fails it after an error. */
 static void on_ended(void *arg, const struct grpc_end *end)
 {
     struct etcd_rpc *r = arg;
@@ -146,7 +150,8 @@ static void on_message(void *arg, const uint8_t *message, size_t len)
     k.method->on_message(&k, (struct etcd_bytes){message, len});
 }
 
-/* Fails a call that has timed out. If it is still waiting for a member, the latest connection error explains why. */
+/* Fails a call that has timed out. If it is still waiting for a member, the latest connection error explains why. The
+ * timeout of a sent call that needs the leader counts against the member, which may cause a failover. */
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_rpc *r = timer->data;
@@ -176,6 +181,8 @@ static struct etcd_endpoint *ready_endpoint(const struct etcd_rpc *r)
     return p;
 }
 
+/* Sends a waiting call to the member `p`, with the authentication token if there is one, and moves it to client.sent. A
+ * unary call also carries its remaining timeout. */
 static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
 {
     struct etcd_client *c = r->caller.client;
@@ -211,7 +218,7 @@ void etcd_rpc_send_waiting(struct etcd_client *c)
     list_splice(&all, &c->waiting);
     while (!list_is_empty(&all)) {
         struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
-        requeue(r);
+        move_to_waiting(r);
         struct etcd_endpoint *p = ready_endpoint(r);
         if (p != NULL)
             send_rpc(r, p);
@@ -270,7 +277,7 @@ bool etcd_rpc_reauthenticate(struct etcd_rpc *r)
         grpc_cancel(r->call);
     r->call = NULL;
     etcd_login_invalidate(c, r->token_serial);
-    requeue(r);
+    move_to_waiting(r);
     etcd_client_schedule(c, 0);
     return true;
 }
@@ -292,7 +299,7 @@ void etcd_rpc_fail_over(struct etcd_endpoint *p, const char *reason)
         if (r->is_established)
             fail(r, ERR_UNAVAILABLE, reason);
         else
-            requeue(r);
+            move_to_waiting(r);
     }
 }
 
@@ -303,7 +310,7 @@ void etcd_rpc_fail_waiting(struct etcd_client *c, const struct etcd_endpoint *p,
     list_splice(&all, &c->waiting);
     while (!list_is_empty(&all)) {
         struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
-        requeue(r);
+        move_to_waiting(r);
         if (p == NULL || (r->is_pinned && r->endpoint == p))
             fail(r, code, reason);
     }

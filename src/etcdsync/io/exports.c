@@ -20,6 +20,7 @@ struct exports {
     char error[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 };
 
+/* Stores and logs the etcd error that stalls the export. A NULL `reason` means that it has recovered. */
 static void on_report(void *arg, const char *reason)
 {
     struct exports *x = arg;
@@ -35,6 +36,7 @@ static void on_wake(void *arg)
     main_loop_wake(((struct exports *)arg)->deps.main_loop);
 }
 
+/* Creates x->export for the targets in [etcd] export. Returns 0 or ERR_NOMEM. */
 static int make_export(struct exports *x, const struct config *c, struct etcd *etcd)
 {
     const struct export_sink sink = {.arg = x, .report = on_report, .wake = on_wake};

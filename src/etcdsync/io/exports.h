@@ -14,8 +14,10 @@ int exports_new(const struct etcdsync_module_deps *deps, const struct config *c,
                 struct exports **out) MUST_CHECK;
 void exports_free(struct exports *x); /* Call after the event loop has stopped, before freeing the registry. */
 void exports_change(struct exports *x, const struct effect *change); /* Call for every registry change. */
-/* Call exports_tick at the end of each event loop iteration. exports_next_ms returns its next deadline (mono_ms). */
+/* Runs the exporter at the end of each event loop iteration. It writes only if this process is the leader or a
+ * standalone server and, during an upgrade, is the old process before the handover. */
 void exports_tick(struct exports *x);
+/* Returns when exports_tick is next due (mono_ms), or UINT64_MAX for never. */
 uint64_t exports_next_ms(const struct exports *x);
 /* Returns the etcd error that stalls the export, or "" if there is none. */
 const char *exports_error(const struct exports *x);

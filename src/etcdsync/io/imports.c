@@ -24,8 +24,9 @@ static void apply_effects(struct imports *m)
     effects_clear(&m->effects);
 }
 
-/* After a graceful upgrade has handed the registry to the new process, this process must not change it. Returning
- * ERR_NOMEM makes the importer retry soon. */
+/* Adds an imported instance to a standalone registry as a static one. Returns ERR_BADARG if a service file defines it,
+ * or else the registry's result. After an upgrade has handed the registry to the new process, this one must not change
+ * it, and returns ERR_NOMEM so that the importer retries soon. */
 static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
@@ -43,6 +44,8 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
     return rc;
 }
 
+/* Removes an imported instance and its saved health state from a standalone server. After an upgrade has handed the
+ * registry to the new process, it only returns ERR_NOMEM, so that the importer retries soon. */
 static int on_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
@@ -54,6 +57,7 @@ static int on_withdraw(void *arg, const struct import_instance *i)
     return rc;
 }
 
+/* Logs a skipped key. If `key` is NULL, stores and logs an etcd outage instead, or its end if `reason` is NULL too. */
 static void on_report(void *arg, const char *key, const char *reason)
 {
     struct imports *m = arg;
@@ -78,6 +82,8 @@ static void on_wake(void *arg)
     main_loop_wake(((struct imports *)arg)->deps.main_loop);
 }
 
+/* Creates m->import for the sources in [etcd] import, with the sink of a cluster node or a standalone server. Returns 0
+ * or ERR_NOMEM. */
 static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
 {
     struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
@@ -121,7 +127,7 @@ int imports_new(const struct etcdsync_module_deps *deps, const struct config *c,
         imports_free(m);
         return rc;
     }
-    m->request = core_add_reply_handler(deps->core, imports_reply, m) | 1;
+    m->request = core_add_reply_handler(deps->core, imports_reply, m) | 1; /* A request ID must not be 0. */
     *out = m;
     return 0;
 }
@@ -136,7 +142,8 @@ void imports_free(struct imports *m)
     }
 }
 
-/* The initial import has completed or timed out. */
+/* Lets the server start serving after the initial import has completed or timed out. A timeout is logged. In the new
+ * process of an upgrade it shuts the process down instead, so that the old one continues. */
 static void finish_startup(const struct etcdsync_module_deps *deps, bool is_complete)
 {
     if (!is_complete && deps->lifecycle->upgrade == UPGRADE_TAKING_OVER) {

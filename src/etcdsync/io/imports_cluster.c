@@ -22,6 +22,7 @@ struct pending_import {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
 };
 
+/* Queues an instance for reconciliation with the registry, and wakes the event loop. Returns 0 or ERR_NOMEM. */
 static int enqueue(struct imports *m, const char *service, const char *id)
 {
     struct pending_import *item = malloc(sizeof(*item));
@@ -116,6 +117,7 @@ static int enqueue_orphans(struct imports *m)
     return 0;
 }
 
+/* Queues every instance that has an imported key, and every imported one whose key is gone. Returns 0 or ERR_NOMEM. */
 static int enqueue_all(struct imports *m)
 {
     int rc = enqueue_orphans(m);

@@ -24,12 +24,19 @@ struct imports {
     uint64_t log_ms;     /* Earliest time to log another rejected request. */
 };
 
-/* imports_cluster.c. The import_sink callbacks of a cluster node queue the instance for reconciliation. */
+/* ── imports_cluster.c ── */
+/* The import_sink.add of a cluster node. On the leader, queues the instance for reconciliation.
+ * Other nodes do nothing. Returns 0 or ERR_NOMEM. */
 int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e) MUST_CHECK;
+/* The import_sink.withdraw of a cluster node. On the leader, queues the instance for reconciliation, which decides
+ * whether to register or deregister it. Other nodes do nothing. Returns 0 or ERR_NOMEM. */
 int imports_cluster_withdraw(void *arg, const struct import_instance *i) MUST_CHECK;
-/* Reconcile the queued instances if this node is the leader, return the time of the next run, and empty the queue. */
+/* On the leader, once all sources are read, reconciles the queued instances with the registry until the core is full. A
+ * new leader, or a due rescan, queues all instances first. Any other node empties the queue. */
 void imports_cluster_tick(struct imports *m);
+/* Returns when imports_cluster_tick is next due: 0 for immediately, or UINT64_MAX for never. */
 uint64_t imports_cluster_next_ms(const struct imports *m);
+/* Empties the queue of instances to reconcile. */
 void imports_cluster_clear(struct imports *m);
 
 #endif

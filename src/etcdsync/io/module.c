@@ -21,6 +21,7 @@ static bool is_enabled(const struct config *c)
     return etcd_config(c)->n_import + etcd_config(c)->n_export > 0;
 }
 
+/* Reads the etcd password into `*files` and verifies the TLS files, if an import or an export is configured. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (!is_enabled(c))

@@ -94,6 +94,7 @@ static void queue_push(struct queue *q, struct sqlite_write *w)
     q->n++;
 }
 
+/* Removes and returns the first write. The queue must not be empty. */
 static struct sqlite_write *queue_pop(struct queue *q)
 {
     struct sqlite_write *w = q->first;
@@ -153,7 +154,8 @@ static void take_group(struct sqlite_store *s, struct queue *group)
         queue_push(group, queue_pop(&s->pending));
 }
 
-/* Hands a finished group to the control thread. Key-value changes that failed are queued again. */
+/* Hands a finished group to the control thread and wakes it. Writes that were already reported as failed are freed
+ * instead. A commit is counted in the status, and key-value changes that failed are queued again. */
 static void finish_group(struct sqlite_store *s, struct queue *group, bool is_committed)
 {
     pthread_mutex_lock(&s->lock);
@@ -176,7 +178,8 @@ static void finish_group(struct sqlite_store *s, struct queue *group, bool is_co
     s->wake(s->wake_arg);
 }
 
-/* Writes the group and s->kv_in_flight in one transaction, and empties both. */
+/* Writes the group and s->kv_in_flight in one transaction, and empties both. Records the outcome in the status, and
+ * hands the writes with their result to the control thread. */
 static void commit_group(struct sqlite_store *s, struct queue *group)
 {
     struct err e;
@@ -192,6 +195,7 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     finish_group(s, group, rc == 0);
 }
 
+/* Writes the current time and revision to the file, and records the outcome in the status. */
 static void heartbeat(struct sqlite_store *s)
 {
     struct err e;
@@ -215,7 +219,8 @@ static bool has_work(const struct sqlite_store *s)
     return s->pending.n > 0 || s->is_kv_due;
 }
 
-/* Waits for writes, shutdown or the next heartbeat, and dequeues a group. Returns false when the thread should exit. */
+/* Waits for writes, shutdown or the time `until`. Then takes a group of writes, which may be empty, moves the key-value
+ * changes to kv_in_flight, and marks the thread as busy. Returns false if the store is stopping and no work is left. */
 static bool wait_for_work(struct sqlite_store *s, const struct timespec *until, struct queue *group)
 {
     pthread_mutex_lock(&s->lock);
@@ -242,6 +247,7 @@ static bool is_past(const struct timespec *t)
     return now.tv_nsec >= t->tv_nsec;
 }
 
+/* The store thread: commits groups of writes, and writes a heartbeat periodically and once more before it exits. */
 static void *thread_main(void *arg)
 {
     struct sqlite_store *s = arg;
@@ -283,6 +289,7 @@ static void init_locks(struct sqlite_store *s)
     pthread_mutex_init(&s->file_lock, NULL);
 }
 
+/* Waits for the thread to write all outstanding changes, then closes the file and frees the store. Accepts NULL. */
 static void sqlite_close(struct store *store)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
@@ -344,6 +351,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     return 0;
 }
 
+/* Returns the revision at which the registry starts, as determined when the file was opened. */
 static uint64_t sqlite_revision(const struct store *store)
 {
     const struct sqlite_store *s = (const struct sqlite_store *)store;
@@ -400,6 +408,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     return w;
 }
 
+/* Returns a copy of a STORE_PUT with its spec serialized, or NULL if out of memory. Overwrites s->text. */
 static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -443,6 +452,8 @@ static struct sqlite_write *make_write(struct sqlite_store *s, const struct stor
     return make_instance_write(op, "", "");
 }
 
+/* Stages a copy of the operation, which the next poll hands to the store thread. Returns 0, ERR_NOMEM, or
+ * ERR_UNAVAILABLE if too many writes are outstanding. */
 static int sqlite_submit(struct store *store, const struct store_op *op)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
@@ -483,7 +494,8 @@ static size_t abandon_forced_writes(struct sqlite_store *s, struct store_update 
     return n;
 }
 
-/* Returns true if the store thread has been blocked for HANG_MS, and logs this once. The caller holds s->lock. */
+/* Returns true if the store thread has been blocked for HANG_MS. Unless the store is already failing, sets its error
+ * and logs it. The caller holds s->lock. */
 static bool check_hung(struct sqlite_store *s)
 {
     bool is_hung = s->busy_since_ms != 0 && clock_mono_ms() - s->busy_since_ms >= HANG_MS;
@@ -497,6 +509,8 @@ static bool check_hung(struct sqlite_store *s)
     return is_hung;
 }
 
+/* Hands the staged writes and key-value changes to the store thread. Stores up to `cap` results of finished writes in
+ * `out`, and returns their number. If the disk hangs, these include failures for the writes that must not wait. */
 static size_t sqlite_poll(struct store *store, struct store_update *out, size_t cap)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
@@ -525,6 +539,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
 
 /* ── key-value state ── */
 
+/* Queues a key-value change. The store thread writes it after the next poll at the latest. */
 static int sqlite_kv_set(struct store *store, const char *key, const void *value, size_t len)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;

@@ -30,6 +30,7 @@ static int os_error(const char *path, struct err *e)
  *
  * The functions that insert rows return an SQLite result code. */
 
+/* Executes a statement with its bound parameters, and resets it. Returns SQLITE_OK or an SQLite error code. */
 static int run(sqlite3_stmt *s)
 {
     (void)sqlite3_step(s); /* sqlite3_reset repeats the error. */
@@ -44,7 +45,7 @@ static int insert_setting(sqlite3_stmt *s, const struct registry_setting *settin
     return run(s);
 }
 
-/* `scratch` is reused for each row. */
+/* Inserts one instance with the prepared statement `s`, and returns an SQLite result code. Overwrites `scratch`. */
 static int insert_instance(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *scratch)
 {
     char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
@@ -70,7 +71,8 @@ static int insert_instance(sqlite3_stmt *s, const struct sqlite_copy_row *row, s
     return run(s);
 }
 
-/* The rows are collected while the registry changes, so one may appear twice. The later one replaces the earlier. */
+/* Inserts the instances and settings, and returns an SQLite result code. The rows are collected while the registry
+ * changes, so one may appear twice. The later one replaces the earlier. */
 static int insert_rows(sqlite3 *db, const struct sqlite_copy_row *rows, size_t n)
 {
     static const char instance_sql[] = "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
@@ -92,6 +94,7 @@ static int insert_rows(sqlite3 *db, const struct sqlite_copy_row *rows, size_t n
     return code;
 }
 
+/* Writes the source, the time, the revision and all rows in one transaction. Returns an SQLite result code. */
 static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n)
 {
     char begin_sql[160];

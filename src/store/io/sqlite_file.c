@@ -124,7 +124,7 @@ static int path_error(const char *path, struct err *e)
 }
 
 /* Builds the lock file's name from the database's real path, so that symlinks to one database share one lock. Creates a
- * missing database file first, so that a dangling symlink can be resolved. */
+ * missing database file first, so that a dangling symlink can be resolved. The caller frees `*out`. */
 static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
 {
     char *real = realpath(f->path, NULL);
@@ -144,7 +144,7 @@ static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
     return 0;
 }
 
-/* Names the server that holds the lock, by the PID that it wrote to the lock file. */
+/* Returns ERR_UNAVAILABLE, with a message that names the server holding the lock by the PID in the lock file. */
 static int in_use_error(const struct sqlite_file *f, struct err *e)
 {
     char pid[PID_TEXT_MAX] = "";
@@ -154,7 +154,7 @@ static int in_use_error(const struct sqlite_file *f, struct err *e)
                    "%s is in use by another server, process %s; give each server its own [store] path", f->path, pid);
 }
 
-/* Ignores errors, because only in_use_error needs the PID. */
+/* Replaces the contents of the lock file with this process's ID. Ignores errors, because only in_use_error needs it. */
 static void write_pid(int lock_fd)
 {
     char pid[PID_TEXT_MAX];
@@ -163,7 +163,8 @@ static void write_pid(int lock_fd)
         (void)!write(lock_fd, pid, (size_t)len);
 }
 
-/* Locks the file exclusively, because a second server would overwrite writes that this one has acknowledged. */
+/* Locks the file exclusively, because a second server would overwrite writes that this one has acknowledged. Stores
+ * this process's ID in the lock file. Returns ERR_UNAVAILABLE, without waiting, if another server has the lock. */
 static int take_lock(struct sqlite_file *f, struct err *e)
 {
     char *path;
@@ -235,7 +236,8 @@ static uint64_t heartbeat_age_ms(const struct sqlite_file *f, sqlite3_stmt *row)
     return elapsed_ms(sqlite3_column_int64(row, HEARTBEAT_WALL_MS), clock_wall_us() / 1000);
 }
 
-/* Sets the downtime and the starting revision from the previous server's last heartbeat, if there is one. */
+/* Sets the downtime and the starting revision from the previous server's last heartbeat, if there is one. The revision
+ * is at least the wall clock in microseconds. Returns 0 or an error. */
 static int read_heartbeat(struct sqlite_file *f, struct err *e)
 {
     sqlite3_stmt *row;
@@ -290,7 +292,8 @@ static int prepare_statements(struct sqlite_file *f, struct err *e)
     return 0;
 }
 
-/* Deletes expired re-registration blocks, which would otherwise remain forever if the ID never registers again. */
+/* Deletes expired re-registration blocks, which would otherwise remain forever if the ID never registers again. Then
+ * counts the remaining ones in f->n_holds. */
 static int purge_expired_holds(struct sqlite_file *f, struct err *e)
 {
     char sql[96];
@@ -311,8 +314,9 @@ static int purge_expired_holds(struct sqlite_file *f, struct err *e)
     return 0;
 }
 
-/* With `is_exclusive`, SQLite keeps the WAL index in memory instead of the -shm file. That needs no disk space, but
- * other programs cannot read the database until it is closed. */
+/* Opens f->db, creates or validates its schema, and enables WAL mode. After an error, the caller must close f->db. With
+ * `is_exclusive`, SQLite keeps the WAL index in memory instead of the -shm file. That needs no disk space, but other
+ * programs cannot read the database until it is closed. */
 static int open_database(struct sqlite_file *f, bool is_exclusive, struct err *e)
 {
     static const char options_sql[] = "PRAGMA cache_size = -" CACHE_KIB "; PRAGMA journal_size_limit = " WAL_SIZE_LIMIT
@@ -411,8 +415,8 @@ uint64_t sqlite_file_registry_id(const struct sqlite_file *f)
     return f->registry_id;
 }
 
-/* Writes the first heartbeat, before any revision is issued. A startup that fails earlier leaves the previous server's
- * heartbeat intact. */
+/* Enables heartbeats and writes the first one, unless that is done. It must precede any issued revision. A startup that
+ * fails earlier leaves the previous server's heartbeat intact. */
 static int begin_use(struct sqlite_file *f, struct err *e)
 {
     if (f->has_heartbeat)
@@ -470,6 +474,8 @@ static void bind_state(sqlite3_stmt *s, int column, const struct sqlite_write *w
     sqlite3_bind_text(s, column + 2, w->check_tags, -1, SQLITE_STATIC);
 }
 
+/* Deletes the instance's re-registration block, unless the table is known to be empty. Returns an SQLite result
+ * code. */
 static int delete_hold(struct sqlite_file *f, const struct sqlite_write *w)
 {
     if (f->n_holds + f->n_new_holds == 0)
@@ -478,6 +484,7 @@ static int delete_hold(struct sqlite_file *f, const struct sqlite_write *w)
     return run(f, S_UNHOLD);
 }
 
+/* Inserts or updates an instance, and deletes its re-registration block. Returns an SQLite result code. */
 static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
 {
     sqlite3_stmt *s = bind_name(f, S_PUT, w);
@@ -494,6 +501,8 @@ static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
     return delete_hold(f, w);
 }
 
+/* Deletes an instance. Blocks its re-registration for w->hold_ms or, if that is 0, deletes any existing block. Returns
+ * an SQLite result code. */
 static int write_delete(struct sqlite_file *f, const struct sqlite_write *w)
 {
     (void)bind_name(f, S_DELETE, w);
@@ -514,6 +523,7 @@ static int write_state(struct sqlite_file *f, const struct sqlite_write *w)
     return run(f, S_STATE);
 }
 
+/* Saves the health state of a static instance, or deletes it for STATE_NONE. Returns an SQLite result code. */
 static int write_static_health(struct sqlite_file *f, const struct sqlite_write *w)
 {
     if (w->state == STATE_NONE) {
@@ -535,6 +545,8 @@ static int write_setting(struct sqlite_file *f, const struct registry_setting *s
     return run(f, which);
 }
 
+/* Records the current time, and a revision REVISION_RESERVE above `revision`, from which the next server process can
+ * safely start. Returns an SQLite result code. */
 static int write_heartbeat(struct sqlite_file *f, uint64_t revision)
 {
     sqlite3_stmt *s = f->statements[S_HEARTBEAT];
@@ -589,6 +601,7 @@ static int begin_transaction(struct sqlite_file *f, struct err *e)
     return 0;
 }
 
+/* Callback of kv_each: writes one entry, or deletes it if its value is empty. Returns an SQLite result code. */
 static int write_kv(void *arg, const char *key, const void *value, size_t len)
 {
     struct sqlite_file *f = arg;

@@ -91,7 +91,8 @@ static int read_attributes(struct loader *l, struct spec_input *in, struct err *
     return spec_text_read(&l->text, (char *)l->attributes.data, in, e);
 }
 
-/* The caller owns the reference in rec->spec. */
+/* Converts the current row of the table `instance` to a record, and validates it. The caller owns the reference in
+ * rec->spec. */
 static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
 {
     /* Apply no limits, so that stored instances survive when the configured limits are lowered. */
@@ -126,6 +127,7 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
 static const char hold_sql[] = "SELECT service, id, until_ms FROM hold ORDER BY rowid";
 enum { HOLD_UNTIL_MS = COLUMN_ID + 1 };
 
+/* Converts the current row of the table `hold` to the record of a re-registration block, with the time that is left. */
 static int read_hold(struct loader *l, struct store_record *rec, struct err *e)
 {
     int64_t until_ms = sqlite3_column_int64(l->row, HOLD_UNTIL_MS);

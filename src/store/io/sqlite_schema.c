@@ -128,7 +128,8 @@ static int read_identity(sqlite3 *db, const char *path, struct file_identity *ou
     return rc;
 }
 
-/* Skips the heading "*** in database main ***", with which most reports of quick_check begin. */
+/* Returns the text after the first line, or all of it if there is only one. Most reports of quick_check begin with the
+ * heading "*** in database main ***". */
 static const char *skip_heading(const char *report)
 {
     const char *newline = strchr(report, '\n');
@@ -153,7 +154,8 @@ static int check_pages(sqlite3 *db, const char *path, struct err *e)
     return rc;
 }
 
-/* Uses one transaction. After an error, closing the database rolls it back and leaves the file empty. */
+/* Creates the schema and sets the application ID and version, in one transaction. After an error, closing the database
+ * rolls it back and leaves the file empty. */
 static int create_tables(sqlite3 *db, const char *path, struct err *e)
 {
     char commit_sql[96];
