@@ -362,7 +362,8 @@ static int check_hello(const struct client *c, const struct reply *hello, struct
         return err_set(e, ERR_FORMAT, "the server at %s rejected HELLO: %s", server, hello->text);
     int64_t version = reply_field_number(hello, "rollcall_protocol", -1);
     if (version < 0)
-        return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld", server);
+        return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld, or does not state its protocol version",
+                       server);
     if (version != PROTOCOL_VERSION)
         return err_set(e, ERR_FORMAT,
                        "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "

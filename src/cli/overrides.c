@@ -142,6 +142,22 @@ void override_print_target(const struct override *o, struct buf *out)
     }
 }
 
+/* Quotes a value with spaces, so that a reason cannot imitate the fields after it. */
+static void write_value(struct buf *out, const char *value)
+{
+    if (strpbrk(value, " \"") == NULL) {
+        screen_text(out, value);
+        return;
+    }
+    struct buf quoted;
+    buf_init(&quoted, 0);
+    buf_json_string(&quoted, value, strlen(value));
+    screen_text(out, buf_cstr(&quoted));
+    if (quoted.failed)
+        out->failed = true;
+    buf_fini(&quoted);
+}
+
 void override_print_event(const struct reply *event, struct buf *out)
 {
     static const char *const names[] = {"weight", "priority", "answer", "reason", "token", "client", "interface"};
@@ -157,7 +173,7 @@ void override_print_event(const struct reply *event, struct buf *out)
         if (value == NULL || value[0] == '\0')
             continue;
         buf_printf(out, "  %s=", names[i]);
-        screen_text(out, value);
+        write_value(out, value);
     }
 }
 

@@ -16,7 +16,8 @@ int backup_check_version(struct decoder *d, const struct field_value *v, void *t
     if (json_integer_value(version) == BACKUP_VERSION)
         return 0;
     if (!json_is_integer(version))
-        return decoder_error(d, &v->pos, "expected an object with \"version\": %d", BACKUP_VERSION);
+        return decoder_error(d, &v->pos, "expected an object with \"version\": %d; use the rollcall that wrote it",
+                             BACKUP_VERSION);
     return decoder_error(d, &v->pos,
                          "unknown version %lld: this rollcall reads only version %d; use the one that wrote it",
                          (long long)json_integer_value(version), BACKUP_VERSION);

@@ -16,12 +16,9 @@ const struct arg_row set_options[] = {
 };
 
 /* Writes the fields of the HTTP API's response. `result` is the number with which OVERRIDE replied. */
-static void print_json(bool is_reset, int64_t result, bool is_balanced)
+static void print_json(int64_t result, bool is_balanced)
 {
-    if (is_reset)
-        printf("{\"removed\":%s", result != 0 ? "true" : "false");
-    else
-        printf("{\"safe_s\":%lld", (long long)result);
+    printf("{\"removed\":%s", result != 0 ? "true" : "false");
     if (is_balanced)
         printf(",\"balanced\":true");
     printf("}\n");
@@ -34,7 +31,7 @@ static void print_result(const struct cli *cli, const char *service, bool is_res
     cli_fetch_optional(cli, "EXPLAIN", service, &explanation);
     bool is_balanced = reply_field_is_true(&explanation, "balanced");
     if (cli->is_json) {
-        print_json(is_reset, result, is_balanced);
+        print_json(result, is_balanced);
     } else {
         printf("override %s\n", is_reset ? "reset" : "set");
         if (is_balanced)

@@ -175,8 +175,8 @@ static enum http_outcome modify(struct http_call *call, struct event ev)
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
-    bool sets_override = ev.type == EVENT_OVERRIDE && !ev.u.override.is_off;
-    if (ev.type == EVENT_DRAIN || sets_override)
+    bool drains_host = ev.type == EVENT_OVERRIDE && ev.service == NULL && !ev.u.override.is_off;
+    if (ev.type == EVENT_DRAIN || drains_host)
         json_uint(&j, "safe_s", call->result->u.reply.safe_s);
     else
         json_bool(&j, "removed", call->result->u.reply.removed);

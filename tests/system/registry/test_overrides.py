@@ -34,7 +34,7 @@ def fill(s):
 
 def override(s, other):
     s.cli("set", "WEB", "A", "--weight", 7)
-    assert json.loads(other.cli("set", "--json", "web", "a", "--priority", 2).stdout) == {"safe_s": 0}
+    assert json.loads(other.cli("set", "--json", "web", "a", "--priority", 2).stdout) == {"removed": False}
     for node in (s, other):
         assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_s":5}\n'
 
@@ -134,7 +134,7 @@ def test_answer_mode_in_every_interface(server):
     assert json.loads(ask(s, "PUT", "/v1/services/web?reset=yes")[2]) == {"removed": True} and is_balanced(s)
     assert s.call("OVERRIDE", "web", "ANSWER", "One") == 0 and len(s.ask("web.service.local")) == 1
     assert [s.call("OVERRIDE", "web", "RESET") for _ in range(2)] == [1, 0]
-    assert json.loads(s.cli("set", "--json", "web", "--answer", "one").stdout) == {"safe_s": 0, "balanced": True}
+    assert json.loads(s.cli("set", "--json", "web", "--answer", "one").stdout) == {"removed": False, "balanced": True}
 
 
 @pytest.mark.parametrize("name", ["answer", "reset"])
@@ -461,3 +461,9 @@ def test_the_local_snapshot_includes_overrides(cluster):
     c[0].wait_log("event=snapshot_loaded")
     wait_until(lambda: c[0].query("web.service.local", "A").rcode() == 0)
     assert served(c[0]) == {"a": (2, 7)}
+
+
+def test_reason_cannot_imitate_the_audit_fields(server):
+    s = server()
+    s.cli("drain", "--host", "10.5.5.5", "--reason", 'defekt"  token=ops ä')
+    assert 'reason="defekt\\"  token=ops ä"  token=anonymous' in s.cli("events").stdout

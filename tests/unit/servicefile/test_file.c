@@ -217,8 +217,9 @@ static void backup_of_another_version_is_refused(void **state)
         "{\"hosts\": 1, \"backup\": {\"version\": 2, \"site\": 1}}",
         "web.json:1: backup: unknown version 2: this rollcall reads only version 1; use the one that wrote it");
     assert_refused("{\"backup\": {\"registry\": \"0a1b\"}}",
-                   "web.json:1: backup: expected an object with \"version\": 1");
-    assert_refused("{\"backup\": {\"version\": \"1\"}}", "web.json:1: backup: expected an object with \"version\": 1");
+                   "web.json:1: backup: expected an object with \"version\": 1; use the rollcall that wrote it");
+    assert_refused("{\"backup\": {\"version\": \"1\"}}",
+                   "web.json:1: backup: expected an object with \"version\": 1; use the rollcall that wrote it");
 }
 
 static void overrides_are_read_only_when_allowed(void **state)
