@@ -171,7 +171,7 @@ static void bench_walk(const char *label, bool is_id)
     uint64_t n = is_id ? instances : instances / PER_SERVICE;
     double from = seconds();
     for (uint64_t i = 0; i < n; i++) {
-        char name[64], id[32] = "";
+        char name[80], id[32] = "";
         uint64_t k = i * 7919 % n; /* Not in the order of memory. */
         if (is_id)
             snprintf(id, sizeof(id), "i%" PRIu64 ".", k);
