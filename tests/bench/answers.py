@@ -48,8 +48,8 @@ REGIONS = {"home": "127.0.0.0/8, 10.0.0.0/16", "north": "10.1.0.0/16", "south": 
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.open, self.servers, self.generators, self.echoes = [], {}, {}, {}
         self.sizes = {}  # scenario -> server -> {query size: response size range}
         self.skipped = []
@@ -76,7 +76,7 @@ class Bench:
     # ── servers ──
 
     def start_servers(self):
-        zone = os.path.join(self.folder, "zone")
+        zone = os.path.join(self.directory, "zone")
         names.write_zone(zone, self.args.services)
         for kind in (servers.Gdnsd, servers.Knot):
             if kind.name not in self.args.servers:
@@ -86,7 +86,7 @@ class Bench:
                 self.skipped.append(f"{kind.name}: {reason}, skipped")
                 self.progress.say(self.skipped[-1])
             else:
-                self.servers[kind.name] = self.keep(kind(self.folder, zone))
+                self.servers[kind.name] = self.keep(kind(self.directory, zone))
         self.servers["rollcalld"] = self.register(self.args.services)
 
     def register(self, services):
@@ -98,7 +98,7 @@ class Bench:
     def start_plain(self, key):
         """Starts the generator and the echo server for a scenario, and warms up every server."""
         what, kind, which = PLAIN[key]
-        path = os.path.join(self.folder, key)
+        path = os.path.join(self.directory, key)
         names.write_services(path, 1 if which == "one" else self.args.services, [kind])
         self.progress.step(f"{key}: warming up", 1)
         generator = self.generators[key] = self.keep(servers.Generator(self.args.build, path))
@@ -111,7 +111,7 @@ class Bench:
     def start_regions(self):
         """Starts a server that has ten instances of one service in each region and returns those of the client's
         region."""
-        config = os.path.join(self.folder, "regions.conf")
+        config = os.path.join(self.directory, "regions.conf")
         with open(config, "w", encoding="ascii") as f:
             f.writelines(f"[region {name}]\nsubnets = {subnets}\n" for name, subnets in REGIONS.items())
         self.regional = self.keep(servers.Rollcalld(self.args.build, config=config))
@@ -125,7 +125,7 @@ class Bench:
         server = self.balanced[key] = self.keep(servers.Rollcalld(self.args.build, {"dns.answer": "balanced"}))
         for address in addresses:
             server.call(f"REGISTER {names.service(0)} {address} {names.PORT} TTL 24h")
-        path = os.path.join(self.folder, key)
+        path = os.path.join(self.directory, key)
         names.write_services(path, 1, ["A"], count)
         self.generators[key] = self.keep(servers.Generator(self.args.build, path))
         self.sizes[key] = {"rollcalld": self.generators[key].warm(server)}
@@ -133,7 +133,7 @@ class Bench:
 
     def start_querylog(self):
         for key, args in QUERYLOG.items():
-            options = {"dns.dnstap": os.path.join(self.folder, "dnstap")} if "dnstap" in key else {}
+            options = {"dns.dnstap": os.path.join(self.directory, "dnstap")} if "dnstap" in key else {}
             server = self.logging[key] = self.keep(servers.Rollcalld(self.args.build, options))
             finish(load(self.args.build, server.registry, "register", 0, names.PER_SERVICE, 0, 0, "TTL", "24h"))
             self.generators["a1"].warm(server)
@@ -147,7 +147,7 @@ class Bench:
         """Starts a separate large server, to compare queries for all its names with queries for one service."""
         self.servers["million"] = server = self.register(self.args.large)
         for key, count in (("few", 1), ("many", self.args.large)):
-            path = os.path.join(self.folder, key)
+            path = os.path.join(self.directory, key)
             names.write_everything(path, count)
             self.progress.step(f"warming up {count * 11:,} names", count / 5000)
             self.generators[key] = self.keep(servers.Generator(self.args.build, path))
@@ -193,8 +193,8 @@ class Bench:
         for pace, (key, _) in PACED.items():
             server = self.echoes[key] if name == "echo" else self.servers[name]
             self.progress.step(f"{self.where}: paced, {pace}, {name}", self.args.seconds + 0.02)
-            ask = partial(self.generators[key].do, "pace", server.port, self.args.seconds, self.rates[pace])
-            counts = self.measure(server, partial(ask, int(name != "echo")))
+            send_queries = partial(self.generators[key].do, "pace", server.port, self.args.seconds, self.rates[pace])
+            counts = self.measure(server, partial(send_queries, int(name != "echo")))
             self.results.setdefault((f"paced {pace}", name), []).append(counts)
 
     def set_rates(self):
@@ -275,9 +275,9 @@ class Bench:
                 self.saturate("querylog", key, self.logging[key], "a1")
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
     import answers_report
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return answers_report.text(bench)

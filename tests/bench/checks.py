@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-import dns_question
+import dns_query
 import machine
 import report
 import servers
@@ -73,7 +73,7 @@ def measure_failure(server, count, args, fail, progress):
     while renewals.poll() is None:
         queries += 10
         try:
-            lost += dns_question.ask_many(server.port, [name] * 10).count(0)
+            lost += dns_query.query_many(server.port, [name] * 10).count(0)
         except TimeoutError:
             lost += 10
         time.sleep(0.01)
@@ -124,9 +124,9 @@ def goals_of(results):
     return goals
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
-    del folder
+    del directory
     count, cases = args.services * 10, CASES[:1] if args.quick else CASES
     progress.plan(len(cases) * (args.seconds + 75))
     results = [measure(case, count, args, progress) for case in cases]

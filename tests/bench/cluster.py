@@ -9,7 +9,7 @@ import random
 import time
 from statistics import median
 
-import dns_question
+import dns_query
 import machine
 import names
 import processes
@@ -59,8 +59,8 @@ class Node(servers.Rollcalld):
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         # Instances that each node registers per round, rounded to whole services.
         self.share = max(1, args.services // args.pairs // NODES) * names.PER_SERVICE
         self.nodes, self.generators, self.rates, self.ratios = [], [], {"etcd": [], "nodes": []}, []
@@ -142,7 +142,7 @@ class Bench:
         dying, others = self.nodes[-1], self.nodes[:-1]
         self.progress.step("cluster: failover", 20)
         self.adopted = dying.owned()[f"node-{dying.number}"]
-        first, path = self.first(self.args.pairs - 1, NODES - 1), os.path.join(self.folder, "adopted")
+        first, path = self.first(self.args.pairs - 1, NODES - 1), os.path.join(self.directory, "adopted")
         with open(path, "w", encoding="ascii") as f:
             services = range(first // names.PER_SERVICE, (first + self.share) // names.PER_SERVICE)
             f.writelines(f"{names.service(n)}.{names.DOMAIN} A {names.PER_SERVICE}\n" for n in services)
@@ -162,11 +162,11 @@ class Bench:
     def kill_and_query(self, dying, pairs):
         begin = time.monotonic()
         dying.process.kill()
-        self.asked = self.wrong = 0
+        self.queries_sent = self.wrong = 0
         while True:
             for generator, node in pairs:
                 seen = generator.do("pace", node.port, 0.2, QUERIES_PER_S, 1)
-                self.asked += seen["sent"]
+                self.queries_sent += seen["sent"]
                 self.wrong += seen["wrong"] + seen["missing"]
             if all(node.owned().get(f"node-{dying.number}", 0) == 0 for _, node in pairs):
                 break
@@ -183,7 +183,7 @@ class Bench:
         for n in range(STARTS if not self.args.quick else 1):
             self.progress.step("cluster: node startup", 3)
             node = self.node(NODES + n)
-            answers = dns_question.ask(node.port, name)
+            answers = dns_query.query(node.port, name)
             self.starts.append(processes.cpu_seconds(node.pid))
             if answers != names.PER_SERVICE:
                 raise machine.Failure(f"{name}: unexpected number of answer records after startup: {answers}")
@@ -231,7 +231,8 @@ def text(bench):
                      [("registrations at three nodes", report.spread(rates["nodes"], "{:,.0f}")),
                       ("puts, 100 in a transaction, at three members", report.spread(rates["etcd"], "{:,.0f}"))]),
         f"{bench.renewed_per_s:,.0f} renewals per second were sent to random nodes, and a total of {bench.passed:,} "
-        f"were proxied to the lease owner. {bench.asked:,} DNS queries were sent during the failover of a killed node.",
+        f"were proxied to the lease owner. {bench.queries_sent:,} DNS queries were sent during the failover of a "
+        "killed node.",
         "### Cluster goals", goals.text()])
 
 
@@ -240,8 +241,8 @@ def etcd_version():
     return done.split(" ")[-1]
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

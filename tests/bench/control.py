@@ -90,10 +90,10 @@ def pipeline(s, lines):
 class Subject(servers.Rollcalld):
     """A server with `n` instances, either all in the service web or each in its own service."""
 
-    def __init__(self, args, folder, n, is_one_service):
+    def __init__(self, args, directory, n, is_one_service):
         self.build, self.n, self.is_one_service = args.build, n, is_one_service
         self.clients = min(max(n // 50, 10), resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 8)
-        self.files, self.config, gauge = folder / "services", folder / "rollcalld.conf", folder / "iterations"
+        self.files, self.config, gauge = directory / "services", directory / "rollcalld.conf", directory / "iterations"
         self.files.mkdir(exist_ok=True)
         self.config.write_text("")
         gauge.write_bytes(bytes(8))
@@ -102,7 +102,7 @@ class Subject(servers.Rollcalld):
         self.environment = {"LD_PRELOAD": f"{args.build}/tests/bench/iterations.so", "ITERATIONS_FILE": str(gauge),
                             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
         self.https = servers.free_port()
-        tls = {f"{section}.tls_{key}": folder / f"server.{suffix}"
+        tls = {f"{section}.tls_{key}": directory / f"server.{suffix}"
                for section in ("http", "registry") for key, suffix in (("cert", "pem"), ("key", "key"))}
         super().__init__(args.build, {
             **tls, "server.id": "n1", "http.listen": "127.0.0.1:0", "http.tls_listen": f"127.0.0.1:{self.https}",
@@ -306,11 +306,11 @@ def renewals_under(s, load, seconds):
     return latencies[len(latencies) * 99 // 100] * 1000, *lost
 
 
-def measure_renewals(args, folder, hello, progress):
+def measure_renewals(args, directory, hello, progress):
     rows, goals = [], report.Goals()
     for n in (args.services * 2, args.services * 10):
         with contextlib.ExitStack() as stack:
-            s = Subject(args, folder, n, True)
+            s = Subject(args, directory, n, True)
             stack.callback(s.stop)
             s.clients = max(s.clients, min(args.services // 5, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 8))
             s.fill()
@@ -332,12 +332,12 @@ def measure_renewals(args, folder, hello, progress):
                          "queries lost"), rows), goals
 
 
-def measure_iterations(args, folder, hello, progress):
+def measure_iterations(args, directory, hello, progress):
     """Returns {row: (milliseconds with one service, with one service per instance)}, as medians of the rounds."""
     results = {}
     for is_one_service in (True, False) * args.pairs:
         progress.say(f"control: all requests, {'one service' if is_one_service else 'many services'}")
-        s = Subject(args, folder, args.services * 10, is_one_service)
+        s = Subject(args, directory, args.services * 10, is_one_service)
         try:
             s.check_coverage()
             for name, action in actions(s, hello).items():
@@ -347,14 +347,14 @@ def measure_iterations(args, folder, hello, progress):
     return {name: tuple(map(median, shapes)) for name, shapes in results.items()}
 
 
-def run(args, folder, progress):
-    folder = pathlib.Path(folder)
+def run(args, directory, progress):
+    directory = pathlib.Path(directory)
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    authority = Authority(folder, "ca")
-    authority.issue(folder / "server", key_type=("rsa:2048",))
-    results = measure_iterations(args, folder, authority.client_hello(), progress)
-    renewals, goals = measure_renewals(args, folder, authority.client_hello(), progress)
+    authority = Authority(directory, "ca")
+    authority.issue(directory / "server", key_type=("rsa:2048",))
+    results = measure_iterations(args, directory, authority.client_hello(), progress)
+    renewals, goals = measure_renewals(args, directory, authority.client_hello(), progress)
     goals.at_most(f"rows above {LIMIT_MS} ms", sum(max(ms) > LIMIT_MS for ms in results.values()), 0, "{:d}")
     rows = [(name, *(f"**{x:.1f}**" if x > LIMIT_MS else f"{x:.1f}" for x in ms))
             for name, ms in results.items() if max(ms) >= SHOWN_MS]

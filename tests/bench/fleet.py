@@ -11,7 +11,7 @@ import urllib.request
 from statistics import median
 
 import cluster
-import dns_question
+import dns_query
 import machine
 import names
 import processes
@@ -39,11 +39,11 @@ def peak_mb(pid):
 class Node(servers.Rollcalld):
     environment = {}  # as in the systemd unit
 
-    def __init__(self, build, number, etcd, folder):
+    def __init__(self, build, number, etcd, directory):
         first = number % len(etcd.members)
         endpoints = ",".join(m.endpoint for m in etcd.members[first:] + etcd.members[:first])
         super().__init__(build, {"store.type": "etcd", "etcd.node": f"node-{number}", "etcd.endpoints": endpoints,
-                                 "server.state_dir": folder, "etcd.snapshot_max_age": "1d", "server.workers": 2,
+                                 "server.state_dir": directory, "etcd.snapshot_max_age": "1d", "server.workers": 2,
                                  "http.listen": "127.0.0.1:0"})
         machine.spread(self.pid)
         self.client, self.instances = RespClient(("127.0.0.1", self.registry)), []
@@ -60,12 +60,12 @@ class Node(servers.Rollcalld):
         wait_until(all_succeed)
 
     def await_answer(self, service, count):
-        wait_until(lambda: dns_question.ask(self.port, f"{service}.{names.DOMAIN}") == count)
+        wait_until(lambda: dns_query.query(self.port, f"{service}.{names.DOMAIN}") == count)
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.etcd, self.nodes = Etcd(1 if args.quick else 3, syncs=True), []
         self.phases, self.delays_ms = {}, []
 
@@ -113,7 +113,7 @@ class Bench:
         wanted = [f"{names.service(n)}.{names.DOMAIN}" for n in range(self.args.services)]
         for node in self.nodes:
             for first in range(0, len(wanted), WINDOW):
-                if set(dns_question.ask_many(node.port, wanted[first:first + WINDOW])) != {names.PER_SERVICE}:
+                if set(dns_query.query_many(node.port, wanted[first:first + WINDOW])) != {names.PER_SERVICE}:
                     raise machine.Failure(f"the node on port {node.port} does not serve all instances")
 
     def outage(self):
@@ -145,14 +145,14 @@ class Bench:
         self.progress.plan(args.seconds + 30)
         self.etcd.start()
         for number in range(args.nodes):
-            self.nodes.append(Node(args.build, number, self.etcd, self.folder))
+            self.nodes.append(Node(args.build, number, self.etcd, self.directory))
         self.empty_mb = [peak_mb(node.pid) for node in self.nodes]
         self.measure("registering all instances", self.register)
         self.query_all()
         self.measure(f"renewing every {RENEW_S} s", self.renew)
         self.measure(f"{args.pairs} single changes", self.propagate)
         # This node loads the whole registry at once, which may need more memory than following the changes.
-        self.nodes.append(Node(args.build, args.nodes, self.etcd, self.folder))
+        self.nodes.append(Node(args.build, args.nodes, self.etcd, self.directory))
         self.measure("etcd paused, then resumed", self.outage)
         self.full_mb = [peak_mb(node.pid) for node in self.nodes]
         self.etcd_mb = [peak_mb(member.process.pid) for member in self.etcd.members]
@@ -178,9 +178,9 @@ def text(bench):
         goals.text()])
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
     cluster.require_etcd()
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

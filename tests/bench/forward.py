@@ -41,7 +41,7 @@ class Silent:
 class Bench(answers.Bench):
     def prepare(self):
         """Writes equally long lists of local and out-of-zone names, and starts the servers."""
-        ours, others = (os.path.join(self.folder, name) for name in ("ours", "others"))
+        ours, others = (os.path.join(self.directory, name) for name in ("ours", "others"))
         with open(ours, "w", encoding="ascii") as f, open(others, "w", encoding="ascii") as g:
             for i in range(self.args.services * names.PER_SERVICE):
                 name = names.instance_name(i)
@@ -55,7 +55,7 @@ class Bench(answers.Bench):
                 self.skipped.append(f"{kind.name}: {reason}, skipped")
                 self.progress.say(self.skipped[-1])
             elif kind.name in self.args.servers:
-                self.servers[kind.name] = self.keep(kind(self.folder, upstream))
+                self.servers[kind.name] = self.keep(kind(self.directory, upstream))
         self.servers["rollcalld"] = self.register(upstream)
         self.dead = {"closed": self.register(servers.free_port()), "silent": self.register(self.keep(Silent()).port)}
         slices = 2 * len(self.servers) + 2 * len(self.dead)
@@ -141,8 +141,8 @@ def text(bench):
         "upstreams", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Forwarding goals", goals(bench)])
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

@@ -424,7 +424,7 @@ static void warm_up(uint16_t port)
             progress = now_ns();
         }
     }
-    printf("{\"names\": %zu, \"unanswered\": %llu, \"asked\": %llu, \"seconds\": %.3f, \"sizes\": {", queries.n,
+    printf("{\"names\": %zu, \"unanswered\": %llu, \"sent\": %llu, \"seconds\": %.3f, \"sizes\": {", queries.n,
            (unsigned long long)warm_left, (unsigned long long)main_stats.sent, (double)(now_ns() - start) / 1e9);
     const char *comma = "";
     for (unsigned i = 0; i < QUERY_MAX; i++) {

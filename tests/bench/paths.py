@@ -14,7 +14,7 @@ import time
 from collections import Counter, defaultdict
 from functools import partial
 
-import dns_question
+import dns_query
 import machine
 import names
 import servers
@@ -58,14 +58,14 @@ def wait_until_loaded(server, services):
     """Waits until the server answers for the services with the numbers `services`."""
     def is_loaded():
         with contextlib.suppress(OSError):
-            return all(dns_question.ask(server.port, f"{names.service(n)}.{names.DOMAIN}") for n in services)
+            return all(dns_query.query(server.port, f"{names.service(n)}.{names.DOMAIN}") for n in services)
         return False
     servers.wait_for(server.name, is_loaded)
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.rounds = defaultdict(lambda: defaultdict(Counter))  # (path, server) -> round -> sum of its slices
         self.sizes, self.memory = {}, {}  # (path, server) -> response size; server -> resident bytes
         self.passes = 1 if args.quick else PASSES
@@ -88,7 +88,8 @@ class Bench:
         return process
 
     def generator(self, stack, key, lines):
-        return self.keep(stack, servers.Generator(self.args.build, write_lines(os.path.join(self.folder, key), lines)))
+        return self.keep(stack,
+                         servers.Generator(self.args.build, write_lines(os.path.join(self.directory, key), lines)))
 
     def rollcalld(self, stack, workload, count, tags):
         server = self.keep(stack, UntunedRollcalld(self.args.build))
@@ -98,8 +99,8 @@ class Bench:
 
     def start(self, stack, zone, services, tags=()):
         """Starts gdnsd, Knot and both copies of rollcalld with the same records. Queries only the last service."""
-        folder = stack.enter_context(tempfile.TemporaryDirectory(dir=self.folder))
-        running = {kind.name: self.keep(stack, kind(folder, zone))
+        directory = stack.enter_context(tempfile.TemporaryDirectory(dir=self.directory))
+        running = {kind.name: self.keep(stack, kind(directory, zone))
                    for kind in (servers.Gdnsd, servers.Knot) if kind in self.peers}
         for name in self.shuffled([OURS, COPY]):
             running[name] = self.rollcalld(stack, "register", services * names.PER_SERVICE, tags)
@@ -108,7 +109,7 @@ class Bench:
         return running
 
     def start_slow(self, stack, zone):
-        running = {kind.name: self.keep(stack, kind(self.folder, records))
+        running = {kind.name: self.keep(stack, kind(self.directory, records))
                    for kind, records in ((servers.Consul, self.hot), (servers.CoreDNS, zone)) if kind in self.peers}
         for server in running.values():
             wait_until_loaded(server, range(self.hot))
@@ -172,7 +173,7 @@ class Bench:
                     self.memory = {name: machine.rss_bytes(s.pid) for name, s in {**running, **slow}.items()}
 
     def repeated(self, stack):
-        zone = os.path.join(self.folder, "small.zone")
+        zone = os.path.join(self.directory, "small.zone")
         names.write_zone(zone, self.hot)
         known = [f"{names.service(n)}.{names.DOMAIN} A {names.PER_SERVICE}" for n in range(self.hot)]
         label = "x" * len(names.service(0))  # The generator makes it unique.
@@ -212,7 +213,7 @@ class Bench:
                          partial(generator.do, "walk", server.port, WALK_PER_S, is_checked(server)))
 
     def first(self, stack):
-        zone = os.path.join(self.folder, "large.zone")
+        zone = os.path.join(self.directory, "large.zone")
         names.write_zone(zone, self.args.services, TAGS[:1])
         lists = self.first_names()
         generators = {path: self.generator(stack, path, lines) for path, lines in lists.items()}
@@ -229,7 +230,7 @@ class Bench:
 
     @staticmethod
     def query_tags(server):
-        counts = dns_question.ask_many(server.port, [f"{tag}.big.{names.DOMAIN}" for tag in TAGS])
+        counts = dns_query.query_many(server.port, [f"{tag}.big.{names.DOMAIN}" for tag in TAGS])
         return {"sent": len(TAGS), "all_answers": len(TAGS), "wrong": counts.count(0)}
 
     @staticmethod
@@ -261,12 +262,13 @@ class Bench:
                 phase(stack)
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark, writes the chart beside the results file, and returns the report section."""
     import paths_report
-    bench = Bench(args, folder, progress)
+    bench = Bench(args, directory, progress)
     bench.run()
     results = getattr(args, "results", None)
-    with open(os.path.join(os.path.dirname(results) if results else folder, "chart.svg"), "w", encoding="utf-8") as f:
+    with open(os.path.join(os.path.dirname(results) if results else directory, "chart.svg"), "w",
+              encoding="utf-8") as f:
         f.write(paths_report.svg(bench))
     return paths_report.text(bench)

@@ -47,13 +47,13 @@ def register(server, count, timeout=60):
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.servers, self.skipped, self.results, self.renewed = {}, [], {}, {}
         self.count = args.services * names.PER_SERVICE
 
     def start(self):
-        tokens = os.path.join(self.folder, "tokens")
+        tokens = os.path.join(self.directory, "tokens")
         with open(os.open(tokens, os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
             f.write(f"bench {TOKEN} read=* write=api-*,db,web\n")
         # The anonymous rights serve the set-up and INFO; the measured connections authenticate.
@@ -67,7 +67,7 @@ class Bench:
             self.skipped.append(f"redis: {reason}, skipped")
             self.progress.say(self.skipped[-1])
             return
-        self.servers["redis"] = servers.Redis(self.folder)
+        self.servers["redis"] = servers.Redis(self.directory)
         self.servers["redis"].wait()
 
     def command(self, name):
@@ -156,11 +156,11 @@ def text(bench):
     return "\n\n".join(parts)
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
     if (reason := client_missing()) is not None:
         progress.say(f"renewals: {reason}, skipped")
         return f"{reason}; skipped."
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

@@ -29,8 +29,8 @@ BYTES_PER_INSTANCE = 450
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.count = args.services * names.PER_SERVICE
         self.big = self.count // 20
         self.slice_s, self.grace_s = (0.1, 0.2) if args.quick else (1, 5)
@@ -51,7 +51,7 @@ class Bench:
         self.worker = worker
 
     def generator(self, key, services, more=(), warm=True):
-        path = os.path.join(self.folder, key)
+        path = os.path.join(self.directory, key)
         with open(path, "w", encoding="ascii") as f:
             f.writelines(f"{names.service(n)}.{names.DOMAIN} A {ADDRESSES}\n" for n in services)
             f.writelines(f"{line}\n" for line in more)
@@ -63,7 +63,7 @@ class Bench:
         return load(self.args.build, self.server.registry, what, first, count, rate, seconds, *words,
                     core=machine.SERVER_CORE)
 
-    def ask(self, key):
+    def send_queries(self, key):
         return self.generators[key].do("pace", self.server.port, self.slice_s, QUERIES_PER_S, 1)
 
     def during(self, what, is_done, key="staying", at_least=3):
@@ -71,7 +71,7 @@ class Bench:
         slices, before, begin = [], machine.cpu_by_thread(self.server.pid), time.monotonic()
         while len(slices) < at_least or not is_done():
             self.progress.step(f"scale: {what}", 1)
-            slices.append(self.ask(key))
+            slices.append(self.send_queries(key))
             if time.monotonic() - begin > TIMEOUT_SECONDS:
                 raise machine.Failure(f"{what}: timed out after {TIMEOUT_SECONDS} s")
         took, after = time.monotonic() - begin, machine.cpu_by_thread(self.server.pid)
@@ -84,7 +84,7 @@ class Bench:
         """Adds two idle measurements, so that the baseline is sampled throughout the run."""
         for _ in range(2):
             self.progress.step("scale: idle", 1)
-            self.rows[0]["slices"].append(self.ask("staying"))
+            self.rows[0]["slices"].append(self.send_queries("staying"))
 
     def during_load(self, what, process, **kw):
         """Measures DNS latency until the load process exits, and returns its counters."""
@@ -192,8 +192,8 @@ def text(bench):
         report.table(("metric", "measured"), bench.facts), "### Scale goals", goals.text()])
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

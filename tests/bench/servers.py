@@ -123,30 +123,30 @@ class Gdnsd(Server):
     def missing(cls):
         return super().missing() or (None if os.geteuid() == 0 else "requires root")
 
-    def __init__(self, folder, zone):
-        folder = os.path.join(folder, "gdnsd")
+    def __init__(self, directory, zone):
+        directory = os.path.join(directory, "gdnsd")
         for sub in ("", "zones", "run", "state"):
-            os.mkdir(os.path.join(folder, sub))
-        os.symlink(zone, os.path.join(folder, "zones", names.DOMAIN))
+            os.mkdir(os.path.join(directory, sub))
+        os.symlink(zone, os.path.join(directory, "zones", names.DOMAIN))
         self.port = free_port()
-        with open(os.path.join(folder, "config"), "w", encoding="ascii") as f:
+        with open(os.path.join(directory, "config"), "w", encoding="ascii") as f:
             f.write(f"options => {{ listen => [ 127.0.0.1:{self.port} ], udp_threads => 1, tcp_threads => 1,\n"
-                    f"  run_dir => {folder}/run, state_dir => {folder}/state }}\n")
-        self.launch("-c", folder, "start")
+                    f"  run_dir => {directory}/run, state_dir => {directory}/state }}\n")
+        self.launch("-c", directory, "start")
 
 
 class Knot(Server):
     name, program, source = "knot", "knotd", "Debian package knot"
 
-    def __init__(self, folder, zone):
-        folder = os.path.join(folder, "knot")
-        os.mkdir(folder)
+    def __init__(self, directory, zone):
+        directory = os.path.join(directory, "knot")
+        os.mkdir(directory)
         self.port = free_port()
-        path = os.path.join(folder, "knot.conf")
+        path = os.path.join(directory, "knot.conf")
         with open(path, "w", encoding="ascii") as f:
-            f.write(f"server:\n  listen: 127.0.0.1@{self.port}\n  rundir: {folder}\n"
+            f.write(f"server:\n  listen: 127.0.0.1@{self.port}\n  rundir: {directory}\n"
                     "  udp-workers: 1\n  tcp-workers: 1\n  background-workers: 1\n  answer-rotation: on\n"
-                    f"database:\n  storage: {folder}\nlog:\n  - target: stderr\n    any: error\n"
+                    f"database:\n  storage: {directory}\nlog:\n  - target: stderr\n    any: error\n"
                     f"zone:\n  - domain: {names.DOMAIN}\n    file: {zone}\n    journal-content: none\n"
                     "    zonefile-load: whole\n    zonefile-sync: -1\n")
         self.launch("-c", path)
@@ -157,9 +157,9 @@ class Consul(Server):
     note = ("Consul is a single in-memory server (`-dev`) without Connect. It allows stale reads and uses its agent "
             "cache for DNS (`use_cache`).")
 
-    def __init__(self, folder, services):
+    def __init__(self, directory, services):
         self.port = free_port()
-        path = os.path.join(folder, "consul.json")
+        path = os.path.join(directory, "consul.json")
         config = {
             "node_name": "bench", "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "log_level": "err",
             "disable_update_check": True, "connect": {"enabled": False},
@@ -180,9 +180,9 @@ class CoreDNS(Server):
     name, program, source = "coredns", "coredns", "conda-forge package coredns"
     note = "CoreDNS serves a static zone (`file`, `cache`, `loadbalance`), so it does not query a registry."
 
-    def __init__(self, folder, zone):
+    def __init__(self, directory, zone):
         self.port = free_port()
-        path = os.path.join(folder, "Corefile")
+        path = os.path.join(directory, "Corefile")
         with open(path, "w", encoding="ascii") as f:
             f.write(f"{names.DOMAIN}:{self.port} {{\n  bind 127.0.0.1\n  loadbalance\n  cache\n  file {zone}\n}}\n")
         self.launch("-quiet", "-conf", path)
@@ -193,9 +193,9 @@ class Dnsmasq(Server):
     every insertion."""
     name, program, source = "dnsmasq", "dnsmasq", "Debian package dnsmasq-base"
 
-    def __init__(self, folder, upstream):
+    def __init__(self, directory, upstream):
         self.port = free_port()
-        path = os.path.join(folder, "dnsmasq.conf")
+        path = os.path.join(directory, "dnsmasq.conf")
         with open(path, "w", encoding="ascii") as f:
             f.write(f"port={self.port}\nlisten-address=127.0.0.1\nbind-interfaces\nno-resolv\nno-hosts\nno-daemon\n"
                     "user=\n"
@@ -207,12 +207,12 @@ class Unbound(Server):
     """Forwards to the port `upstream`, without DNSSEC validation."""
     name, program, source = "unbound", "unbound", "Debian package unbound"
 
-    def __init__(self, folder, upstream):
+    def __init__(self, directory, upstream):
         self.port = free_port()
-        path = os.path.join(folder, "unbound.conf")
+        path = os.path.join(directory, "unbound.conf")
         with open(path, "w", encoding="ascii") as f:
             f.write(f"server:\n  interface: 127.0.0.1@{self.port}\n  num-threads: 1\n  module-config: iterator\n"
-                    f"  chroot: \"\"\n  username: \"\"\n  pidfile: \"\"\n  directory: {folder}\n  use-syslog: no\n"
+                    f"  chroot: \"\"\n  username: \"\"\n  pidfile: \"\"\n  directory: {directory}\n  use-syslog: no\n"
                     "  do-not-query-localhost: no\n  msg-cache-size: 8m\n  rrset-cache-size: 16m\n"
                     "  num-queries-per-thread: 4096\n"
                     f"  outgoing-range: 8192\nforward-zone:\n  name: .\n  forward-addr: 127.0.0.1@{upstream}\n"
@@ -223,10 +223,10 @@ class Unbound(Server):
 class Redis(Server):
     name, program, source = "redis", "redis-server", "Debian package redis-server"
 
-    def __init__(self, folder):
+    def __init__(self, directory):
         self.port = free_port()
         self.launch("--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-                    "--dir", folder, "--daemonize", "no")
+                    "--dir", directory, "--daemonize", "no")
 
     def wait(self):
         def answers():

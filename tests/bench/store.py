@@ -14,7 +14,7 @@ import subprocess
 import time
 from statistics import median
 
-import dns_question
+import dns_query
 import machine
 import names
 import processes
@@ -35,8 +35,8 @@ FILE_BYTES = 400
 
 
 class Bench:
-    def __init__(self, args, folder, progress):
-        self.args, self.folder, self.progress = args, folder, progress
+    def __init__(self, args, directory, progress):
+        self.args, self.directory, self.progress = args, directory, progress
         self.count = args.services * names.PER_SERVICE
         self.rates = {"plain": [], "renewals": [], "two": [], "pipelined": [], "sqlite": []}
         self.costs = []  # per round, CPU seconds per registration: (control thread, store thread, clients)
@@ -55,7 +55,7 @@ class Bench:
             thing.stop()
 
     def path(self, name):
-        return os.path.join(self.folder, name)
+        return os.path.join(self.directory, name)
 
     def server(self, path, **more):
         return self.keep(servers.Rollcalld(self.args.build, {"store.type": "sqlite", "store.path": path, **more}))
@@ -102,17 +102,17 @@ class Bench:
     # ── effect on DNS queries ──
 
     def start_queries(self):
-        self.asked = self.server(self.path("asked.db"))
-        finish(load(self.args.build, self.asked.registry, "register", 0, 1000, 0, 0, "TTL", "24h"))
+        self.queried = self.server(self.path("queried.db"))
+        finish(load(self.args.build, self.queried.registry, "register", 0, 1000, 0, 0, "TTL", "24h"))
         path = self.path("names")
         names.write_services(path, 100, ["A"])
         self.generator = self.keep(servers.Generator(self.args.build, path))
-        self.generator.warm(self.asked)
+        self.generator.warm(self.queried)
 
     def slice(self, key):
-        before = machine.thread_seconds(self.asked.pid, "worker")
-        seen = self.generator.do("saturate", self.asked.port, self.args.seconds, self.args.window, 1)
-        spent = machine.thread_seconds(self.asked.pid, "worker") - before
+        before = machine.thread_seconds(self.queried.pid, "worker")
+        seen = self.generator.do("saturate", self.queried.port, self.args.seconds, self.args.window, 1)
+        spent = machine.thread_seconds(self.queried.pid, "worker") - before
         if seen["wrong"] or not seen["answers"]:
             raise machine.Failure(f"DNS measurement failed: {seen['wrong']} incorrect responses, {seen['answers']} "
                                   "responses counted")
@@ -123,7 +123,7 @@ class Bench:
             self.progress.step(f"{where}: DNS queries", 3 * self.args.seconds)
             self.slice("quiet")
             first = 10000 * (1 + len(self.worker_us["beside"]))
-            writes = load(self.args.build, self.asked.registry, "replace", first, 10000, 0,
+            writes = load(self.args.build, self.queried.registry, "replace", first, 10000, 0,
                           self.args.seconds + 2 * MARGIN_S, "TTL", "24h", connections=CONNECTIONS, window=1)
             try:
                 time.sleep(MARGIN_S)
@@ -152,7 +152,7 @@ class Bench:
         begin = time.monotonic()
         server = self.server(path)
         name = f"{names.service(self.args.large - 1)}.{names.DOMAIN}"
-        answers = dns_question.ask(server.port, name)
+        answers = dns_query.query(server.port, name)
         self.starts[key].append(processes.cpu_seconds(server.pid))
         self.ready[key].append(time.monotonic() - begin)
         if answers != names.PER_SERVICE:
@@ -197,10 +197,10 @@ def remove_file(path):
             os.unlink(path + part)
 
 
-def file_system(folder):
+def file_system(directory):
     if shutil.which("findmnt") is None:
         return "an unknown file system"
-    done = subprocess.run(["findmnt", "-no", "FSTYPE", "-T", folder], capture_output=True, text=True, check=False)
+    done = subprocess.run(["findmnt", "-no", "FSTYPE", "-T", directory], capture_output=True, text=True, check=False)
     return done.stdout.strip() or "an unknown file system"
 
 
@@ -228,7 +228,7 @@ def text(bench):
                   max(median(s) for s in bench.starts.values()), START_CPU_S)
     goals.at_most("database bytes per instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([
-        f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.folder)}; medians, "
+        f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.directory)}; medians, "
         "with quartiles. A registration counts when it is acknowledged, that is, on disk.",
         report.table(("registrations", "per second", "relative to plain SQLite"), rows),
         f"CPU time per registration in the first row: {control:.1f} µs in the control thread, {store:.1f} µs in the "
@@ -244,8 +244,8 @@ def text(bench):
         goals.text()])
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Runs the benchmark and returns its report section."""
-    with contextlib.closing(Bench(args, folder, progress)) as bench:
+    with contextlib.closing(Bench(args, directory, progress)) as bench:
         bench.run()
     return text(bench)

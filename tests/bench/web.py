@@ -85,9 +85,9 @@ class Bench:
         time.sleep(IDLE_S)
         self.idle = (machine.cpu_seconds(server.pid) - before) / IDLE_S
 
-    def ask(self, folder):
+    def measure_queries(self, directory):
         """Compares the worker's CPU time per DNS query on servers with and without watchers."""
-        path = os.path.join(folder, "names")
+        path = os.path.join(directory, "names")
         with open(path, "w", encoding="ascii") as f:
             f.write(f"user-service.service.local A {INSTANCES}\n")
         generator = servers.Generator(self.args.build, path)
@@ -117,7 +117,7 @@ class Bench:
             finish(load)
         self.wake = machine.cpu_seconds(self.server.pid) - before
 
-    def run(self, folder):
+    def run(self, directory):
         for n in range(self.args.pairs):
             self.progress.say(f"HTTP: round {n + 1} of {self.args.pairs}")
             self.measure("reads", "GET", "/v1/health/service/user_service?passing")
@@ -128,7 +128,7 @@ class Bench:
         self.alone, self.server = self.start(), self.start()  # identical, except that only one gets watchers
         self.watch()
         self.progress.say("HTTP: DNS queries with watchers")
-        self.ask(folder)
+        self.measure_queries(directory)
         self.change()
 
 
@@ -174,11 +174,11 @@ def text(bench):
         "measurements).", "### HTTP goals", goals.text()])
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     args.services = max_watchers(args.services)
     bench = Bench(args, progress)
     try:
-        bench.run(folder)
+        bench.run(directory)
     finally:
         bench.stop()
     return text(bench)

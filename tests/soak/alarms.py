@@ -28,7 +28,7 @@ PORTS = {"http": 80, "https": 443, "tcp": 81}
 LOSS_PERCENT = 2
 PAUSE_S = 3
 
-NGINX = """daemon off; user root; pid {folder}/pid; error_log {folder}/log;
+NGINX = """daemon off; user root; pid {directory}/pid; error_log {directory}/log;
 events {{}}
 http {{
     access_log off;
@@ -40,15 +40,15 @@ http {{
 
 
 class Nginx:
-    def __init__(self, host, folder, addresses, certificate):
-        folder.mkdir()
+    def __init__(self, host, directory, addresses, certificate):
+        directory.mkdir()
         listen = " ".join(f"listen {a}:80; listen {a}:81; listen {a}:443 ssl;" for a in addresses)
-        temporary = " ".join(f"{kind}_temp_path {folder};"
+        temporary = " ".join(f"{kind}_temp_path {directory};"
                              for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-        config = folder / "nginx.conf"
-        config.write_text(NGINX.format(folder=folder, listen=listen, temporary=temporary, pem=certificate[0],
+        config = directory / "nginx.conf"
+        config.write_text(NGINX.format(directory=directory, listen=listen, temporary=temporary, pem=certificate[0],
                                        key=certificate[1]))
-        self.process = host.start("nginx", "-e", folder / "log", "-c", config, start_new_session=True)
+        self.process = host.start("nginx", "-e", directory / "log", "-c", config, start_new_session=True)
 
     def signal(self, number):
         """Signals the master and its workers."""
@@ -58,13 +58,13 @@ class Nginx:
         self.process.send_signal(signal.SIGHUP)
 
 
-def start_backends(stack, host, folder, authority):
+def start_backends(stack, host, directory, authority):
     """Returns the servers and the (address, port, check) of their instances."""
     backends, instances = [], []
     for n in range(NGINX_SERVERS):
         addresses = [f"{NETWORK}{10 + n * INSTANCES_PER_SCHEME + k}" for k in range(INSTANCES_PER_SCHEME)]
-        certificate = authority.issue(folder / f"certificate{n}", ",".join(f"IP:{a}" for a in addresses))
-        backends.append(Nginx(host, folder / f"nginx{n}", addresses, certificate))
+        certificate = authority.issue(directory / f"certificate{n}", ",".join(f"IP:{a}" for a in addresses))
+        backends.append(Nginx(host, directory / f"nginx{n}", addresses, certificate))
         stack.callback(backends[-1].signal, signal.SIGKILL)
         instances += [(a, port, f"{scheme}://") for a in addresses for scheme, port in PORTS.items()]
     for _ in range(GRPC_SERVERS):
@@ -102,11 +102,11 @@ def run(args, log):
         if tools.find(program) is None:
             raise machine.Failure(f"the part alarms needs {program}")
     with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        host = stack.enter_context(contextlib.closing(LoneHost(str(folder))))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        host = stack.enter_context(contextlib.closing(LoneHost(str(directory))))
         stack.enter_context(host)
-        authority = Authority(folder, "ca")
-        backends, instances = start_backends(stack, host, folder, authority)
+        authority = Authority(directory, "ca")
+        backends, instances = start_backends(stack, host, directory, authority)
         server = Server(options={"health.ca_file": authority.pem})
         stack.callback(server.clean)
         server.start()

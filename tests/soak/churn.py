@@ -94,16 +94,17 @@ class Churn:
         self.watch.wrong.append(text)
         self.log.write(f"churn: WRONG: {text}")
 
-    def ask(self, name, expected):
+    def verify_answer(self, name, expected):
         begin = time.monotonic()
-        seen = sorted(self.server.ask(f"all.{name}.service.local", "A"))
+        seen = sorted(self.server.query_records(f"all.{name}.service.local", "A"))
         self.watch.dns_ms.append((time.monotonic() - begin) * 1000)
         if seen != expected:
             self.wrong(f"{name}: {seen}, expected {expected}")
 
-    def ask_stable(self, service):
+    def verify_stable(self, service):
         first = service * PER_STABLE
-        self.ask(f"stable-{service}", sorted(f"10.9.{n // 250}.{n % 250}" for n in range(first, first + PER_STABLE)))
+        self.verify_answer(f"stable-{service}",
+                           sorted(f"10.9.{n // 250}.{n % 250}" for n in range(first, first + PER_STABLE)))
 
     # ── workload ──
 
@@ -116,7 +117,7 @@ class Churn:
             reply = self.client.call("RENEW", *self.renewals.pop(0)[1:])
             if isinstance(reply, Error) and not reply.startswith("NOLEASE"):
                 self.wrong(f"RENEW: {reply}")
-        self.ask_stable(self.rng.randrange(STABLE))
+        self.verify_stable(self.rng.randrange(STABLE))
         if n % 5 == 0:
             self.flap(self.rng.randrange(FLAPPING))
         now = time.monotonic()
@@ -129,7 +130,7 @@ class Churn:
     def flap(self, n):
         self.flapping[n] = not self.flapping[n]
         self.write("REPORT", f"flap-{n}", "f", "PASSING" if self.flapping[n] else "CRITICAL")
-        self.ask(f"flap-{n}", [f"10.8.0.{n}"] if self.flapping[n] else [])
+        self.verify_answer(f"flap-{n}", [f"10.8.0.{n}"] if self.flapping[n] else [])
 
     def checked_states(self):
         return {item["state"] for item in listed(self.client, "checked")}
@@ -176,7 +177,7 @@ class Churn:
         self.kills.start()
         self.kills.read_back(only="kill-")
         for service in range(STABLE):
-            self.ask_stable(service)
+            self.verify_stable(service)
         self.server.stop()
 
     def close(self):

@@ -63,7 +63,7 @@ def run(name, args, log):
     finally:
         log_violations(name, kills, logged, log)
         if args.keep and kills.ledger.violations:
-            log.say(f"{name}: kept {kills.server.folder}")
+            log.say(f"{name}: kept {kills.server.directory}")
             kills.server.clean = lambda: None
         kills.close()
     return text(name, kills, args)

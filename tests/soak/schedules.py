@@ -24,13 +24,13 @@ def skip_reason():
     return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason(uses_prefix=True)
 
 
-def schedule(part, seed, folder, delay_s):
-    """Runs one schedule. Keeps the node logs under `folder` only if it finds violations."""
-    folder = os.path.join(folder, str(seed))
+def schedule(part, seed, directory, delay_s):
+    """Runs one schedule. Keeps the node logs under `directory` only if it finds violations."""
+    directory = os.path.join(directory, str(seed))
     time.sleep(delay_s)
-    seen = part.module.run(seed, part.faults_s, "--keep", folder)
+    seen = part.module.run(seed, part.faults_s, "--keep", directory)
     if not seen["violations"]:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
     return seen
 
 
@@ -42,9 +42,9 @@ def run(name, args, log):
     seeds, seen = random.Random(args.seed), []
     part = PARTS[name]._replace(at_once=args.at_once or PARTS[name].at_once)
     with cluster_faults.run_pool(part.at_once) as pool:
-        folder = os.path.join(args.build, "soak-logs")
+        directory = os.path.join(args.build, "soak-logs")
         # Startup needs the most CPU time, so the first schedules start one second apart.
-        waiting = [pool.submit(schedule, part, seeds.randrange(1 << 32), folder, n if n < part.at_once else 0)
+        waiting = [pool.submit(schedule, part, seeds.randrange(1 << 32), directory, n if n < part.at_once else 0)
                    for n in range(args.schedules)]
         for done in concurrent.futures.as_completed(waiting):
             if done.cancelled():

@@ -5,7 +5,7 @@
     def test_a_service_is_found(server):
         s = server(options={"dns.ttl": 3})
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+        assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 See tests/lib/python/rollcall_server.py for the Server API. ROLLCALLD and ROLLCALL give the paths of the programs. They
 are set by tests/system/run, which `make check` calls.
@@ -173,9 +173,9 @@ def server_factory(node):
 @pytest.fixture
 def public_program(monkeypatch):
     """Copies rollcalld to a world-readable directory so that another user can run it. List it before `server`."""
-    with tempfile.TemporaryDirectory(prefix="rollcall-bin-") as folder:
-        os.chmod(folder, 0o755)
-        monkeypatch.setenv("ROLLCALLD", shutil.copy(os.environ["ROLLCALLD"], folder))
+    with tempfile.TemporaryDirectory(prefix="rollcall-bin-") as directory:
+        os.chmod(directory, 0o755)
+        monkeypatch.setenv("ROLLCALLD", shutil.copy(os.environ["ROLLCALLD"], directory))
         yield
 
 

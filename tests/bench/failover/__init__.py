@@ -37,7 +37,7 @@ def verify_choices(what, chosen, known):
             raise machine.Failure(f'unknown {what} "{name}": expected one of {", ".join(known)}')
 
 
-def make_plan(args, folder):
+def make_plan(args, directory):
     verify_choices("event", args.events, EVENTS)
     verify_choices("client", args.clients, CLIENTS)
     programs = {"etcd", RESOLVED, *(CLIENTS[client].program for client in args.clients)}
@@ -49,20 +49,20 @@ def make_plan(args, folder):
     if RESOLVED in programs:
         paths = PATHS
     if "javac" in programs:
-        compile_java(folder)
+        compile_java(directory)
     clients = [client for client in CLIENTS if client in args.clients and CLIENTS[client].program in programs]
     return Plan(runs=args.pairs, seconds=args.seconds, events=[event for event in EVENTS if event in args.events],
                 clients=clients, paths=paths, has_consul="consul" in programs, has_cluster="etcd" in programs,
-                classes=folder, missing=missing)
+                classes=directory, missing=missing)
 
 
-def measure(plan, folder, progress):
+def measure(plan, directory, progress):
     results = Results(defaultdict(list), defaultdict(list))
     progress.plan(plan.runs * len(plan.events) * (plan.seconds + PREPARATION_S))
     for number in range(plan.runs):
         for event in plan.events:
             progress.step(f"failover: {event}, run {number + 1} of {plan.runs}", plan.seconds + PREPARATION_S)
-            with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.ExitStack() as cleanup:
+            with tempfile.TemporaryDirectory(dir=directory) as own, contextlib.ExitStack() as cleanup:
                 dns, outcomes = Trial(plan, event, Path(own), cleanup).run()
             for key, seconds in dns.items():
                 results.dns[key].append(seconds)
@@ -77,16 +77,16 @@ def is_complete(plan):
     return has_everything and is_long_enough and len(plan.events) == len(EVENTS)
 
 
-def run(args, folder, progress):
+def run(args, directory, progress):
     """Returns the report section. With a results file, a complete run also updates the guide and the chart."""
     reason = hosts.skip_reason()
     if reason:
         raise machine.Failure(reason)
     os.environ["ROLLCALLD"] = os.path.join(args.build, "rollcalld")
-    plan = make_plan(args, folder)
+    plan = make_plan(args, directory)
     if plan.missing:
         progress.say(f"failover: not installed, and left out: {', '.join(plan.missing)}")
-    results = measure(plan, folder, progress)
+    results = measure(plan, directory, progress)
     if args.results and is_complete(plan):
         summary.publish(plan, results, Path(args.results).parent)
     elif args.results:

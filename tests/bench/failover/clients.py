@@ -74,8 +74,8 @@ PROXY_SECTIONS = {
 }
 
 
-def compile_java(folder):
-    subprocess.run([tools.find("javac"), "-d", folder, HERE / "Requester.java"], check=True)
+def compile_java(directory):
+    subprocess.run([tools.find("javac"), "-d", directory, HERE / "Requester.java"], check=True)
 
 
 def requester_commands(classes):
@@ -148,7 +148,7 @@ class ClientHost:
         for requester, command in requester_commands(classes).items():
             arguments = self.arguments(requester)
             if arguments:
-                path = self.host.folder / f"{requester}.requests"
+                path = self.host.directory / f"{requester}.requests"
                 with path.open("ab") as output:
                     process = self.host.start(*command, TIMEOUT_MS, *arguments, stdin=subprocess.PIPE, stdout=output)
                 self.requesters.append((process, path))

@@ -22,17 +22,17 @@ N_HOSTS = 10
 
 
 class Network:
-    def __init__(self, folder, cleanup):
+    def __init__(self, directory, cleanup):
         """`cleanup` is the trial's ExitStack. Closing a host kills its programs."""
         self.hosts = Hosts(0)
         cleanup.callback(self.hosts.close)
         for number in range(N_HOSTS):
-            self.hosts.add(LanHost(folder / f"host{number + 1}"))
+            self.hosts.add(LanHost(directory / f"host{number + 1}"))
         self.clients = self.hosts[:4]
         self.subject, self.rollcall_host, self.consul_host = self.hosts[4:7]
         self.others = self.hosts[7:]
         self.backends = [self.subject, *self.others]
-        self.key_pair = Authority(folder, "ca").issue(folder / "backend")
+        self.key_pair = Authority(directory, "ca").issue(directory / "backend")
         self.processes = {}
 
     def start_backends(self, hosts):
@@ -53,5 +53,5 @@ class Network:
 
 def start_logged(host, program, *args):
     """Starts a daemon with its output in the host's directory."""
-    with open(host.folder / f"{program}.log", "ab") as log:
+    with open(host.directory / f"{program}.log", "ab") as log:
         return host.start(program, *args, stdout=log, stderr=log)

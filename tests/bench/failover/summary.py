@@ -189,12 +189,12 @@ def svg(plan, results):
     return chart.bars("Time until DNS follows a change of one backend, in seconds (lower is better)", titles, panels)
 
 
-def publish(plan, results, folder):
-    """Writes the chart into `folder`, and the medians into the health check guide."""
-    (folder / "failover.svg").write_text(svg(plan, results), encoding="utf-8")
+def publish(plan, results, directory):
+    """Writes the chart into `directory`, and the medians into the health check guide."""
+    (directory / "failover.svg").write_text(svg(plan, results), encoding="utf-8")
     tables = [client_table(plan, results, event, middle) for event in plan.events]
     block = "\n\n".join([BEGIN, conditions(plan), dns_table(plan, results), *tables, *verdict(plan, results), END])
-    guide = folder / GUIDE
+    guide = directory / GUIDE
     updated, count = re.subn(f"{re.escape(BEGIN)}.*{re.escape(END)}", lambda _: block,
                              guide.read_text(encoding="utf-8"), flags=re.DOTALL)
     if count != 1:

@@ -104,7 +104,7 @@ class ConsulAgents:
     @staticmethod
     def start(host, settings):
         config = {"node_name": f"host{host.number}", "bind_addr": host.address, "disable_update_check": True,
-                  "data_dir": str(host.folder / "consul"), **settings}
+                  "data_dir": str(host.directory / "consul"), **settings}
         start_logged(host, "consul", "agent", "-config-file", host.write("consul.json", json.dumps(config)))
 
     @staticmethod

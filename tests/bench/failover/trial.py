@@ -29,9 +29,9 @@ class Trial:
         {(event, check, system title): seconds until DNS had changed at every name server}
         {(event, client, path, system title): Outcome}"""
 
-    def __init__(self, plan, event, folder, cleanup):
+    def __init__(self, plan, event, directory, cleanup):
         self.plan, self.event, self.cleanup = plan, event, cleanup
-        self.network = Network(folder, cleanup)
+        self.network = Network(directory, cleanup)
         self.checks = [HTTP]
         if event in (CRASH, DEAD_HOST):
             self.checks = CHECKS

@@ -33,12 +33,12 @@ def skip_reason():
 
 
 class FaultDisk:
-    def __init__(self, path, folder, seed=1, keeps_synced=False):
-        """`path` is the database file, and `folder` receives the control file. `keeps_synced` maintains a copy of the
-        synced data, which cut_power() requires."""
+    def __init__(self, path, directory, seed=1, keeps_synced=False):
+        """`path` is the database file, and `directory` receives the control file. `keeps_synced` maintains a copy of
+        the synced data, which cut_power() requires."""
         self.path = os.path.realpath(path)
         self.keeps_synced = keeps_synced
-        self.control = os.path.join(folder, "fault-disk")
+        self.control = os.path.join(directory, "fault-disk")
         with open(self.control, "wb") as f:
             f.write(_HEAD.pack(seed) + bytes(_RULE.size * len(OPS)))
         with open(self.control, "r+b") as f:

@@ -31,8 +31,8 @@ def reload(server, outcome="reloaded"):
 
 
 class Authority:
-    def __init__(self, folder, name):
-        self.pem, self.key = folder / f"{name}.pem", folder / f"{name}.key"
+    def __init__(self, directory, name):
+        self.pem, self.key = directory / f"{name}.pem", directory / f"{name}.key"
         openssl("req", "-x509", "-newkey", *EC, "-nodes", "-keyout", self.key, "-out", self.pem, "-subj", f"/CN={name}",
                 "-addext", "keyUsage=keyCertSign", "-days", 400)
         self._context = self.context()

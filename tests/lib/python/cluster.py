@@ -59,7 +59,7 @@ class Cluster:
     def wait_answer(self, name, addresses, deadline=TIMEOUT_S, nodes=None):
         """Waits until every running node resolves `name` to `addresses`, in any order."""
         for node in nodes or self.running():
-            wait_until(lambda n=node: sorted(n.ask(n.name("all", name), "A")) == sorted(addresses), deadline,
+            wait_until(lambda n=node: sorted(n.query_records(n.name("all", name), "A")) == sorted(addresses), deadline,
                        f"{node.node} answers {name} with {addresses}")
 
     def stop(self):

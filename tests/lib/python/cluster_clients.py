@@ -319,10 +319,10 @@ class Renewer(Client):
         """Stops renewing and records when the instance expires."""
         end, silent_since = math.inf, None
         while self.is_registered and not self.stopping.is_set():
-            asked = time.monotonic()
+            sent_at = time.monotonic()
             _, at, reply = self.call_any("LIST", self.key[0], "CONSISTENT")
             if reply is None:
-                silent_since = silent_since or asked
+                silent_since = silent_since or sent_at
             elif silent_since is not None:
                 self.history.outages.append([silent_since, at])
                 silent_since = None

@@ -56,7 +56,7 @@ def exceed_quota(c, n):
 
 
 def restore(c, n):
-    path = os.path.join(c.etcd.folder, "snapshot.db")
+    path = os.path.join(c.etcd.directory, "snapshot.db")
     wait_until(lambda: c.etcd.ctl_at(n, "snapshot", "save", path) is not None, what="etcd saves a snapshot")
     return lambda: c.etcd.restore(path)
 
@@ -165,7 +165,7 @@ def main():
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--seconds", type=float, default=SECONDS, help="time after which no failure begins")
     parser.add_argument("--only", action="append", choices=list(FAULTS), help="inject only this fault; may be repeated")
-    parser.add_argument("--keep", metavar="FOLDER", help="save the node logs in this directory")
+    parser.add_argument("--keep", metavar="DIRECTORY", help="save the node logs in this directory")
     args = parser.parse_args()
     os.environ.update(GOMAXPROCS="1", GOGC="400")  # An almost idle etcd then needs less CPU time.
     schedule = Run(args)

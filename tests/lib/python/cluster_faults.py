@@ -409,7 +409,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=15, help="duration of fault injection")
     parser.add_argument("--calm", type=float, default=3, help="seconds to keep running after recovery")
     parser.add_argument("--only", action="append", choices=list(FAULTS), help="inject only this fault; may be repeated")
-    parser.add_argument("--keep", metavar="FOLDER", help="save the node logs in this directory")
+    parser.add_argument("--keep", metavar="DIRECTORY", help="save the node logs in this directory")
     parser.add_argument("--store", default="etcd", help="store type; any other than etcd runs on a single host")
     print(json.dumps(run_schedule(parser.parse_args())))
 

@@ -37,10 +37,10 @@ class DnsClient:
         return self.exchange(q, tcp, timeout)
 
     def exchange(self, message, tcp=False, timeout=TIMEOUT_S):
-        ask = dns.query.tcp if tcp else dns.query.udp
-        return ask(message, self.host, port=self.port, timeout=timeout)
+        send = dns.query.tcp if tcp else dns.query.udp
+        return send(message, self.host, port=self.port, timeout=timeout)
 
-    def ask(self, name, rdtype="A", **kw):
+    def query_records(self, name, rdtype="A", **kw):
         """Sends a query and returns the answer records of type `rdtype` as strings, in wire order."""
         return records(self.query(name, rdtype, **kw), rdtype)
 

@@ -25,11 +25,11 @@ START_DEADLINE = 60.0
 
 
 class EtcdMember:
-    def __init__(self, tool, folder, name, ports, args, scheme, host=None):
+    def __init__(self, tool, directory, name, ports, args, scheme, host=None):
         at = host.address if host is not None else "127.0.0.1"
         self.host = host or contextlib.nullcontext()
         self.tool = tool
-        self.folder = folder
+        self.directory = directory
         self.name = name
         self.endpoint = f"{at}:{ports[0]}"
         self.url = f"{scheme}://{self.endpoint}"
@@ -37,11 +37,11 @@ class EtcdMember:
         self.health_url = f"http://{at}:{ports[2]}"  # plain HTTP, even if clients use TLS
         self.args = args
         self.process = None
-        self.log_path = os.path.join(folder, f"{name}.log")
+        self.log_path = os.path.join(directory, f"{name}.log")
 
     def start(self):
         """Starts the member without waiting for it; see Etcd.wait_healthy()."""
-        command = [self.tool.program, "--name", self.name, "--data-dir", os.path.join(self.folder, self.name),
+        command = [self.tool.program, "--name", self.name, "--data-dir", os.path.join(self.directory, self.name),
                    "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
                    "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
                    "--listen-metrics-urls", self.health_url, "--logger", "zap", "--log-level", "warn", *self.args]
@@ -90,7 +90,7 @@ class Etcd:
 
     def __init__(self, n=1, args=(), tls=None, hosts=None, syncs=False):
         tool = Tool("etcd")
-        self.folder = tempfile.mkdtemp(prefix="rollcall-etcd-")
+        self.directory = tempfile.mkdtemp(prefix="rollcall-etcd-")
         places = list(hosts) if hosts is not None else [None] * n
         ports = free_ports(3 * n) if hosts is None else [2379, 2380, 2381] * len(places)
         self.ctl_args = []
@@ -101,9 +101,9 @@ class Etcd:
         urls = ",".join(f"m{i}=http://{host.address if host is not None else '127.0.0.1'}:{ports[3 * i + 1]}"
                         for i, host in enumerate(places))
         args = [*args, *([] if syncs else ["--unsafe-no-fsync"])]
-        common = ["--initial-cluster", urls, "--initial-cluster-token", os.path.basename(self.folder), *args]
+        common = ["--initial-cluster", urls, "--initial-cluster-token", os.path.basename(self.directory), *args]
         scheme = "http" if tls is None else "https"
-        self.members = [EtcdMember(tool, self.folder, f"m{i}", ports[3 * i:3 * i + 3], common, scheme, host)
+        self.members = [EtcdMember(tool, self.directory, f"m{i}", ports[3 * i:3 * i + 3], common, scheme, host)
                         for i, host in enumerate(places)]
 
     def start(self):
@@ -135,7 +135,7 @@ class Etcd:
     def clean(self):
         for member in self.members:
             member.kill()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def __enter__(self):
         return self.start()
@@ -168,7 +168,7 @@ class Etcd:
         for member in self.members:
             member.kill()
         for member in self.members:
-            data = os.path.join(member.folder, member.name)
+            data = os.path.join(member.directory, member.name)
             shutil.rmtree(data)
             self.ctl("snapshot", "restore", str(path), "--name", member.name, "--data-dir", data,
                      "--initial-advertise-peer-urls", member.peer_url, *member.args[:4])

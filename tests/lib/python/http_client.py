@@ -12,7 +12,7 @@ ci         deploy-12345   read=* write=web,api-*
 """
 
 
-def ask(s, method, target, body=None, token=None, headers=None):
+def http_request(s, method, target, body=None, token=None, headers=None):
     """Sends one request and returns (status, headers, text)."""
     connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
     connection.request(method, target, body, {**(headers or {}), **({"X-Consul-Token": token} if token else {})},
@@ -24,8 +24,8 @@ def ask(s, method, target, body=None, token=None, headers=None):
 
 
 def register(s, name, token=None, **more):
-    return ask(s, "PUT", "/v1/agent/service/register",
-               json.dumps({"Name": name, "Address": "10.0.0.1", "Port": 80, **more}), token)[0]
+    return http_request(s, "PUT", "/v1/agent/service/register",
+                        json.dumps({"Name": name, "Address": "10.0.0.1", "Port": 80, **more}), token)[0]
 
 
 def count(s, name):
@@ -34,7 +34,7 @@ def count(s, name):
 
 def metrics(s):
     """Fetches /metrics, validates every line, and returns {'name{labels}': value}."""
-    status, headers, text = ask(s, "GET", "/metrics")
+    status, headers, text = http_request(s, "GET", "/metrics")
     assert (status, headers["content-type"]) == (200, "text/plain; version=0.0.4; charset=utf-8")
     found, typed = {}, set()
     for line in text.splitlines():

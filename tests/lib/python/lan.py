@@ -1,6 +1,6 @@
 """A client host on an Ethernet-like network, for tests that depend on how the C library sorts addresses.
 
-    lan = Lan(folder)                       # the client has 10.0.0.20/24 and fd00::20/64
+    lan = Lan(directory)                       # the client has 10.0.0.20/24 and fd00::20/64
     lan.start_server(server, lan.remote)    # or lan.client
     lan.start_cache("unbound", lan.client)  # optional
     name = lan.register({"10.0.0.5": 9, "10.0.0.21": 1})
@@ -52,14 +52,14 @@ controls { inet 127.0.0.1 allow { any; } keys { "test"; }; };
 
 
 class LanHost(LoneHost):
-    def __init__(self, folder):
-        folder.mkdir()
-        super().__init__(str(folder))
-        self.folder = folder
+    def __init__(self, directory):
+        directory.mkdir()
+        super().__init__(str(directory))
+        self.directory = directory
         self.ip(f"address delete {hosts.NETWORK}1/24 dev lo", "address add 127.0.0.53/8 dev lo")
 
     def write(self, name, text):
-        path = self.folder / name
+        path = self.directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         return path
@@ -69,14 +69,14 @@ class LanHost(LoneHost):
 
 
 class Lan:
-    def __init__(self, folder, interfaces=INTERFACES):
+    def __init__(self, directory, interfaces=INTERFACES):
         if reason := hosts.skip_reason():
             pytest.skip(reason)
-        self.client, self.remote = LanHost(folder / "client"), LanHost(folder / "remote")
+        self.client, self.remote = LanHost(directory / "client"), LanHost(directory / "remote")
         self.interfaces = [ipaddress.ip_interface(text) for text in interfaces]
         self.router = str(self.interfaces[0].network[-2])
         self.cache, self.n_services = None, 0
-        self.folder, self.neighbours = folder, []
+        self.directory, self.neighbours = directory, []
         self.client.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns",
                         f"/proc/self/fd/{self.remote.fd}", pass_fds=[self.remote.fd])
         for host in (self.client, self.remote):
@@ -99,7 +99,7 @@ class Lan:
 
     def add_host(self, address):
         """Returns another host in the client's IPv4 subnet. Its name server is rollcalld on the remote host."""
-        host, link = LanHost(self.folder / address), f"eth{len(self.neighbours) + 1}"
+        host, link = LanHost(self.directory / address), f"eth{len(self.neighbours) + 1}"
         self.neighbours.append(host)
         host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", link, "netns",
                  f"/proc/self/fd/{self.remote.fd}", pass_fds=[self.remote.fd])
@@ -120,7 +120,7 @@ class Lan:
         text = Path(source_path(f"contrib/resolver/{snippet}")).read_text(encoding="utf-8")
         text = re.sub(r"127\.0\.0\.1([:@#]| port )\d+", rf"{self.server_address}\g<1>53", text)
         host.write(f"run/{file}", settings.replace("LISTEN", address) + text)
-        log = host.folder / "cache.log"
+        log = host.directory / "cache.log"
         with log.open("wb") as f:
             self.cache, self.cache_process = program, host.start(program, *arguments, stdout=f, stderr=f)
         self.client.write("resolv.conf", f"nameserver {address}\n")

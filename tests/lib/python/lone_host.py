@@ -1,6 +1,6 @@
 """An isolated host whose only name server is rollcalld, for testing unmodified third-party programs.
 
-    host = LoneHost(folder)
+    host = LoneHost(directory)
     with host:                          # enters the network namespace
         server.start()                  # on 127.0.0.1:53
     host.output("getent", "ahosts", "web.service.local")
@@ -28,19 +28,19 @@ ETC = {
 
 
 class LoneHost(Namespace):
-    def __init__(self, folder):
+    def __init__(self, directory):
         super().__init__()
         self.started = []
         self.run("ip", "link", "set", "lo", "up")
         self.run("ip", "address", "add", f"{NETWORK}1/24", "dev", "lo")
-        run = os.path.join(folder, "run")
+        run = os.path.join(directory, "run")
         mounts = [f"mount --bind {run} /run"]
         for name, text in ETC.items():
-            with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
+            with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
                 f.write(text)
-            mounts.append(f"mount --bind {folder}/{name} /etc/{name}")
+            mounts.append(f"mount --bind {directory}/{name} /etc/{name}")
         # /etc/resolv.conf is often a symbolic link into /run, so its target must exist in the private /run.
-        behind = folder + os.path.realpath("/etc/resolv.conf")
+        behind = directory + os.path.realpath("/etc/resolv.conf")
         os.makedirs(os.path.join(run, "nscd"))
         if behind.startswith(run + "/"):
             os.makedirs(os.path.dirname(behind), exist_ok=True)

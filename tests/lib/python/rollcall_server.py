@@ -23,7 +23,7 @@ class ServerError(AssertionError):
 
 
 class Server:
-    """`rollcalld --dev` with options. Attributes: dns (a DnsClient), ready (the ready line), pid, folder."""
+    """`rollcalld --dev` with options. Attributes: dns (a DnsClient), ready (the ready line), pid, directory."""
 
     def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
                  registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=()):
@@ -36,13 +36,13 @@ class Server:
             dns, registry, http  comma-separated listen addresses
             through              a wrapper command that executes the server
 
-        "{folder}" in `options` and `config` expands to the server's directory. The registry also listens on
+        "{directory}" in `options` and `config` expands to the server's directory. The registry also listens on
         rollcall.sock there. A listen address or option that is None is omitted from the command line."""
         self.program = os.environ["ROLLCALLD"]
         self.client = os.environ.get("ROLLCALL")
-        self.folder = tempfile.mkdtemp(prefix="rollcall-test-")
-        self.stderr_path = os.path.join(self.folder, "stderr")
-        self.unix_path = os.path.join(self.folder, "rollcall.sock")
+        self.directory = tempfile.mkdtemp(prefix="rollcall-test-")
+        self.stderr_path = os.path.join(self.directory, "stderr")
+        self.unix_path = os.path.join(self.directory, "rollcall.sock")
         self.domain = domain
         self.env = env or {}
         self.process = None
@@ -52,12 +52,12 @@ class Server:
         for name, text in (files or {}).items():
             self.write(name, text)
         if config is not None:
-            self.write("rollcalld.conf", config.replace("{folder}", self.folder))
+            self.write("rollcalld.conf", config.replace("{directory}", self.directory))
         # In strict mode, a system call that src/sys/sandbox.c does not allow is logged and terminates the server.
         wanted = {"server.sandbox": "strict",
                   "registry.lease_default": f"{LEASE_S}s"}
         if not dev:
-            wanted["server.state_dir"] = self.folder
+            wanted["server.state_dir"] = self.directory
         if not dev and os.geteuid() == 0:
             wanted["server.user"] = "root"  # The default user may not exist on this machine.
         if dns is not None:
@@ -72,7 +72,7 @@ class Server:
         self.command += ["-c", self.path("rollcalld.conf")] if config is not None else []
         for key, value in wanted.items():
             if value is not None:
-                self.command += ["-o", f"{key}={value}".replace("{folder}", self.folder)]
+                self.command += ["-o", f"{key}={value}".replace("{directory}", self.directory)]
         self.command += [str(a) for a in args]
 
     # ── lifecycle ──
@@ -88,7 +88,7 @@ class Server:
         try:
             with open(self.stderr_path, "ab") as log:
                 self.process = subprocess.Popen([*self.command, *args, "--ready-fd", str(write_end)],
-                                                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder,
+                                                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
                                                 pass_fds=[write_end], env={**os.environ, **self.env})
         finally:
             os.close(write_end)
@@ -187,12 +187,12 @@ class Server:
         self.process.wait()
 
     def clean(self):
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     # ── files and log ──
 
     def path(self, name):
-        return os.path.join(self.folder, name)
+        return os.path.join(self.directory, name)
 
     def write(self, name, text):
         with open(self.path(name), "w", encoding="utf-8") as f:
@@ -221,8 +221,8 @@ class Server:
     def query(self, *args, **kw):
         return self.dns.query(*args, **kw)
 
-    def ask(self, *args, **kw):
-        return self.dns.ask(*args, **kw)
+    def query_records(self, *args, **kw):
+        return self.dns.query_records(*args, **kw)
 
     def dns_on(self, text):
         """A DnsClient of the first listener whose address contains `text` ("[::1]", "127.0.0.2")."""

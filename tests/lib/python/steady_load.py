@@ -36,7 +36,7 @@ class UdpQueries:
         self.waiting = {}  # socket: (id, since)
         self.wrong = 0
 
-    def ask(self, s):
+    def send_query(self, s):
         self.number = (self.number + 1) % 65536
         s.send(self.number.to_bytes(2, "big") + self.query[2:])
         self.waiting[s] = (self.number, time.monotonic())
@@ -48,7 +48,7 @@ class UdpQueries:
             del self.waiting[s]
             self.answered.value += 1
             if not self.stop.is_set():
-                self.ask(s)
+                self.send_query(s)
 
     def run(self):
         """Runs until stopped. Returns the number of lost queries and the number of error or empty responses."""
@@ -56,7 +56,7 @@ class UdpQueries:
             s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             s.connect(self.address)
             self.selector.register(s, selectors.EVENT_READ)
-            self.ask(s)
+            self.send_query(s)
         while self.waiting and time.monotonic() - min(since for _, since in self.waiting.values()) < TIMEOUT_S:
             for key, _ in self.selector.select(0.1):
                 self.receive(key.fileobj)
@@ -73,7 +73,7 @@ class TcpQueries(threading.Thread):
         self.query = struct.pack("!H", len(query)) + query
         self.answered, self.lost = 0, []
 
-    def ask(self):
+    def send_query(self):
         with socket.create_connection(self.address, TIMEOUT_S) as s, s.makefile("rb") as answers:
             s.sendall(self.query)
             size = answers.read(2)
@@ -84,7 +84,7 @@ class TcpQueries(threading.Thread):
     def run(self):
         while not self.stop.is_set():
             try:
-                self.ask()
+                self.send_query()
                 self.answered += 1
             except OSError as error:
                 self.lost.append(repr(error))

@@ -123,7 +123,7 @@ class Kills:
             self.disk.heal()
         with open(self.server.stderr_path, "ab") as log:
             process = subprocess.Popen(self.server.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                       cwd=self.server.folder, env={**os.environ, **self.server.env})
+                                       cwd=self.server.directory, env={**os.environ, **self.server.env})
         try:
             process.wait(self.rng.uniform(0, STARTING_S))
         except subprocess.TimeoutExpired:
@@ -181,7 +181,7 @@ def slow_down(disk, rng):
 
 def new_server(env=None, options=None, store="sqlite"):
     """Returns an unstarted server whose database is registry.db in its directory."""
-    path = {"store.path": "{folder}/registry.db"} if store == "sqlite" else {}
+    path = {"store.path": "{directory}/registry.db"} if store == "sqlite" else {}
     return rollcall_server.Server(env=env,
                                   options={"store.type": store, "server.workers": 1, "server.log_level": "warn",
                                            **path, **(options or {})})
@@ -190,7 +190,7 @@ def new_server(env=None, options=None, store="sqlite"):
 def faulty_server(seed, keeps_synced=False, options=None):
     """Returns an unstarted server and the FaultDisk that injects faults into its database."""
     server = new_server(options=options)
-    disk = FaultDisk(server.path("registry.db"), server.folder, seed, keeps_synced)
+    disk = FaultDisk(server.path("registry.db"), server.directory, seed, keeps_synced)
     server.env = disk.env()
     return server, disk
 

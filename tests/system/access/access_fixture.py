@@ -16,10 +16,10 @@ def private_file(path, text):
     return path
 
 
-def token_file(folder, **changes):
+def token_file(directory, **changes):
     """Writes RIGHTS with `changes`, in which None revokes a token."""
     rights = {**RIGHTS, **changes}
-    return private_file(folder / "tokens", "".join(f"{n} {secret(n)} {r}\n" for n, r in rights.items() if r))
+    return private_file(directory / "tokens", "".join(f"{n} {secret(n)} {r}\n" for n, r in rights.items() if r))
 
 
 def connect(s, name, unix=False):

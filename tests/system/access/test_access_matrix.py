@@ -8,7 +8,7 @@ import re
 import pytest
 
 from access_fixture import connect, secret, token_file
-from http_client import ask
+from http_client import http_request
 from resp_client import Error
 from waiting import TIMEOUT_S
 
@@ -87,7 +87,8 @@ mail MX 10 payroll
 @pytest.fixture
 def s(server, tmp_path):
     """A server with an alert, a silence and changes that mention the service payroll."""
-    s = server(files={"zone": ZONE}, options={"access.tokens": token_file(tmp_path), "dns.zone_file": "{folder}/zone"})
+    s = server(files={"zone": ZONE},
+               options={"access.tokens": token_file(tmp_path), "dns.zone_file": "{directory}/zone"})
     s.admin = connect(s, "admin")
     restore(s)
     assert s.admin.line("REPORT payroll a CRITICAL") == s.admin.line("SILENCE payroll 1h") == "OK"
@@ -100,7 +101,7 @@ def s(server, tmp_path):
 def restore(s):
     s.admin.line("DEREGISTER payroll a")
     for path, body in (("/v1/agent/service/register", SERVICE), ("/v1/catalog/register", EXTERNAL)):
-        assert ask(s, "PUT", path, json.dumps(body), secret("admin"))[0] == 200
+        assert http_request(s, "PUT", path, json.dumps(body), secret("admin"))[0] == 200
 
 
 def check(s, rule, label, attempt):
@@ -160,7 +161,7 @@ def expand(row, methods):
 
 
 def test_every_route(s):
-    paths = json.loads(ask(s, "GET", "/v1/openapi.json", token=secret("admin"))[2])["paths"]
+    paths = json.loads(http_request(s, "GET", "/v1/openapi.json", token=secret("admin"))[2])["paths"]
     methods = {pattern(path): [m.upper() for m in item if m != "parameters"] for path, item in paths.items()}
     requests = [(rule, *(r if isinstance(r, tuple) else (r, None))) for rule, rows in ROUTES for r in rows]
     assert {(method, pattern(target)) for _, row, _ in requests for method, target in expand(row, methods)} == {

@@ -10,7 +10,7 @@ import pytest
 
 from access_fixture import connect, private_file, run, secret, token_file
 from event_stream import EventStream
-from http_client import ask, register
+from http_client import http_request, register
 from ports import free_ports
 from rollcall_server import LEASE_S, ServerError
 from waiting import wait_until
@@ -35,7 +35,7 @@ def test_any_credential_protects_every_interface(server, tmp_path, option):
         assert run(s, "admin", REGISTER, unix)[0] == "a"
     assert [register(s, "db", secret(name)) for name in ("none", "wrong", "admin")] == [403, 403, 200]
     assert run(s, "none", "AUTH reader admin-secret").startswith("NOAUTH")
-    assert s.ask(s.name("db"), "A") == ["10.0.0.1"]
+    assert s.query_records(s.name("db"), "A") == ["10.0.0.1"]
 
 
 def test_anonymous_rights(server, tmp_path):
@@ -85,8 +85,8 @@ def test_reload_revokes_open_connections(server, tmp_path, rights, error):
         stream = EventStream(s, token=secret("writer"))
         stream.until_live()
         target = "/v1/health/service/payroll"
-        index = ask(s, "GET", target, token=secret("writer"))[1]["x-consul-index"]
-        blocked = pool.submit(ask, s, "GET", f"{target}?index={index}", token=secret("writer"))
+        index = http_request(s, "GET", target, token=secret("writer"))[1]["x-consul-index"]
+        blocked = pool.submit(http_request, s, "GET", f"{target}?index={index}", token=secret("writer"))
         wait_until(lambda: "waiting:2" in run(s, "admin", "INFO http"))
         token_file(tmp_path, writer=rights, next="write=payroll")
         reload(s)
@@ -121,7 +121,7 @@ def test_created_tokens_work_after_a_reload(server, tmp_path):
 
 def test_one_token_cannot_use_up_the_services(server, tmp_path):
     s = server(options={"access.tokens": token_file(tmp_path, other="write=o*"), "registry.max_services": 6,
-                        "store.type": "sqlite", "store.path": "{folder}/db"})
+                        "store.type": "sqlite", "store.path": "{directory}/db"})
     for order in range(6), range(5, -1, -1):
         with connect(s, "other") as c:
             c.send_raw("".join(f"REGISTER o{n} 10.0.0.1 80 ID a\r\n" for n in order).encode())
@@ -144,7 +144,7 @@ def audit_trail(s):
 def check_audit_trail(owner, peer):
     run(owner, "writer", REGISTER, unix=True)
     assert run(peer, "admin", "REPORT payroll a PASSING") == "OK"
-    assert ask(peer, "PUT", "/v1/instances/payroll/a?drain=yes", token=secret("writer"))[0] == 200
+    assert http_request(peer, "PUT", "/v1/instances/payroll/a?drain=yes", token=secret("writer"))[0] == 200
     with connect(peer, "admin") as c:
         c.send_raw(b"DEREGISTER payroll a\r\nREGISTER other 10.0.0.2 80 ID b TTL 1s\r\nRESET\r\n")
         assert [c.read(), c.read()[0], c.read()] == [1, "b", "RESET"]
@@ -174,7 +174,7 @@ def test_audit_trail_of_a_cluster(cluster, tmp_path):
 def test_node_token_is_verified_and_rotated_by_an_upgrade(cluster, tmp_path):
     c = cluster(nodes=1, options={"access.tokens": token_file(tmp_path)})
     dns, registry, http = (f"127.0.0.1:{port}" for port in free_ports(3))
-    s = c.add("b", dns=dns, registry=registry, http=http, options={"server.state_dir": "{folder}"})
+    s = c.add("b", dns=dns, registry=registry, http=http, options={"server.state_dir": "{directory}"})
     token = re.search(r"^token (\w+)", c.etcd.ctl("get", "/rollcall/nodes/b"), re.M)[1]
     for wrong in ("x" + token[1:], token[:-1] + "x", token[:-1], token + "0", '""', secret("admin")):
         assert run(s, "none", f"NODE 1 n0 {wrong}").startswith("NOAUTH")

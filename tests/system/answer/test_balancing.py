@@ -17,7 +17,7 @@ from waiting import wait_until
 def first_of(s, name, rdtype, n):
     seen = Counter()
     for _ in range(n):
-        answer = s.ask(name, rdtype)
+        answer = s.query_records(name, rdtype)
         seen[answer[0].split()[-1]] += 1
     return seen
 
@@ -46,8 +46,8 @@ def test_a_and_aaaa_pairs_rotate_independently(server):
         s.call("REGISTER", "dual", f"10.0.0.{i + 1},2001:db8::{i + 1}", 80)
     v4, v6 = Counter(), Counter()
     for _ in range(20):
-        v4[s.ask("dual.service.local", "A")[0]] += 1
-        v6[s.ask("dual.service.local", "AAAA")[0]] += 1
+        v4[s.query_records("dual.service.local", "A")[0]] += 1
+        v6[s.query_records("dual.service.local", "AAAA")[0]] += 1
     assert set(v4.values()) == {10} and set(v6.values()) == {10}
 
 
@@ -57,7 +57,7 @@ def test_shared_address_gets_the_sum_of_the_weights(server):
         s.call("REGISTER", "web", "10.0.0.1", port)
     s.call("REGISTER", "web", "10.0.0.2", 80)
     assert first_of(s, "web.service.local", "A", 40) == {"10.0.0.1": 30, "10.0.0.2": 10}
-    assert sorted(s.ask("all.web.service.local", "A")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.query_records("all.web.service.local", "A")) == ["10.0.0.1", "10.0.0.2"]
 
 
 def test_update_keeps_the_rotation_index(server):
@@ -66,7 +66,7 @@ def test_update_keeps_the_rotation_index(server):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}")
     seen = Counter()
     for i in range(30):
-        seen[s.ask("web.service.local")[0]] += 1
+        seen[s.query_records("web.service.local")[0]] += 1
         s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "i3", "META", "n", i)  # update after each query
     assert set(seen.values()) == {10}
 
@@ -77,8 +77,8 @@ def test_answer_modes(server, mode, limit, count):
     s = server(config=f"[service web]\nanswer = {mode}\nmax_answers = {limit}\n")
     for i in range(20):
         s.call("REGISTER", "web", f"127.1.0.{i + 1}", 80)  # these sort alike on every host
-    assert len(s.ask("web.service.local")) == count
-    assert len(s.ask("all.web.service.local")) == 20
+    assert len(s.query_records("web.service.local")) == count
+    assert len(s.query_records("all.web.service.local")) == 20
 
 
 def test_narrowed_response_names_the_complete_set(server):
@@ -140,7 +140,7 @@ def test_srv_weights_keep_their_ratio_when_divided_by_256(server):
                                   ([1, 65535], [1, 65535])):
         for i, weight in enumerate(registered):
             s.call("REGISTER", "web", f"198.51.100.{i + 1}", 80, "WEIGHT", weight)
-        assert sorted(int(record.split()[1]) for record in s.ask("web.service.local", "SRV")) == published
+        assert sorted(int(record.split()[1]) for record in s.query_records("web.service.local", "SRV")) == published
 
 
 def test_order_fixed(server):
@@ -166,7 +166,7 @@ def test_on_empty(server, policy, expected):
         s.call("REGISTER", "web", f"127.1.0.{i}", 80, "ID", f"i{i}", "CHECK", "ttl 1h")
         s.call("REPORT", "web", f"i{i}", "CRITICAL")
     # The names i1.web and i2.web still exist, so web cannot be NXDOMAIN (RFC 8020).
-    assert (s.dns.rcode("web.service.local"), len(s.ask("web.service.local"))) == expected
+    assert (s.dns.rcode("web.service.local"), len(s.query_records("web.service.local"))) == expected
 
 
 def test_on_empty_nxdomain_without_subdomains(server):

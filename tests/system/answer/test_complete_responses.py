@@ -27,7 +27,7 @@ def add(s, numbers, *attributes):
 
 def is_complete(s, name=WEB, numbers=range(N)):
     """Also checks that `explain` agrees."""
-    responses = [set(s.ask(name)) for _ in range(3)]
+    responses = [set(s.query_records(name)) for _ in range(3)]
     result = all(response == set(map(v4, numbers)) for response in responses)
     assert result or max(map(len, responses)) <= 8
     explanation = s.cli("explain", name).stdout
@@ -51,7 +51,7 @@ def test_large_sets_rotate_through_udp_and_are_complete_over_tcp(server, tmp_pat
     add(s, range(80), "TAG", "blue")
     add(s, [80], "TAG", "blue", "PRIORITY", 1)
     for name in (WEB, "alias.service.local"):
-        complete = set(s.ask(name, rdtype, tcp=True))
+        complete = set(s.query_records(name, rdtype, tcp=True))
         first, unused = udp(s, name, rdtype, size)
         assert len(complete) == 80 and 0 <= unused < record_size
         seen = set(first)
@@ -68,18 +68,19 @@ def test_thousands_of_instances_are_complete_over_tcp(server, weight):
         assert len(udp(s, WEB, "A", 512)[0]) == 29
     assert len(set(s.dns.dig("+tcp", "+short", WEB).split())) == 3000
     s.cli("set", "web", "i2999", "--weight", 2)
-    assert len(s.ask(WEB)) <= 8
+    assert len(s.query_records(WEB)) <= 8
 
 
 def test_standby_instances_are_omitted(server):
     s = server()
     add(s, range(N))
     add(s, range(N, 1500), "PRIORITY", 1, "WEIGHT", 5)
-    assert is_complete(s) and len(s.ask(WEB, "AAAA")) == N
+    assert is_complete(s) and len(s.query_records(WEB, "AAAA")) == N
     assert set(s.dns.dig("+short", f"all.{WEB}").split()[:N]) == set(map(v4, range(N)))
     s.call("REGISTER", "db", "10.0.0.1", 80)
     s.call("REGISTER", "db", "10.0.0.2,fd00::2", 80, "PRIORITY", 1)
-    assert s.ask("db.service.local", "AAAA") == [] and s.ask("all.db.service.local", "AAAA") == ["fd00::2"]
+    assert s.query_records("db.service.local", "AAAA") == [] and \
+        s.query_records("all.db.service.local", "AAAA") == ["fd00::2"]
 
 
 def test_only_the_weights_in_a_response_are_compared(server):
@@ -130,8 +131,8 @@ def test_consul_weights_keep_the_response_complete(server, tmp_path, source, war
         s = server(options={"server.workers": 1})
         s.cli("restore", tmp_path / "backup")
     assert is_complete(s)
-    assert [s.ask(WEB)[0] for _ in range(20)].count(v4(0)) == 9
-    srv = s.ask(WEB, "SRV", tcp=True)
+    assert [s.query_records(WEB)[0] for _ in range(20)].count(v4(0)) == 9
+    srv = s.query_records(WEB, "SRV", tcp=True)
     assert sorted(int(record.split()[1]) for record in srv) == [256] * (N - 1) + [9 * 256]
 
     s.cli("set", "web", "i1", "--priority", 0)
@@ -148,5 +149,5 @@ def test_a_warning_weight_keeps_the_response_complete(server):
     for n in range(N):
         register(s, "web", ID=f"i{n}", Address=v4(n), Weights={"Passing": 10, "Warning": 1},
                  Check={"TTL": "1h", "Status": "passing" if n else "warning"})
-    assert len({record.split()[1] for record in s.ask(WEB, "SRV", tcp=True)}) == 2
+    assert len({record.split()[1] for record in s.query_records(WEB, "SRV", tcp=True)}) == 2
     assert is_complete(s)

@@ -28,9 +28,9 @@ UNUSED_NETWORK = "192.0.2.0/24"
 
 KNOT = """server:
     listen: 127.0.0.1@{port}
-    rundir: {folder}
+    rundir: {directory}
 database:
-    storage: {folder}
+    storage: {directory}
 mod-cookies:
   - id: shared
     secret: 0x{secret}
@@ -120,7 +120,7 @@ def test_cookies_interoperate_with_knot(server, tmp_path):
     tool, port, secret = Tool("knotd"), free_port(), tmp_path / "cookies"
     secret.write_text(OLD)
     secret.chmod(0o600)
-    (tmp_path / "knot.conf").write_text(KNOT.format(folder=tmp_path, port=port, secret=OLD))
+    (tmp_path / "knot.conf").write_text(KNOT.format(directory=tmp_path, port=port, secret=OLD))
     s, knot = server(options={"dns.cookie_secret_file": secret}), DnsClient(f"127.0.0.1:{port}")
     process = subprocess.Popen([tool.program, "-c", tmp_path / "knot.conf"], env=tool.env, stdout=subprocess.DEVNULL,
                                stderr=subprocess.DEVNULL)
@@ -203,7 +203,7 @@ def test_tcp_client_is_not_rate_limited(strict):
 def test_local_clients_are_not_rate_limited(server):
     s = server(options={"dns.rate_limit": 1, "server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert all(s.ask(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "rate_limited") == 0
+    assert all(s.query_records(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "rate_limited") == 0
 
 
 # ── remote clients ──
@@ -225,7 +225,7 @@ def test_server_is_not_an_open_resolver(server):
                 s.call("REGISTER", "web", "10.0.0.1", 80)
             with client_host:
                 for s in servers:
-                    assert s.ask("www.example.org") == [ADDRESS] and s.ask(NAME) == ["10.0.0.1"]
+                    assert s.query_records("www.example.org") == [ADDRESS] and s.query_records(NAME) == ["10.0.0.1"]
                     probe = s.dns.dig("-b", REMOTE, "www.example.org")
                     assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe \
                         and "recursion requested but not available" in probe

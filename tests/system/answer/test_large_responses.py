@@ -66,7 +66,7 @@ def test_rrset_over_64_kib_returns_rotating_subsets(server, rdtype):
 def test_rotation_over_five_thousand_addresses(server):
     s = server(options={"server.workers": 1, "dns.answer": "balanced"})
     register(s, "huge", 5000)
-    seen = [address for _ in range(625) for address in s.ask("huge.service.local")]
+    seen = [address for _ in range(625) for address in s.query_records("huge.service.local")]
     assert len(seen) == 5000
-    first = {s.ask("huge.service.local")[0] for _ in range(1000)}
+    first = {s.query_records("huge.service.local")[0] for _ in range(1000)}
     assert len(first) == 1000

@@ -21,7 +21,7 @@ def daemon(module_server):
 
 def sorted_answers(s, name, rdtype):
     """Merges one rotation, because a response may be narrowed if this host is in the instances' subnet."""
-    return sorted({record for _ in range(3) for record in s.ask(name, rdtype)})
+    return sorted({record for _ in range(3) for record in s.query_records(name, rdtype)})
 
 
 ANSWERS = [
@@ -69,11 +69,11 @@ def test_srv_sets(daemon, name, count):
 
 
 def test_srv_carries_priority_weight_port_and_target(daemon):
-    got = {r.split()[3].lower(): r.split()[:3] for r in daemon.ask(f"user_service.{D}", "SRV")}
+    got = {r.split()[3].lower(): r.split()[:3] for r in daemon.query_records(f"user_service.{D}", "SRV")}
     assert {k.split(".")[0]: v for k, v in got.items()} == {"a": ["0", "256", "8080"], "b": ["2", "768", "8081"],
                                                             "c-3": ["0", "256", "8082"]}
     for target in got:
-        assert daemon.ask(target, "A"), f"{target} does not resolve"
+        assert daemon.query_records(target, "A"), f"{target} does not resolve"
 
 
 @pytest.mark.parametrize("name",
@@ -82,13 +82,13 @@ def test_srv_targets_are_valid_host_names_and_preserve_case(daemon, name):
     answer = daemon.query(f"{name}.{D}", "SRV", use_edns=0, payload=1232)
     target = next(r.split()[3] for r in records(answer, "SRV") if r.split()[3].startswith("a."))
     assert target == f"a.User-Service.{D}."
-    assert additional(answer)[target] == daemon.ask(target, "A") == daemon.ask(target.replace("-", "_"), "A") == \
-        ["10.0.0.1"]
+    assert additional(answer)[target] == daemon.query_records(target, "A") == \
+        daemon.query_records(target.replace("-", "_"), "A") == ["10.0.0.1"]
 
 
 def test_srv_lower_priority_value_comes_first(daemon):
     for _ in range(6):
-        assert [r.split()[0] for r in daemon.ask(f"user_service.{D}", "SRV")] == ["0", "0", "2"]
+        assert [r.split()[0] for r in daemon.query_records(f"user_service.{D}", "SRV")] == ["0", "0", "2"]
 
 
 def test_srv_response_includes_a_and_aaaa_records(daemon):
@@ -98,8 +98,8 @@ def test_srv_response_includes_a_and_aaaa_records(daemon):
 
 
 def test_named_ports_have_their_own_numbers_and_protocols(daemon):
-    assert [r.split()[2] for r in daemon.ask(f"_metrics._tcp.user_service.{D}", "SRV")] == ["9100"]
-    assert [r.split()[2] for r in daemon.ask(f"_gossip._udp.user_service.{D}", "SRV")] == ["7946"]
+    assert [r.split()[2] for r in daemon.query_records(f"_metrics._tcp.user_service.{D}", "SRV")] == ["9100"]
+    assert [r.split()[2] for r in daemon.query_records(f"_gossip._udp.user_service.{D}", "SRV")] == ["7946"]
     assert daemon.dns.rcode(f"_gossip._tcp.user_service.{D}", "SRV") == "NXDOMAIN"
 
 
@@ -130,10 +130,10 @@ def test_missing_type_is_nodata(daemon, name, rdtype):
 
 @pytest.mark.parametrize("domain", [D, "svc.internal"])
 def test_apex(daemon, domain):
-    soa = daemon.ask(domain, "SOA")[0].split()
+    soa = daemon.query_records(domain, "SOA")[0].split()
     assert soa[:2] == [f"ns.{domain}.", f"hostmaster.{domain}."]
-    assert daemon.ask(domain, "NS") == [f"ns.{domain}."]
-    assert daemon.ask(f"ns.{domain}", "A") == ["127.0.0.1"]
+    assert daemon.query_records(domain, "NS") == [f"ns.{domain}."]
+    assert daemon.query_records(f"ns.{domain}", "A") == ["127.0.0.1"]
     answer = daemon.query(domain, "A")
     assert (answer.rcode(), answer.answer) == (0, [])
 
@@ -162,8 +162,8 @@ def test_dotted_tag_and_its_parents(server):
     too_long = ".".join(["x" * 60] * 4)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TAG", "V1.2.3", "TAG", "x..y", "TAG", "z.", "TAG", too_long)
     for name in ("3.web", "2.3.web"):  # A resolver that minimises query names stops at NXDOMAIN (RFC 9156).
-        assert (s.dns.rcode(f"{name}.{D}"), s.ask(f"{name}.{D}")) == ("NOERROR", [])
-    assert s.ask(f"all.v1.2.3.web.{D}") == s.ask(f"v1.2.3.web.{D}") == ["10.0.0.1"]
+        assert (s.dns.rcode(f"{name}.{D}"), s.query_records(f"{name}.{D}")) == ("NOERROR", [])
+    assert s.query_records(f"all.v1.2.3.web.{D}") == s.query_records(f"v1.2.3.web.{D}") == ["10.0.0.1"]
     for name in (r"v1\.2\.3.web", "v2.2.3.web", "all.2.3.web", "y.web", "z.web", "all.a.web", "all.all.web"):
         assert s.dns.rcode(f"{name}.{D}") == "NXDOMAIN", name
     s.call("DEREGISTER", "web", "a")
@@ -179,11 +179,11 @@ def test_precedence_is_all_then_id_then_tag(server, service):
     s.call("REGISTER", service, "10.0.0.3", 80, "ID", "c", "TAG", "v.all")
     expected = {"all": "123", "b": "2", "all.x": "1", "c": "3", "v.c": "1", "v.all": "3", "all.all": "1"}
     for name, numbers in expected.items():
-        assert sorted(s.ask(f"{name}.{service}.{D}")) == [f"10.0.0.{n}" for n in numbers], name
+        assert sorted(s.query_records(f"{name}.{service}.{D}")) == [f"10.0.0.{n}" for n in numbers], name
     s.call("DEREGISTER", service, "b")
-    assert s.ask(f"b.{service}.{D}") == s.ask(f"all.x.{service}.{D}") == ["10.0.0.1"]
+    assert s.query_records(f"b.{service}.{D}") == s.query_records(f"all.x.{service}.{D}") == ["10.0.0.1"]
     s.call("DEREGISTER", service, "all")
-    assert s.ask(f"all.{service}.{D}") == s.ask(f"{service}.{D}") == ["10.0.0.3"]
+    assert s.query_records(f"all.{service}.{D}") == s.query_records(f"{service}.{D}") == ["10.0.0.3"]
 
 
 @pytest.mark.parametrize("instance", ["all", "ALL"])
@@ -192,9 +192,9 @@ def test_target_of_the_id_all_leads_to_that_instance_only(server, instance):
     target = f"all.{instance}.web.{D}."
     s.call("REGISTER", "web", "10.0.0.1", 81, "ID", instance, "META", "k", "v")
     s.call("REGISTER", "web", "10.0.0.2", 82)
-    assert f"0 1 81 {target}" in s.ask(f"web.{D}", "SRV")
+    assert f"0 1 81 {target}" in s.query_records(f"web.{D}", "SRV")
     assert f"{target} 1 IN A 10.0.0.1" in map(str, s.query(f"web.{D}", "SRV").additional)
-    assert s.ask("1.0.0.10.in-addr.arpa", "PTR") == [target]
-    assert (s.ask(target), s.ask(target, "TXT")) == (["10.0.0.1"], ['"k=v"'])
+    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") == [target]
+    assert (s.query_records(target), s.query_records(target, "TXT")) == (["10.0.0.1"], ['"k=v"'])
     s.call("DEREGISTER", "web", instance)
     assert s.dns.rcode(target) == "NXDOMAIN"

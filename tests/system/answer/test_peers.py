@@ -13,11 +13,11 @@ UNCHECKED = ("CHECK", "ttl 1h")  # The instance is starting until it reports.
 
 
 def resolve(s, name, rdtype="A", **kw):
-    return sorted(s.ask(f"{name}.{D}", rdtype, **kw))
+    return sorted(s.query_records(f"{name}.{D}", rdtype, **kw))
 
 
 def targets(s, name):
-    return sorted(record.split()[3] for record in s.ask(f"{name}.{D}", "SRV"))
+    return sorted(record.split()[3] for record in s.query_records(f"{name}.{D}", "SRV"))
 
 
 @pytest.mark.parametrize("options", [{}, {"dns.answer": "one"}, {"dns.answer": "balanced"}, {"dns.on_empty": "all"},
@@ -75,7 +75,7 @@ def test_precedence_is_all_then_peers_then_id_then_tag(server, service):
         assert resolve(s, f"{name}.{service}") == [f"10.0.0.{n}" for n in numbers], name
         assert len(s.cli("explain", f"{name}.{service}").stdout.split(" is served")) == 1 + len(numbers), name
     assert f"all.Peers.{service}.{D}." in targets(s, f"peers.{service}")
-    assert s.ask("1.0.0.10.in-addr.arpa", "PTR") == [f"all.Peers.{service}.{D}."]
+    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") == [f"all.Peers.{service}.{D}."]
     s.call("DEREGISTER", service, "peers")
     assert resolve(s, f"all.peers.{service}") == ["10.0.0.2"]
 
@@ -103,7 +103,7 @@ def test_large_set_is_truncated_over_udp_and_complete_over_tcp(server):
 
 def test_zone_file_shadows_the_name_until_a_reload_removes_it(server):
     s = server(files={"db.zone": "peers.db A 192.0.2.1\n_raft._tcp.peers.db SRV 0 0 1 x\n"},
-               options={"dns.zone_file": "{folder}/db.zone"})
+               options={"dns.zone_file": "{directory}/db.zone"})
     s.call("REGISTER", "db", "10.0.0.1", 80, "ID", "a", "PORT", "raft", 7000, *UNCHECKED)
     assert (resolve(s, "peers.db"), targets(s, "_raft._tcp.peers.db")) == (["192.0.2.1"], [f"x.{D}."])
     s.write("db.zone", "*.db A 192.0.2.2\n")

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from http_client import ask as ask_http
+from http_client import http_request
 from waiting import wait_until
 
 REGIONS = """
@@ -85,13 +85,13 @@ def test_nodes_in_different_regions(cluster):
     local_addresses = (["203.0.113.0"], ["192.168.0.1"])
     for node, expected in zip(c, local_addresses):
         wait_until(lambda n=node: len(n.call("LIST", "web")) == 2)
-        assert node.ask("web.service.local", "A") == expected
+        assert node.query_records("web.service.local", "A") == expected
         assert [node.call("PICK", "web")[0] for _ in range(4)] == 4 * expected
     # The client re-registers through the other node.
     c[1].call("REGISTER", "web", "192.168.0.0", 80, "ADDR", "eu", "203.0.113.0", "TTL", "2m")
-    assert c[1].ask("web.service.local", "A") == local_addresses[1]
+    assert c[1].query_records("web.service.local", "A") == local_addresses[1]
     c[0].call("DEREGISTER", "web", "192-168-0-0-80")
-    wait_until(lambda: c[0].ask("web.service.local", "A") == ["203.0.113.1"])
+    wait_until(lambda: c[0].query_records("web.service.local", "A") == ["203.0.113.1"])
 
 
 def test_spillover_is_shown_in_ls_and_metrics(daemon):
@@ -102,7 +102,7 @@ def test_spillover_is_shown_in_ls_and_metrics(daemon):
     assert re.search(r"\sspillover from eu$", daemon.cli("ls").stdout, re.M)
     assert json.loads(daemon.cli("ls", "--json").stdout)[0]["spillover"] == ["eu"]
     assert re.search(r"^eu +0 +1 +1 +us \d+%, ap \d+%$", daemon.cli("ls", "web").stdout, re.M)
-    assert 'region_spillover_services{region="eu"} 1\n' in ask_http(daemon, "GET", "/metrics")[2]
+    assert 'region_spillover_services{region="eu"} 1\n' in http_request(daemon, "GET", "/metrics")[2]
 
 
 def test_unknown_region_is_reported(daemon):

@@ -24,7 +24,7 @@ def reload_zone(s, text):
 
 @pytest.mark.parametrize("zone", ["", "@ 60 SOA ns admin 7 3600 600 86400 30\n"], ids=["synthesised", "from_file"])
 def test_serial_grows_with_every_change(server, zone):
-    s = server(files={"zone": zone}, options={"dns.zone_file": "{folder}/zone"})
+    s = server(files={"zone": zone}, options={"dns.zone_file": "{directory}/zone"})
     changes = [lambda: s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h"),
                lambda: s.call("DRAIN", "web", "a"), lambda: s.call("DEREGISTER", "web", "a")] * 5
     for change in [*changes, lambda: reload_zone(s, zone + "new A 192.0.2.1\n"), s.restart]:
@@ -34,11 +34,11 @@ def test_serial_grows_with_every_change(server, zone):
 
 
 def test_serial_stays_without_a_change(server):
-    s = server(files={"zone": "a A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone"})
+    s = server(files={"zone": "a A 192.0.2.1\n"}, options={"dns.zone_file": "{directory}/zone"})
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
     before = serial(s)
     s.call("RENEW", "web", "a")
-    s.ask(s.name("web"))
+    s.query_records(s.name("web"))
     reload_zone(s, "a A 192.0.2.1 ; the same record\n")
     assert serial(s) == before
 
@@ -60,7 +60,7 @@ def test_nsid_is_the_server_id(server, tcp):
 def test_forwarded_responses_have_the_nsid_too(server):
     upstream = server(options={"dns.domain": "example.org", "dns.chaos": "no"})
     s = server(files={"zone": "alias CNAME ns.example.org.\n"},
-               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": f"127.0.0.1:{upstream.dns.port}"})
+               options={"dns.zone_file": "{directory}/zone", "forward.upstreams": f"127.0.0.1:{upstream.dns.port}"})
     (server_id,) = nsid(s.query(s.domain, **NSID))
     for name in ("ns.example.org", "ns.example.org", s.name("alias")):
         response = s.query(name, **NSID)

@@ -30,7 +30,7 @@ a.b.c   A     192.0.2.1
 
 @pytest.fixture(scope="module")
 def daemon(module_server):
-    s = module_server(files={"zone": ZONE}, options={"server.workers": 1, "dns.zone_file": "{folder}/zone"})
+    s = module_server(files={"zone": ZONE}, options={"server.workers": 1, "dns.zone_file": "{directory}/zone"})
     for i in (1, 2):
         s.call("REGISTER", "shop", f"10.0.0.{i}", 80, "TTL", "1h")
     return s
@@ -94,23 +94,23 @@ def test_dangling_cname_is_nxdomain_with_the_cname(daemon):
 
 
 def test_case_folds_but_underscore_does_not(daemon):
-    assert daemon.ask("_SIP._TCP.service.local", "SRV")
+    assert daemon.query_records("_SIP._TCP.service.local", "SRV")
     assert daemon.dns.rcode("-sip.-tcp.service.local", "SRV") == "NXDOMAIN"
 
 
 def test_static_name_blocks_registration(daemon):
     with pytest.raises(redis.ResponseError, match="BADARG"):
         daemon.call("REGISTER", "mail", "10.0.0.1", 80)
-    assert daemon.ask("mail.service.local") == ["192.0.2.25"]
+    assert daemon.query_records("mail.service.local") == ["192.0.2.25"]
 
 
 def test_zone_file_error_includes_the_line_number(server):
     with pytest.raises(rollcall_server.ServerError, match=r"zone:2"):
-        server(files={"zone": "$TTL 60\nx A 192.0.2\n"}, options={"dns.zone_file": "{folder}/zone"})
+        server(files={"zone": "$TTL 60\nx A 192.0.2\n"}, options={"dns.zone_file": "{directory}/zone"})
 
 
 def test_cname_loop_across_two_files_ends(server):
     files = {"one": "a A 10.0.0.1\nround CNAME round.corp.example.\n", "two": "round CNAME round.service.local.\n"}
     s = server(files=files, options={"dns.domain": "service.local, corp.example",
-                                     "dns.zone_file": "{folder}/one, {folder}/two"})
-    assert s.ask("round.service.local") == [] and s.ask("a.service.local") == ["10.0.0.1"]
+                                     "dns.zone_file": "{directory}/one, {directory}/two"})
+    assert s.query_records("round.service.local") == [] and s.query_records("a.service.local") == ["10.0.0.1"]

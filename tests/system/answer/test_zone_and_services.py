@@ -40,7 +40,7 @@ HEALTHY = {"10.0.0.1", "10.0.0.2"}
 def daemon(module_server, request):
     s = module_server(files={"zone": ZONE, "reverse": REVERSE}, config="[service declared]\nttl = 5\n",
                       options={"server.workers": 1, "dns.domain": "service.local, 10.in-addr.arpa",
-                               "dns.zone_file": "{folder}/zone, {folder}/reverse", "dns.on_empty": request.param})
+                               "dns.zone_file": "{directory}/zone, {directory}/reverse", "dns.on_empty": request.param})
     for service, name, address in INSTANCES:
         s.call("REGISTER", service, address, 80, "ID", name, "TTL", "1h", "TAG", "blue", "PORT", "sip", "5060/udp")
         if name == "drained":
@@ -133,7 +133,7 @@ def test_only_missing_in_domain_glue_truncates(daemon):
 
 def test_compression_avoids_truncation_and_keeps_the_case(daemon):
     assert resolve(daemon, "many", "MX") == [f"{i} mx{i}.Mail-Provider.example." for i in range(20)]
-    assert daemon.ask("FRONT.SERVICE.local", "MX") == ["10 ingress.service.local."]
+    assert daemon.query_records("FRONT.SERVICE.local", "MX") == ["10 ingress.service.local."]
 
 
 @pytest.mark.parametrize("name,rdtype", [("_sip._udp", "SRV"), ("old", "DNAME")])
@@ -148,4 +148,4 @@ def test_chains_end_after_16_links(daemon):
 
 
 def test_http_query_explains_a_referral(daemon):
-    assert "is delegated" in http_client.ask(daemon, "GET", "/v1/query?name=x.sub.service.local")[2]
+    assert "is delegated" in http_client.query_records(daemon, "GET", "/v1/query?name=x.sub.service.local")[2]

@@ -29,26 +29,26 @@ ZONES, QUERIES_PER_ZONE, WINDOW = 8, 1250, 50
 # For each peer: its arguments, its configuration, and the configuration of one zone.
 PEERS = {
     "named": (["-g", "-n1"], """controls {{ }};
-options {{ directory "{folder}"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none;
+options {{ directory "{directory}"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none;
   session-keyfile none; recursion no; notify no; dnssec-validation no; check-names primary ignore;
   check-integrity no; }};
 """, 'zone "{apex}" {{ type primary; file "{apex}zone"; }};\n'),
     "knotd": ([], """server:
   listen: 127.0.0.1@{port}
-  rundir: {folder}
+  rundir: {directory}
 database:
-  storage: {folder}
+  storage: {directory}
 zone:
-""", "  - domain: {apex}\n    file: {folder}/{apex}zone\n"),
+""", "  - domain: {apex}\n    file: {directory}/{apex}zone\n"),
     "nsd": (["-d"], """server:
   ip-address: 127.0.0.1@{port}
   username: ""
   database: ""
   pidfile: ""
   xfrdfile: ""
-  zonelistfile: {folder}/list
-  xfrdir: {folder}
-  zonesdir: {folder}
+  zonelistfile: {directory}/list
+  xfrdir: {directory}
+  zonesdir: {directory}
   rrl-ratelimit: 0
 remote-control:
   control-enable: no
@@ -156,12 +156,12 @@ def exchange(client, queries):
 
 
 @contextlib.contextmanager
-def peer(name, folder, zones):
+def peer(name, directory, zones):
     tool, port, (arguments, head, per_zone) = Tool(name), free_port(), PEERS[name]
-    path, client = f"{folder}/{name}.conf", DnsClient(f"127.0.0.1:{port}")
+    path, client = f"{directory}/{name}.conf", DnsClient(f"127.0.0.1:{port}")
     with open(path, "w", encoding="utf-8") as f:
-        f.write(head.format(folder=folder, port=port))
-        f.writelines(per_zone.format(folder=folder, apex=zone.apex) for zone in zones)
+        f.write(head.format(directory=directory, port=port))
+        f.writelines(per_zone.format(directory=directory, apex=zone.apex) for zone in zones)
 
     def is_ready():
         assert process.poll() is None, f"{name} exited"
@@ -208,9 +208,9 @@ def test_random_zones_are_served_as_by_the_peers(server, seed):
     s = server(files={f"{zone.apex}zone": zone.text for zone in zones},
                options={"dns.domain": ", ".join(zone.apex for zone in zones), "forward.upstreams": "no",
                         "dns.negative_ttl": "1d",  # so that the zone's SOA record decides
-                        "dns.zone_file": ", ".join(f"{{folder}}/{zone.apex}zone" for zone in zones)})
+                        "dns.zone_file": ", ".join(f"{{directory}}/{zone.apex}zone" for zone in zones)})
     with contextlib.ExitStack() as stack:
-        clients = [s.dns, *(stack.enter_context(peer(name, s.folder, zones)) for name in PEERS)]
+        clients = [s.dns, *(stack.enter_context(peer(name, s.directory, zones)) for name in PEERS)]
         for zone in zones:
             compare(zone, clients, seen)
     print(f"seed {seed}: {dict(seen)}")

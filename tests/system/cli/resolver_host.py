@@ -33,7 +33,7 @@ MAIN = {
   do-daemonize: no
   username: ""
   chroot: ""
-  directory: "FOLDER"
+  directory: "DIRECTORY"
   pidfile: ""
   use-syslog: no
   private-address: 10.0.0.0/8
@@ -62,7 +62,7 @@ server=/example.org/{UPSTREAM}
 conf-file=INCLUDES
 """),
     "named": ("named.conf", f"""options {{
-  directory "FOLDER";
+  directory "DIRECTORY";
   listen-on {{ 127.0.0.2; }};
   listen-on-v6 {{ none; }};
   pid-file none;
@@ -91,9 +91,9 @@ def public_dns(query):
 
 
 class ResolverHost(LoneHost):
-    def __init__(self, folder, make_server, port=53, options=None):
-        super().__init__(str(folder))
-        self.folder = str(folder)
+    def __init__(self, directory, make_server, port=53, options=None):
+        super().__init__(str(directory))
+        self.directory = str(directory)
         self._add_interface()
         # With a read-only /sys, NetworkManager does not wait for udev.
         self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
@@ -114,7 +114,7 @@ class ResolverHost(LoneHost):
             self.run("ip", "link", "set", link, "up")
 
     def write(self, name, text):
-        path = os.path.join(self.folder, name)
+        path = os.path.join(self.directory, name)
         os.makedirs(os.path.dirname(path), exist_ok=True)
         with open(path, "w", encoding="utf-8") as f:
             f.write(text)
@@ -123,7 +123,7 @@ class ResolverHost(LoneHost):
     # ── name servers ──
 
     def start_logged(self, name, *args):
-        with open(os.path.join(self.folder, "log"), "ab") as log:
+        with open(os.path.join(self.directory, "log"), "ab") as log:
             return self.start(name, *args, stdout=log, stderr=log)
 
     def start_resolver(self, name, includes="", excepted="", main=None):
@@ -131,8 +131,8 @@ class ResolverHost(LoneHost):
         replaces the main configuration."""
         file, text = (f"{name}.conf", main) if main else MAIN[name]
         text = text.replace("INCLUDES",
-                            self.write("includes", includes)).replace("FOLDER",
-                                                                      self.folder).replace("EXCEPTED", excepted)
+                            self.write("includes", includes)).replace("DIRECTORY",
+                                                                      self.directory).replace("EXCEPTED", excepted)
         process = self.start_logged(name, *ARGUMENTS[name], self.write(file, text))
         self.write("resolv.conf", "nameserver 127.0.0.2\n")
         wait_until(lambda: process.poll() is not None or self.resolve(EXTERNAL) == [ADDRESS], what=f"{name} answers")
@@ -162,23 +162,24 @@ class ResolverHost(LoneHost):
     def start_bus(self):
         self.write("run/dbus/config", BUS)
         self.start_logged("dbus-daemon", "--config-file=/run/dbus/config", "--nofork", "--nopidfile")
-        wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="D-Bus is up")
+        wait_until(lambda: os.path.exists(os.path.join(self.directory, "run/dbus/system_bus_socket")),
+                   what="D-Bus is up")
 
     def start_network_manager(self):
         """Starts NetworkManager, which reads networkmanager/*.conf and writes run/NetworkManager/resolv.conf."""
         self.start_bus()
         main = self.write("NetworkManager.conf",
                           "[main]\nplugins=keyfile\ndns=default\nrc-manager=file\n[keyfile]\nunmanaged-devices=*\n")
-        folder = os.path.dirname(self.write("networkmanager/empty.conf", ""))
-        process = self.start_logged("NetworkManager", "--debug", f"--config={main}", f"--config-dir={folder}",
-                                    f"--state-file={self.folder}/state", f"--pid-file={self.folder}/pid")
+        directory = os.path.dirname(self.write("networkmanager/empty.conf", ""))
+        process = self.start_logged("NetworkManager", "--debug", f"--config={main}", f"--config-dir={directory}",
+                                    f"--state-file={self.directory}/state", f"--pid-file={self.directory}/pid")
         wait_until(lambda: process.poll() is not None or "startup complete" in self.log(),
                    what="NetworkManager has started")
         assert process.poll() is None, self.log()
         return process
 
     def log(self):
-        with open(os.path.join(self.folder, "log"), encoding="utf-8", errors="replace") as f:
+        with open(os.path.join(self.directory, "log"), encoding="utf-8", errors="replace") as f:
             return f.read()
 
     # ── lookups and diagnostics ──

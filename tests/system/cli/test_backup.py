@@ -59,10 +59,10 @@ def test_restore_skips_deregistered_instances(server):
     output = restore(s, path)
     assert ", taken from this registry\n2 instances are already registered\nskipped 2 instances deregistered" in output
     assert output.endswith("to restore):\n  User_Service 10-0-0-4-80\n  web Two\n")
-    assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
+    assert s.query_records("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
     # An instance that is newer than the backup is not overwritten.
-    assert sorted(s.ask("all.user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
+    assert sorted(s.query_records("all.user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
 
 
 def test_json(server):
@@ -83,7 +83,7 @@ def test_json(server):
 @pytest.mark.parametrize("is_new", [False, True])
 def test_restore_detects_a_lost_database(server, is_new):
     """The registry ID survives a restart, but changes if the database is deleted."""
-    s = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
+    s = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"})
     fill(s)
     path = backup(s)
     s.call("DEREGISTER", "web", "two")

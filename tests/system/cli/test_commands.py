@@ -26,8 +26,8 @@ def test_register_is_seen_by_dns(server):
                  "--addr", "office=203.0.113.7")
     assert done.stdout == "registered web 10-0-0-5-8080, lease 20s\n"
     s.cli("report", "web", "10-0-0-5-8080", "passing", "all is well")
-    assert s.ask("v2.web.service.local", "A") == ["10.0.0.5"]
-    assert s.ask("10-0-0-5-8080.web.service.local", "TXT") == ['"zone=a=b"']
+    assert s.query_records("v2.web.service.local", "A") == ["10.0.0.5"]
+    assert s.query_records("10-0-0-5-8080.web.service.local", "TXT") == ['"zone=a=b"']
     [instance] = json.loads(s.cli("ls", "web", "--json").stdout)
     assert instance["weight"] == 3 and instance["lease_ms"] == 20000 and instance["meta"] == {"zone": "a=b"}
     assert instance["ports"] == [{"name": "metrics", "number": 9100, "protocol": "tcp"}]
@@ -67,12 +67,12 @@ def test_hold_blocks_reregistration(server):
 def test_drain_removes_from_dns_and_off_restores(server):
     s = server()
     s.cli("register", "web", "10.0.0.1", "80")
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     done = s.cli("drain", "--wait", "web", "10-0-0-1-80")
     assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]
-    assert s.ask("web.service.local", "A") == []
+    assert s.query_records("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     assert "safe_s" in json.loads(s.cli("drain", "web", "10-0-0-1-80", "--json").stdout)
     assert s.cli("drain", "--off", "--wait", "web", "a", check=False).returncode == USAGE
 

@@ -319,7 +319,7 @@ def test_address_from_another_region_is_accepted(host, server):
                                                     "region us.subnets": "10.2.0.0/16"})
         other.call("REGISTER", "web", "10.1.0.1", 80)
         other.call("REGISTER", "web", "10.2.0.1,2001:db8::1", 80)
-        assert other.ask(SERVICE) == ["10.1.0.1"]
+        assert other.query_records(SERVICE) == ["10.1.0.1"]
     host.write("hosts", f"10.2.0.1 {SERVICE}\n")
     _, found = host.doctor("-s", f"127.0.0.1:{other.registry_port}")
     host.write("hosts", "127.0.0.1 localhost\n")

@@ -96,7 +96,7 @@ def test_spillover_is_not_a_skew(server, lan):
         for status in ("passing", "critical"):
             lan.server.call("REPORT", "web", instance, status)
     with lan.client:
-        wait_until(lambda: set(lan.server.ask(name)) & set(WEIGHTED), what="traffic spills over")
+        wait_until(lambda: set(lan.server.query_records(name)) & set(WEIGHTED), what="traffic spills over")
     found = finding(lan, name)
     assert found["state"] == "ok" and len(found["shares"]) == 3, found
 
@@ -180,6 +180,6 @@ def test_nscd(server, lan):
     etc = lan.client.write("etc/nscd.conf", "enable-cache hosts yes\npositive-time-to-live hosts 3600\n").parent
     lan.client.wrapper[-2] = f"mount -t overlay -o lowerdir={etc}:/etc overlay /etc && {lan.client.wrapper[-2]}"
     lan.client.start("nscd", "-F")
-    with contextlib.chdir(lan.client.folder), socket.socket(socket.AF_UNIX) as s:
+    with contextlib.chdir(lan.client.directory), socket.socket(socket.AF_UNIX) as s:
         wait_until(lambda: s.connect_ex("run/nscd/socket") == 0, what="nscd listens")
     assert_warning(finding(lan, lan.register(NEIGHBOURS)), "nscd reuses one result", "enable-cache hosts no")

@@ -103,7 +103,7 @@ def test_network_manager(host):
     assert lines == snippet("networkmanager.conf")
     h.write("networkmanager/rollcall.conf", lines)
     process.send_signal(signal.SIGHUP)  # systemctl reload
-    path = os.path.join(h.folder, "run/NetworkManager/resolv.conf")
+    path = os.path.join(h.directory, "run/NetworkManager/resolv.conf")
     wait_until(lambda: os.path.exists(path), what="NetworkManager writes resolv.conf")
     with open(path, encoding="utf-8") as f:  # NetworkManager cannot replace the bind-mounted file
         h.write("resolv.conf", f.read())

@@ -79,7 +79,7 @@ def test_configured_service_check_is_not_exported(server):
 
 def test_static_instances_are_exported(server):
     s = server(files={"web.json": '{"services": {"web": ["10.0.0.1:80", "10.0.0.2:80"]}}'},
-               options={"registry.services_dir": "{folder}"})
+               options={"registry.services_dir": "{directory}"})
     text = export(s)
     assert [i["address"] for i in json.loads(text)["services"]] == ["10.0.0.1", "10.0.0.2"]
     assert s.cli("import", "-", stdin=text).stdout == "registered 2 instances\n"
@@ -104,7 +104,7 @@ def test_import_preserves_draining(server):
     text = export(s)
     assert '"10-0-0-1-80"' in text
     other.cli("import", "-", stdin=text)
-    assert export(other) == text and other.ask("web.service.local", "A") == []
+    assert export(other) == text and other.query_records("web.service.local", "A") == []
     assert export(s,
                   "--format", "nginx").endswith(
         "upstream web {\n    server 127.0.0.1:1 down; # placeholder: no instances available\n}\n")
@@ -156,7 +156,8 @@ def test_exported_zone_matches_dns_responses(server):
         for kind in ("A", "AAAA", "SRV", "TXT"):
             ours = z.get_rdataset(f"{name.replace('v_2.user-', 'v_2.user_')}.example.internal.", kind)
             texts = sorted(r.to_text() for r in ours) if ours is not None else []
-            theirs = [t.replace(".user_service.", ".user-service.") for t in s.ask(f"{name}.example.internal", kind)]
+            theirs = [t.replace(".user_service.", ".user-service.")
+                      for t in s.query_records(f"{name}.example.internal", kind)]
             assert texts == sorted(theirs), (name, kind)
     assert z.get_rdataset("all.web.example.internal.", "CNAME")[0].to_text() == "web.example.internal."
     assert z.get_rdataset("example.internal.", "SOA")[0].mname.to_text() == "ns.elsewhere."
@@ -183,7 +184,7 @@ def test_file_is_rewritten_only_if_its_content_changes(server):
     assert json.loads(s.cli("export", "-o", path, "--json").stdout) == {
         "event": "written", "file": path, "services": 1, "instances": 2}
     assert stat.S_IMODE(os.stat(path).st_mode) == 0o640
-    assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
+    assert not [name for name in os.listdir(s.directory) if name.startswith(".")]
 
 
 def test_zone_serial_increases_only_on_change(server):
@@ -261,14 +262,14 @@ def test_usage_errors_suggest_a_fix(idle, args, message):
 def test_failed_export_leaves_the_file_unchanged(server):
     s = server()
     s.write("x", "old\n")
-    for args, status, message in ((("-o", s.folder), USAGE, "not a regular file"),
-                                  (("-o", "/no-such-folder/x"), REFUSED, "No such file or directory"),
+    for args, status, message in ((("-o", s.directory), USAGE, "not a regular file"),
+                                  (("-o", "/no-such-directory/x"), REFUSED, "No such file or directory"),
                                   (("-o", s.path("x"), "-s", "127.0.0.1:1"), UNREACHABLE, "cannot reach rollcalld")):
         done = s.cli("export", *args, check=False)
         assert done.returncode == status and message in done.stderr
     with open(s.path("x")) as f:
         assert f.read() == "old\n"
-    assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
+    assert not [name for name in os.listdir(s.directory) if name.startswith(".")]
 
 
 @pytest.mark.invariant

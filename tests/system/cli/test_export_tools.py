@@ -59,13 +59,13 @@ def test_haproxy_accepts_the_export(full):
 @pytest.mark.extended
 def test_nginx_accepts_the_export(full):
     tool = Tool("nginx")
-    paths = "".join(f"    {kind}_temp_path {full.folder};\n"
+    paths = "".join(f"    {kind}_temp_path {full.directory};\n"
                     for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     for args in ((), ("--all",)):
         full.write("nginx-main.conf",
-                   f"pid {full.folder}/nginx.pid;\nerror_log stderr;\nevents {{}}\n"
+                   f"pid {full.directory}/nginx.pid;\nerror_log stderr;\nevents {{}}\n"
                    f"http {{\n    access_log off;\n{paths}    include {export(full, 'nginx', *args)};\n"
-                   f"    server {{\n        listen unix:{full.folder}/nginx.sock;\n"
+                   f"    server {{\n        listen unix:{full.directory}/nginx.sock;\n"
                    "        location / { proxy_pass http://user_service; }\n"
                    "        location /nobody { proxy_pass http://nobody; }\n    }\n}\n")
         tool.accepts("-t", "-e", "stderr", "-c", full.path("nginx-main.conf"))

@@ -42,7 +42,7 @@ def test_file_is_updated_until_sigterm(server):
         register(s, 3, "api")
         wait_until(lambda: len(json.loads(read(path))) == 3)
         assert p.terminate() == 0 and p.stderr() == ""
-    assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
+    assert not [name for name in os.listdir(s.directory) if name.startswith(".")]
 
 
 def test_only_named_services_are_watched(server):
@@ -257,6 +257,6 @@ def test_signal_leaves_no_temporary_file(server):
                 listener.accept()[0] as peer:
             assert b"HELLO" in peer.recv(4096)
             peer.sendall(b"%1\r\n+rollcall_protocol\r\n:1\r\n")  # The peer never replies to the next request.
-            wait_until(lambda: [name for name in os.listdir(s.folder) if name.startswith(".hosts.")])
+            wait_until(lambda: [name for name in os.listdir(s.directory) if name.startswith(".hosts.")])
             assert p.end(signal.SIGTERM) == 3
-    assert not [name for name in os.listdir(s.folder) if "hosts" in name]
+    assert not [name for name in os.listdir(s.directory) if "hosts" in name]

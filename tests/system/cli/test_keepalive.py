@@ -23,9 +23,9 @@ def test_keep_renews_and_deregisters_on_exit(server):
         """the instance outlives its lease without re-registering"""
         with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s") as cli:
             assert cli.wait_line("registered") == "registered web 10-0-0-1-80, lease 3s"
-            has_lasted = lasts(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], 4.5)
+            has_lasted = lasts(lambda: s.query_records("web.service.local", "A") == ["10.0.0.1"], 4.5)
             assert cli.end(signal.SIGINT) == 0
-            assert s.ask("web.service.local", "A") == []
+            assert s.query_records("web.service.local", "A") == []
             return has_lasted and cli.lines() == ["registered web 10-0-0-1-80, lease 3s"]
 
     sometimes(renews)
@@ -49,7 +49,7 @@ def test_keep_survives_a_server_restart(server):
         cli.wait_error("retrying")
         s.restart()
         cli.wait_line("registered again: web 10-0-0-1-80, lease 3s")
-        assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+        assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
         assert cli.terminate() == 0
 
 
@@ -60,9 +60,10 @@ def test_keep_fails_over(server):
                     registry=",".join(map(address_of, (one, other, third)))) as cli:
         cli.wait_line("registered")
         one.kill()
-        wait_until(lambda: other.ask("web.service.local", "A") == ["10.0.0.1"], what="the client fails over")
+        wait_until(lambda: other.query_records("web.service.local", "A") == ["10.0.0.1"], what="the client fails over")
         other.signal(signal.SIGSTOP)
-        wait_until(lambda: third.ask("web.service.local", "A") == ["10.0.0.1"], what="the client fails over again")
+        wait_until(lambda: third.query_records("web.service.local", "A") == ["10.0.0.1"],
+                   what="the client fails over again")
         assert cli.terminate() == 0
         assert "retrying" not in cli.stderr()
 
@@ -115,7 +116,7 @@ def test_session_ends_with_its_client(server):
     with CliProcess(s, "register", "--keep", "--session", "web", "10.0.0.1", "80", "--ttl", "1h") as cli:
         cli.wait_line("registered")
         cli.end(signal.SIGKILL)
-        wait_until(lambda: s.ask("web.service.local", "A") == [], what="the session's lease expires")
+        wait_until(lambda: s.query_records("web.service.local", "A") == [], what="the session's lease expires")
 
 
 def test_watch_prints_snapshot_and_changes(server):

@@ -27,7 +27,7 @@ def test_commands_survive_new_passwords_and_certificates(server, tmp_path):
             ("export", "--watch", "--interval", "100ms", "--output", hosts))]
 
         def all_work(marker):
-            wait_until(lambda: s.ask(s.name("job")) and s.ask(s.name("kept")))
+            wait_until(lambda: s.query_records(s.name("job")) and s.query_records(s.name("kept")))
             s.cli("register", marker, "10.0.0.2", 80, env=env)
             clients[2].wait_line(marker)
             wait_until(lambda: hosts.exists() and marker in hosts.read_text())

@@ -26,7 +26,7 @@ def test_silent_client_leaves_dns_and_returns(server):
     s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
 
     def is_served():
-        return "10.0.0.1" in s.ask(s.name("all", "web"), "A")
+        return "10.0.0.1" in s.query_records(s.name("all", "web"), "A")
 
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl=1h", "--renew-timeout=2") as client:
         wait_until(is_served)

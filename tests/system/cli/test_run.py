@@ -57,7 +57,7 @@ def test_registers_once_the_port_is_open(server):
     with run(s, "--ttl", "5s", "--tag", "v1", delay=0.5) as cli:
         cli.wait_error("registered web 127-0-0-1-")
         assert cli.lines() == ["listening"]  # only the child writes to stdout
-        assert s.ask("v1.web.service.local", "A") == ["127.0.0.1"]
+        assert s.query_records("v1.web.service.local", "A") == ["127.0.0.1"]
         assert cli.terminate() == 0
 
 
@@ -68,7 +68,7 @@ def test_lease_is_renewed(server):
         """the instance outlives its initial lease"""
         with run(s, "--ttl", "3s") as cli:
             cli.wait_error("registered")
-            return lasts(lambda: s.ask("web.service.local", "A") == ["127.0.0.1"], 4.5)
+            return lasts(lambda: s.query_records("web.service.local", "A") == ["127.0.0.1"], 4.5)
 
     sometimes(renews)
 
@@ -80,7 +80,7 @@ def test_child_exit_deregisters_immediately(server):
                f"{sys.executable} -c \"import socket; socket.create_server(('127.0.0.1', {port})).accept()\"; exit 3"]
     with run(s, "--ttl", "1h", program=program, port=port) as cli:
         assert cli.end() in (0, 3)  # the child exits after accepting the port probe
-    assert s.ask("web.service.local", "A") == []
+    assert s.query_records("web.service.local", "A") == []
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -88,11 +88,11 @@ def test_child_is_drained_before_it_is_stopped(server, number):
     s = server()
     with run(s, "--ttl", "1h", on_term="exit-5") as cli:
         cli.wait_error("registered")
-        assert s.ask("web.service.local", "A") == ["127.0.0.1"]
+        assert s.query_records("web.service.local", "A") == ["127.0.0.1"]
         began = time.monotonic()
         cli.signal(number)
         s.wait_log("old=passing new=draining")
-        assert s.ask("web.service.local", "A") == []
+        assert s.query_records("web.service.local", "A") == []
         status = cli.end()
         assert time.monotonic() - began >= 4.9  # the shortest drain time
         assert status == (5 if number == signal.SIGTERM else 128 + signal.SIGINT) or status == 1

@@ -43,16 +43,17 @@ COREDNS = pytest.param("coredns", marks=pytest.mark.interop)
 @pytest.fixture(scope="module")
 def root(tmp_path_factory):
     """Returns NSD's configuration file and the fields of the root's DS record."""
-    folder = tmp_path_factory.mktemp("root")
-    config = f'server:\n ip-address: 127.0.0.3\n zonesdir: "{folder}"\n xfrdir: "{folder}"\n rrl-ratelimit: 0\n'
+    directory = tmp_path_factory.mktemp("root")
+    config = f'server:\n ip-address: 127.0.0.3\n zonesdir: "{directory}"\n xfrdir: "{directory}"\n rrl-ratelimit: 0\n'
     config += "".join(f' {key}: ""\n' for key in ("username", "database", "pidfile", "xfrdfile", "zonelistfile"))
     config += 'zone:\n name: "."\n zonefile: "db."\n'
-    (folder / "db.").write_text(ROOT)
-    (folder / "nsd.conf").write_text(config + "remote-control:\n control-enable: no\n")
-    key = Tool("ldns-keygen").run("-a", "ECDSAP256SHA256", "-k", ".", cwd=folder).stdout.strip()
-    Tool("ldns-signzone").accepts("-o", ".", "-i", "20200101", "-f", folder / "signed", folder / "db.", folder / key)
-    (folder / "db.").write_text((folder / "signed").read_text().replace("192.0.2.1", "192.0.2.66"))
-    return folder / "nsd.conf", (folder / f"{key}.ds").read_text().split()[3:7]
+    (directory / "db.").write_text(ROOT)
+    (directory / "nsd.conf").write_text(config + "remote-control:\n control-enable: no\n")
+    key = Tool("ldns-keygen").run("-a", "ECDSAP256SHA256", "-k", ".", cwd=directory).stdout.strip()
+    Tool("ldns-signzone").accepts("-o", ".", "-i", "20200101", "-f", directory / "signed", directory / "db.",
+                                  directory / key)
+    (directory / "db.").write_text((directory / "signed").read_text().replace("192.0.2.1", "192.0.2.66"))
+    return directory / "nsd.conf", (directory / f"{key}.ds").read_text().split()[3:7]
 
 
 def private_response(query, zone):
@@ -131,7 +132,7 @@ def install(host, name, lines, is_iterative=False):
         process = host.start_network_manager()
         host.write("networkmanager/rollcall.conf", lines)
         process.send_signal(signal.SIGHUP)
-        written = pathlib.Path(host.folder, "run/NetworkManager/resolv.conf")
+        written = pathlib.Path(host.directory, "run/NetworkManager/resolv.conf")
         host.write("resolv.conf", wait_until(lambda: written.exists() and written.read_text()))
         return process
     if name == "resolved":

@@ -22,7 +22,7 @@ UNBOUND = f"""server:
   do-daemonize: no
   username: ""
   chroot: ""
-  directory: "FOLDER"
+  directory: "DIRECTORY"
   pidfile: ""
   use-syslog: no
   module-config: "iterator"
@@ -33,16 +33,16 @@ remote-control:
 """
 NGINX = f"""daemon off;
 master_process off;
-pid FOLDER/nginx.pid;
+pid DIRECTORY/nginx.pid;
 events {{}}
 http {{
     access_log off;
-    client_body_temp_path FOLDER;
-    proxy_temp_path FOLDER;
-    fastcgi_temp_path FOLDER;
-    uwsgi_temp_path FOLDER;
-    scgi_temp_path FOLDER;
-    include FOLDER/nginx.conf;
+    client_body_temp_path DIRECTORY;
+    proxy_temp_path DIRECTORY;
+    fastcgi_temp_path DIRECTORY;
+    uwsgi_temp_path DIRECTORY;
+    scgi_temp_path DIRECTORY;
+    include DIRECTORY/nginx.conf;
     server {{
         listen 8080;
         server_name {EXTERNAL};
@@ -83,15 +83,15 @@ Domains=~service.local ~.
 """
 
 # The C library uses nscd whenever its socket exists, so only the nscd tests mount it.
-MOUNT_NSCD = "mount --bind FOLDER/nscd /run/nscd"
+MOUNT_NSCD = "mount --bind DIRECTORY/nscd /run/nscd"
 
 DAEMONS = {
-    "unbound": ["-d", "-c", "FOLDER/unbound.conf"],
-    "nginx": ["-e", "stderr", "-c", "FOLDER/nginx-main.conf"],
-    "haproxy": ["-db", "-f", "FOLDER/haproxy-main.cfg", "-f", "FOLDER/haproxy.cfg"],
-    "prometheus": ["--config.file=FOLDER/prometheus.yml", "--storage.tsdb.path=FOLDER/prometheus",
+    "unbound": ["-d", "-c", "DIRECTORY/unbound.conf"],
+    "nginx": ["-e", "stderr", "-c", "DIRECTORY/nginx-main.conf"],
+    "haproxy": ["-db", "-f", "DIRECTORY/haproxy-main.cfg", "-f", "DIRECTORY/haproxy.cfg"],
+    "prometheus": ["--config.file=DIRECTORY/prometheus.yml", "--storage.tsdb.path=DIRECTORY/prometheus",
                    "--web.listen-address=127.0.0.1:8100"],
-    "nscd": ["-F", "-f", "FOLDER/nscd.conf"],
+    "nscd": ["-F", "-f", "DIRECTORY/nscd.conf"],
     "systemd-resolved": [],
 }
 
@@ -102,9 +102,9 @@ def example(name):
 
 
 class Environment:
-    def __init__(self, folder, make_server):
-        self.folder = str(folder)
-        self.host = LoneHost(self.folder)
+    def __init__(self, directory, make_server):
+        self.directory = str(directory)
+        self.host = LoneHost(self.directory)
         self.make_server = make_server
         self.backends, self.ids = [], {}  # addresses, the oldest one first
         self.processes = {}
@@ -129,10 +129,10 @@ class Environment:
             self.host.run("ip", "link", "set", link, "up")
 
     def write(self, name, text):
-        path = os.path.join(self.folder, name)
+        path = os.path.join(self.directory, name)
         os.makedirs(os.path.dirname(path), exist_ok=True)
         with open(path, "w", encoding="utf-8") as f:
-            f.write(text.replace("FOLDER", self.folder))
+            f.write(text.replace("DIRECTORY", self.directory))
         return path
 
     def _write_files(self):
@@ -147,11 +147,11 @@ class Environment:
     def _start(self, name, args):
         command = ["sh", "-c", f'{MOUNT_NSCD} && exec "$@"', "sh", tools.find(name), *args] \
             if name == "nscd" else [name, *args]
-        with open(os.path.join(self.folder, f"{name}.log"), "wb") as log:
+        with open(os.path.join(self.directory, f"{name}.log"), "wb") as log:
             self.host.start(*self.expand(command), stdout=log, stderr=log)
 
     def expand(self, words):
-        return [w.replace("FOLDER", self.folder) for w in words]
+        return [w.replace("DIRECTORY", self.directory) for w in words]
 
     def _start_backend(self, address):
         process = self.host.start(sys.executable, GREETER, address, stdout=subprocess.PIPE)

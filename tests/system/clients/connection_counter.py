@@ -32,16 +32,16 @@ CLIENTS = {
 class Programs:
     """Builds each client once, and starts it once per host."""
 
-    def __init__(self, folder):
-        self.folder, self.built, self.processes = folder, set(), {}
+    def __init__(self, directory):
+        self.directory, self.built, self.processes = directory, set(), {}
 
     def process(self, host, client):
         if (host, client) not in self.processes:
-            build, command = ([word.format(out=self.folder, src=SOURCES) for word in line.split()]
+            build, command = ([word.format(out=self.directory, src=SOURCES) for word in line.split()]
                               for line in CLIENTS[client])
             if client not in self.built:
                 compiler = Tool(build[0])
-                compiler.env.setdefault("GOCACHE", str(self.folder / "go-cache"))
+                compiler.env.setdefault("GOCACHE", str(self.directory / "go-cache"))
                 compiler.accepts(*build[1:])
                 self.built.add(client)
             self.processes[host, client] = host.start(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,

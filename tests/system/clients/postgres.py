@@ -11,13 +11,13 @@ UNPRIVILEGED = ["--user", "--map-user=65534", "--map-group=65534", "--ipc", "--p
                 "--kill-child", "--"]
 
 
-def link_programs(folder):
+def link_programs(directory):
     """Collects PostgreSQL's programs in one directory, because the client is installed and the server is unpacked."""
-    folder.mkdir()
+    directory.mkdir()
     for root in (os.environ.get("ROLLCALL_TEST_TOOLS", ""), ""):
         for program in glob.glob(f"{root}/usr/lib/postgresql/*/bin/*"):
-            link = folder / os.path.basename(program)
+            link = directory / os.path.basename(program)
             if not link.exists():
                 link.symlink_to(program)
-    if not (folder / "postgres").exists():
+    if not (directory / "postgres").exists():
         pytest.skip("postgresql is not installed")

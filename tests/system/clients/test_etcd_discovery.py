@@ -21,7 +21,7 @@ def test_etcd_members_find_each_other_before_they_are_healthy(server, tmp_path):
         for n, address in enumerate(ADDRESSES):
             s.cli("register", "etcd", address, "2379", "--id", f"etcd{n}", "--ttl", "1h", "--named-port",
                   "etcd-server-ssl=2380", "--check", "http://:2379/health interval=1s")
-        assert s.ask("etcd.service.local") == []
+        assert s.query_records("etcd.service.local") == []
         for n, address in enumerate(ADDRESSES):
             host.start("etcd", "--name", f"etcd{n}", "--discovery-srv", "peers.etcd.service.local",
                        "--data-dir", tmp_path / f"etcd{n}", "--unsafe-no-fsync", "--peer-auto-tls",
@@ -29,6 +29,7 @@ def test_etcd_members_find_each_other_before_they_are_healthy(server, tmp_path):
                        "--initial-advertise-peer-urls", f"https://etcd{n}.etcd.service.local:2380",
                        "--listen-client-urls", f"http://{address}:2379",
                        "--advertise-client-urls", f"http://{address}:2379")
-        wait_until(lambda: sorted(s.ask("all.etcd.service.local")) == ADDRESSES, what="all members are healthy")
+        wait_until(lambda: sorted(s.query_records("all.etcd.service.local")) == ADDRESSES,
+                   what="all members are healthy")
         members = host.output("etcdctl", "--endpoints", f"{ADDRESSES[0]}:2379", "member", "list")
         assert members.count(", started, ") == 3, members

@@ -23,10 +23,10 @@ OUTAGE_MAX_S = 3
 
 
 class Patroni:
-    def __init__(self, host, folder):
-        self.host, self.folder = host, folder
+    def __init__(self, host, directory):
+        self.host, self.directory = host, directory
         self.tool = Tool("patroni")
-        link_programs(folder / "bin")
+        link_programs(directory / "bin")
 
     def start(self, name, etcd):
         address = MEMBERS[name]
@@ -36,17 +36,17 @@ class Patroni:
             "bootstrap": {"dcs": {}, "initdb": ["no-sync", {"locale": "C"}]},
             "postgresql": {
                 "listen": f"{address}:5432", "connect_address": f"{address}:5432",
-                "data_dir": str(self.folder / name), "bin_dir": str(self.folder / "bin"),
-                "pgpass": str(self.folder / f"{name}.pgpass"),
+                "data_dir": str(self.directory / name), "bin_dir": str(self.directory / "bin"),
+                "pgpass": str(self.directory / f"{name}.pgpass"),
                 "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "postgres"}},
                 "pg_hba": ["host all all all trust", "host replication all all trust"],
                 "basebackup": [{"checkpoint": "fast"}, "no-sync"],
                 "parameters": {"fsync": "off", "unix_socket_directories": "", "dynamic_shared_memory_type": "mmap",
                                "log_line_prefix": "%n "}}}
-        path = self.folder / f"{name}.yml"
+        path = self.directory / f"{name}.yml"
         path.write_text(json.dumps(config))
         modules = os.environ.get("ROLLCALL_TEST_TOOLS", "") + "/usr/lib/python3/dist-packages"
-        with (self.folder / f"{name}.log").open("wb") as log:
+        with (self.directory / f"{name}.log").open("wb") as log:
             self.host.start("unshare", *UNPRIVILEGED, "env", f"PYTHONPATH={modules}",
                             f"LD_LIBRARY_PATH={self.tool.env.get('LD_LIBRARY_PATH', '')}", self.tool.program, path,
                             stdout=log, stderr=subprocess.STDOUT)
@@ -63,7 +63,7 @@ class Patroni:
 
     def promotion_time(self, name):
         """Returns the Unix time at which the member's PostgreSQL last began to accept writes."""
-        log = (self.folder / f"{name}.log").read_text()
+        log = (self.directory / f"{name}.log").read_text()
         return float(re.findall(r"([\d.]+) LOG:  database system is ready to accept connections", log)[-1])
 
 
@@ -90,13 +90,13 @@ def test_writes_follow_a_switchover(host, cluster, tmp_path):
         return sql("primary", "INSERT INTO t VALUES (1) RETURNING host(inet_server_addr())").strip()
 
     def roles_are(primary, replica):
-        return all(node.ask(s.name(tag, "db"), "A") == [MEMBERS[name]]
+        return all(node.query_records(s.name(tag, "db"), "A") == [MEMBERS[name]]
                    for node in nodes for tag, name in (("primary", primary), ("replica", replica)))
 
     for node, (name, address) in zip(nodes, MEMBERS.items()):
         patroni.start(name, c.etcd.endpoints)
         node.cli("register", "db", address, 5432, "--id", name, *(word for x in CHECKS for word in ("--check", x)))
-        wait_until(lambda: address in s.ask(s.name("all", "db"), "A"), what=f"{name} is healthy")
+        wait_until(lambda: address in s.query_records(s.name("all", "db"), "A"), what=f"{name} is healthy")
     wait_until(lambda: roles_are("pg1", "pg2"))
     assert sql("primary", "CREATE TABLE t (n int)") == ""
     members = list(MEMBERS)

@@ -46,14 +46,15 @@ CLIENTS = {
     "psql": ["psql", "host=NAME user=any dbname=any sslmode=disable gssencmode=disable", "-Atc", "SELECT who"],
     "python3": [sys.executable, "-c", PYTHON, "http://NAME/"],
     "perl": ["perl", "-MHTTP::Tiny", "-e", "print HTTP::Tiny->new->get(shift)->{content}", "http://NAME/"],
-    "java": ["java", "-XX:TieredStopAtLevel=1", "FOLDER/Fetch.java", "http://NAME/", "1"],
-    "musl-gcc": ["FOLDER/fetch", "NAME"],
+    "java": ["java", "-XX:TieredStopAtLevel=1", "DIRECTORY/Fetch.java", "http://NAME/", "1"],
+    "musl-gcc": ["DIRECTORY/fetch", "NAME"],
     "grpc": ["env", "GRPC_DNS_RESOLVER=ares", sys.executable, "-c", GRPC, "NAME", "1"],
     "nginx": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8080/"],
     "haproxy": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8090/"],
     "prometheus": ["curl", "-sS", "http://127.0.0.1:8100/api/v1/query?query=answered%7Bjob=%22LABEL%22%7D"],
-    "nscd": ["sh", "-c", f"{MOUNT_NSCD} && mount --bind FOLDER/files-alone /etc/nsswitch.conf && getent ahosts NAME"],
-    "systemd-resolved": ["sh", "-c", "mount --bind FOLDER/stub /etc/resolv.conf && getent ahosts NAME"],
+    "nscd": ["sh", "-c",
+             f"{MOUNT_NSCD} && mount --bind DIRECTORY/files-alone /etc/nsswitch.conf && getent ahosts NAME"],
+    "systemd-resolved": ["sh", "-c", "mount --bind DIRECTORY/stub /etc/resolv.conf && getent ahosts NAME"],
 }
 
 LATE = ("prometheus", "nscd")  # they refresh every 5 and 15 s
@@ -65,7 +66,7 @@ LOADS = {  # (request count, command) to run while backends are replaced
     "haproxy": (10000, [*PACE, "http://127.0.0.1:8090/?[1-COUNT]"]),
     "nginx": (3000, [*PACE, "http://127.0.0.1:8080/?[1-COUNT]"]),
     "java": (500, ["java", "-XX:TieredStopAtLevel=1", "-Dsun.net.inetaddr.ttl=1",
-                   "-Dhttp.keepAlive=false", "FOLDER/Fetch.java", f"http://{SERVICE}/", "COUNT"]),
+                   "-Dhttp.keepAlive=false", "DIRECTORY/Fetch.java", f"http://{SERVICE}/", "COUNT"]),
     "grpc": (500, ["env", "GRPC_DNS_RESOLVER=ares", sys.executable, "-c", GRPC, SERVICE, "COUNT"]),
 }
 
@@ -80,7 +81,7 @@ def site(module_server, tmp_path_factory):
     site.write("files-alone", "hosts: files\n")  # only nscd can then resolve the name
     site.write("stub", "nameserver 127.0.0.53\n")
     if find("musl-gcc") is not None:
-        Tool("musl-gcc").accepts("-static", "-o", f"{site.folder}/fetch", FETCH_SOURCE)
+        Tool("musl-gcc").accepts("-static", "-o", f"{site.directory}/fetch", FETCH_SOURCE)
     with contextlib.closing(site):
         site.start()
         yield site

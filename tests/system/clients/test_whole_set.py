@@ -129,7 +129,7 @@ def test_psql_finds_the_primary(lan, hosts, tmp_path, is_balanced):
     assert "Success" in output, output
     (tmp_path / "data/pg_hba.conf").write_text("host all all all trust\n")
     for address, host in hosts.items():
-        data = shutil.copytree(tmp_path / "data", host.folder / "data")
+        data = shutil.copytree(tmp_path / "data", host.directory / "data")
         if address != primary:
             (data / "standby.signal").touch()
         host.start(*unshare, tmp_path / "bin/postgres", "-D", data, "-h", address, "-k", "", "-F",

@@ -35,8 +35,9 @@ def test_peers_name_is_complete_at_all_nodes(cluster):
     for n in range(2):
         c[n].call("REGISTER", "db", f"10.0.0.{n + 1}", 80, "CHECK", "ttl 1h")
     for n in range(2):
-        wait_until(lambda: sorted(c[n].ask("peers.db.service.local")) == ["10.0.0.1", "10.0.0.2"], what="replication")
-        assert c[n].ask("db.service.local") == []
+        wait_until(lambda: sorted(c[n].query_records("peers.db.service.local")) == ["10.0.0.1", "10.0.0.2"],
+                   what="replication")
+        assert c[n].query_records("db.service.local") == []
 
 
 def info(node):
@@ -49,7 +50,7 @@ def test_lease_is_renewed_at_any_node(cluster):
 
     def renews(node):
         return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 \
-            and node.ask("web.service.local", "A") == ["10.0.0.1"]
+            and node.query_records("web.service.local", "A") == ["10.0.0.1"]
 
     def counters():
         return [(info(n)["cluster_writes"], info(n)["peer_requests_failed"]) for n in c]
@@ -70,7 +71,7 @@ def test_lease_is_renewed_at_any_node(cluster):
         node = next(rotation)
         done = node.cli("renew", "web", "10-0-0-1-80", check=False)
         renewed = sent if done.returncode == 0 else renewed
-        if node.ask("web.service.local", "A") != ["10.0.0.1"] or sent - renewed > 3:
+        if node.query_records("web.service.local", "A") != ["10.0.0.1"] or sent - renewed > 3:
             # On a loaded machine, the renewals can be too late for the lease.
             assert time.monotonic() - renewed > 2.5, f"the lease expired early: {done}"
             break
@@ -90,8 +91,8 @@ def test_instances_outlive_their_node(cluster):
     def keeps_serving():
         for i in range(30):
             assert c[1 + i % 2].call("RENEW", "web", f"10-0-0-{i}-80") == 8
-        assert len(c[1].ask("web.service.local", "SRV", tcp=True)) == 30
-        assert c[2].ask("forever.service.local", "A") == ["10.0.0.99"]
+        assert len(c[1].query_records("web.service.local", "SRV", tcp=True)) == 30
+        assert c[2].query_records("forever.service.local", "A") == ["10.0.0.99"]
         time.sleep(0.5)
         return True
 
@@ -119,7 +120,7 @@ def test_restarted_node_finds_its_instances(cluster):
     c[0].kill()
     c[0].expected_status = 0
     c[0].start()
-    assert c[0].ask("web.service.local", "A") == ["10.0.0.1"]
+    assert c[0].query_records("web.service.local", "A") == ["10.0.0.1"]
     assert listed(c[0], "web")[0]["revision"] // 128 == revision // 128
 
 
@@ -150,7 +151,7 @@ def test_dns_is_served_during_an_etcd_outage(cluster):
     c.etcd.members[0].pause()
     for node in c:
         node.wait_log("event=stale")
-        assert node.ask("web.service.local", "A") == ["10.0.0.1"]
+        assert node.query_records("web.service.local", "A") == ["10.0.0.1"]
         assert [o.code for o in node.query("web.service.local", "A", use_edns=0).options] == [3]
         with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
             node.call("RENEW", "web", "10-0-0-1-80")
@@ -158,7 +159,7 @@ def test_dns_is_served_during_an_etcd_outage(cluster):
             node.call("REGISTER", "web", "10.0.0.2", 80)
         with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
             node.call("LIST", "web", "CONSISTENT")
-    stays(lambda: c[1].ask("web.service.local", "A") == ["10.0.0.1"], 5, "the name is answered")
+    stays(lambda: c[1].query_records("web.service.local", "A") == ["10.0.0.1"], 5, "the name is answered")
     c.etcd.members[0].resume()
     for node in c:
         node.wait_log("event=fresh")
@@ -198,7 +199,7 @@ def test_startup_waits_for_etcd(cluster):
     late.launch()
     c.etcd.start()
     late.wait_ready()
-    assert late.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert late.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
 def test_duplicate_node_name_supersedes_the_old_process(cluster):
@@ -255,7 +256,7 @@ def test_delete_at_the_compacted_revision_is_not_lost(cluster):
     finally:
         node.signal(signal.SIGCONT)
     wait_until(lambda: node.cli("register", "db", "10.0.0.2", 80, "--ttl", 0, check=False).returncode == 0)
-    assert node.ask(node.name("web"), "A") == []
+    assert node.query_records(node.name("web"), "A") == []
 
 
 def members(node):
@@ -317,7 +318,7 @@ def test_nodes_with_different_passwords_cooperate(cluster):
     """The password applies only to clients. Nodes authenticate each other through etcd."""
     c = cluster(nodes=0)
     for name, password in (("a", "sesame"), ("b", "open")):
-        c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{folder}/password"},
+        c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{directory}/password"},
               start=False)
         os.chmod(c.nodes[-1].path("password"), 0o600)
         c.nodes[-1].start()
@@ -339,7 +340,7 @@ def test_etcd_authentication(cluster):
     c.etcd.ctl("user", "grant-role", "rollcall", "rollcall")
     c.etcd.ctl("user", "grant-role", "root", "root")
     c.etcd.ctl("auth", "enable")
-    options = {"etcd.user": "rollcall", "etcd.password_file": "{folder}/password"}
+    options = {"etcd.user": "rollcall", "etcd.password_file": "{directory}/password"}
     wrong = c.add("wrong", files={"password": "guess\n"}, options=options, start=False)
     right = c.add("right", files={"password": "tell me\n"}, options=options, start=False)
     for node in c:
@@ -350,7 +351,7 @@ def test_etcd_authentication(cluster):
     assert wrong.process.wait(TIMEOUT_S) == 0
     right.start()
     right.call("REGISTER", "web", "10.0.0.1", 80)
-    assert right.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert right.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
 def test_failure_of_one_etcd_member_is_tolerated(cluster):
@@ -364,7 +365,7 @@ def test_failure_of_one_etcd_member_is_tolerated(cluster):
         c.wait_answer(service, ["10.0.0.9"])
         member.start()
         c.etcd.wait_healthy()
-    assert c[1].ask("web.service.local", "A") == ["10.0.0.1"]
+    assert c[1].query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
 def registers(node, service):
@@ -376,7 +377,7 @@ def registers(node, service):
 
 
 def test_service_files_are_rejected_in_a_cluster():
-    s = Server(options={"store.type": "etcd", "registry.services_dir": "{folder}/services"})
+    s = Server(options={"store.type": "etcd", "registry.services_dir": "{directory}/services"})
     try:
         os.mkdir(s.path("services"))
         s.write("services/db.json", '{"services": {"db": ["10.0.0.20:5432"]}}')
@@ -406,13 +407,13 @@ def test_consistent_list_preserves_reply_order(cluster):
             assert client.read() == "x"
 
 
-def make_certificates(folder):
+def make_certificates(directory):
     def openssl(*args):
-        subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True)
+        subprocess.run(["openssl", *args], cwd=directory, check=True, capture_output=True)
 
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
     openssl("req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=test CA", "-days", "2")
-    with open(os.path.join(folder, "names"), "w", encoding="utf-8") as f:
+    with open(os.path.join(directory, "names"), "w", encoding="utf-8") as f:
         f.write("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
     for name in ("server", "client"):
         openssl("req", *key, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
@@ -427,7 +428,7 @@ def test_etcd_over_tls(cluster, tmp_path):
              "etcd.key_file": f"{tmp_path}/client.key"}
     node = c.add("a", options=files)
     node.call("REGISTER", "web", "10.0.0.1", 80)
-    assert node.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert node.query_records("web.service.local", "A") == ["10.0.0.1"]
     wrong = Server(options={"store.type": "etcd", **files, "etcd.cert_file": f"{tmp_path}/names"})
     done = subprocess.run([*wrong.command, "-t"], capture_output=True, text=True, check=False)
     wrong.clean()

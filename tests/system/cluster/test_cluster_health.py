@@ -7,7 +7,7 @@ import socket
 import pytest
 
 import hosts
-from http_client import ask
+from http_client import http_request
 from listing import pairs, transition
 from resp_client import RespClient
 from waiting import wait_until
@@ -52,14 +52,14 @@ def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fa
         backends = [listen(target) for _ in range(4)]
     for backend in backends[1:]:
         register(a, backend, "fall=1 remove=1s")
-    wait_until(lambda: len(b.ask(b.name("all", "web"), "SRV")) == 3)
+    wait_until(lambda: len(b.query_records(b.name("all", "web"), "SRV")) == 3)
     a.wait_log("event=node_joined node=b")
     if fault == "drop":
         network.part(1, 2)
     else:
         network[1].run("ip", "route", "add", fault, target)
     register(a, backends[0], "remove=1s")
-    wait_until(lambda: owners(a) == ["b"] * 4 and len(a.ask(a.name("all", "web"), "SRV")) == 4)
+    wait_until(lambda: owners(a) == ["b"] * 4 and len(a.query_records(a.name("all", "web"), "SRV")) == 4)
     wait_until(lambda: "node a cannot reach web/" in str(a.call("EVENTS")))
     if fault == "drop":
         network.cut(2)
@@ -79,7 +79,7 @@ def free_space(etcd):
 
 
 def consul_passing(node, index=0):
-    _, headers, body = ask(node, "GET", f"/v1/health/service/web?passing&index={index}")
+    _, headers, body = http_request(node, "GET", f"/v1/health/service/web?passing&index={index}")
     return int(headers["x-consul-index"]), sorted(entry["Service"]["Address"] for entry in json.loads(body))
 
 
@@ -103,7 +103,7 @@ def test_results_apply_while_etcd_accepts_no_writes(cluster, listen, fault):
         assert transition(watcher.read())[5:7] == ["passing", "critical"]
     c.wait_answer("web", [y])
     if fault == "quota":
-        wait_until(lambda: ask(a, "GET", "/readyz")[0] == ask(b, "GET", "/readyz")[0] == 503)
+        wait_until(lambda: http_request(a, "GET", "/readyz")[0] == http_request(b, "GET", "/readyz")[0] == 503)
     second.close()
     c.wait_answer("web", [x, y])  # The overlay never empties a service.
     listen(x, port)
@@ -111,5 +111,5 @@ def test_results_apply_while_etcd_accepts_no_writes(cluster, listen, fault):
     free_space(c.etcd) if fault == "quota" else c.etcd.members[0].start()
     c.etcd.wait_healthy()
     wait_until(lambda: "critical" in c.etcd.ctl("get", "--prefix", "/rollcall/instances/web/127-0-0-3"))
-    wait_until(lambda: ask(b, "GET", "/readyz")[0] == 200)
+    wait_until(lambda: http_request(b, "GET", "/readyz")[0] == 200)
     c.wait_answer("web", [x])

@@ -89,7 +89,7 @@ def test_rotating_every_credential_loses_nothing(cluster, tmp_path):
     done, rounds = threading.Event(), [0, 0]
 
     def query(node):
-        assert len(node.ask(node.name("all", "web"))) == 3 and node.ask(node.name("job"))
+        assert len(node.query_records(node.name("all", "web"))) == 3 and node.query_records(node.name("job"))
 
     def renew(node):
         """An upgrade closes connections, and an etcd restart suspends renewals. Nothing else may fail."""

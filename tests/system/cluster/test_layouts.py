@@ -24,21 +24,21 @@ def installed(path):
     return text
 
 
-def start_host(folder, stack):
-    if (folder / "etcd.env").exists():
+def start_host(directory, stack):
+    if (directory / "etcd.env").exists():
         tool = Tool("etcd")
-        env = dict(line.split("=", 1) for line in installed(folder / "etcd.env").splitlines() if line[0] != "#")
+        env = dict(line.split("=", 1) for line in installed(directory / "etcd.env").splitlines() if line[0] != "#")
         etcd = stack.enter_context(subprocess.Popen([tool.program, "--unsafe-no-fsync"], env={**tool.env, **env}))
         stack.callback(etcd.kill)
-    node = Server(dev=False, dns=None, registry=None, http=None, config=installed(folder / "rollcalld.conf"))
+    node = Server(dev=False, dns=None, registry=None, http=None, config=installed(directory / "rollcalld.conf"))
     stack.callback(node.clean)
     stack.callback(node.start().stop)
 
 
-def resolve(name, server, folder):
-    (folder / "resolv.conf").write_text(f"nameserver {server}\n")
+def resolve(name, server, directory):
+    (directory / "resolv.conf").write_text(f"nameserver {server}\n")
     script = 'mount --bind resolv.conf /etc/resolv.conf && exec getent -s dns hosts "$0"'
-    return subprocess.run(["unshare", "-m", "sh", "-c", script, name], cwd=folder, capture_output=True, text=True,
+    return subprocess.run(["unshare", "-m", "sh", "-c", script, name], cwd=directory, capture_output=True, text=True,
                           check=False).stdout.split()[:1]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 import hosts
 from cluster import Cluster
-from http_client import ask
+from http_client import http_request
 from ports import free_port
 from waiting import TIMEOUT_S, stays, wait_until
 
@@ -72,11 +72,11 @@ def fleet(request):
 
 
 def put(node, path, body=None):
-    return ask(node, "PUT", f"/v1/{path}", body and json.dumps(body))[0]
+    return http_request(node, "PUT", f"/v1/{path}", body and json.dumps(body))[0]
 
 
 def get(node, path):
-    status, _, text = ask(node, "GET", f"/v1/{path}")
+    status, _, text = http_request(node, "GET", f"/v1/{path}")
     assert status == 200, text
     return json.loads(text)
 
@@ -189,7 +189,7 @@ def test_node_that_loses_only_etcd_stays_in_dns(fleet):
     fleet.register_web()
     fleet.network.part(2, 3)
     fleet[0].wait_log("node_left")
-    stays(lambda: sorted(fleet[0].ask(fleet[0].name("all", "web"), "A")) == ADDRESSES, 8)
+    stays(lambda: sorted(fleet[0].query_records(fleet[0].name("all", "web"), "A")) == ADDRESSES, 8)
     fleet.network.cut(2)
     fleet.wait_answer("web", ADDRESSES[:2], nodes=fleet[:2])
     fleet.network.heal()
@@ -235,12 +235,12 @@ def test_nodes_are_listed_backed_up_and_removed(fleet):
     fleet.register_web()
     first, expected = fleet[0], {f"host{n}": address for n, address in enumerate(ADDRESSES)}
     first.call("REGISTER", "node", ADDRESSES[1], 9100, "TTL", 0)
-    assert first.ask(first.name("node"), "A") == [ADDRESSES[1]]
+    assert first.query_records(first.name("node"), "A") == [ADDRESSES[1]]
     assert {node["Node"]: node["Address"] for node in get(first, "catalog/nodes")} == expected
     assert {node["Name"]: node["Addr"] for node in get(first, "agent/members")} == expected
-    assert {name: first.ask(first.name(name, "node"), "A")[0] for name in expected} == expected
+    assert {name: first.query_records(first.name(name, "node"), "A")[0] for name in expected} == expected
     assert list(get(first, "catalog/node/host2")["Services"]) == ["web-9001"]
-    index = ask(first, "GET", "/v1/catalog/nodes")[1]["x-consul-index"]
+    index = http_request(first, "GET", "/v1/catalog/nodes")[1]["x-consul-index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         waiting = pool.submit(get, first, f"catalog/nodes?index={index}&wait=60s")
         fleet.add_host(3)
@@ -270,4 +270,4 @@ def test_agent_is_unavailable_until_the_registry_is_loaded(cluster):
     node.launch()
     node.wait_log("joining")
     for path in ("services", "checks", "service/x", "health/service/id/x", "members", "service/deregister/x"):
-        assert ask(node, "GET", f"/v1/agent/{path}")[0] == 503, path
+        assert http_request(node, "GET", f"/v1/agent/{path}")[0] == 503, path

@@ -29,7 +29,7 @@ def add_node(c, name, state_dir, options=None, **kw):
     """Adds a stopped node with production defaults and fixed ports."""
     kw = {**{key: f"127.0.0.1:{port}" for key, port in zip(("dns", "registry", "http"), free_ports(3))}, **kw}
     node = c.add(name, start=False, dev=False, config="", files={"zone": ZONE}, **kw,
-                 options={"server.state_dir": state_dir, "dns.zone_file": "{folder}/zone",
+                 options={"server.state_dir": state_dir, "dns.zone_file": "{directory}/zone",
                           "etcd.address": kw["registry"], "forward.upstreams": "127.0.0.1:9", **(options or {})})
     node.dns = DnsClient(kw["dns"])
     return node
@@ -97,14 +97,14 @@ def test_a_restart_keeps_the_failures_that_etcd_lacks(cluster, tmp_path):
     for n in (1, 2):
         client.execute_command("REGISTER", "web", f"10.0.0.{n}", 80, "ID", f"i{n}", "TTL", 0, "CHECK", "ttl 1h")
         client.execute_command("REPORT", "web", f"i{n}", "passing")
-    wait_until(lambda: len(peer.ask(peer.name("all", "web"), "A")) == 2)
+    wait_until(lambda: len(peer.query_records(peer.name("all", "web"), "A")) == 2)
     c.etcd.members[0].kill()
     with pytest.raises(redis.ResponseError, match="UNAVAILABLE"):
         client.execute_command("REPORT", "web", "i1", "critical")
     client.close()
 
     def is_filtered():
-        return all(node.ask(node.name("all", "web"), "A") == ["10.0.0.2"] for node in nodes)
+        return all(node.query_records(node.name("all", "web"), "A") == ["10.0.0.2"] for node in nodes)
 
     def is_stored():
         assert is_filtered()
@@ -202,7 +202,7 @@ def test_snapshot_is_served_but_never_written_back(cluster, tmp_path):
     for label in ("web", "blue.web", "one.web", "www"):
         response = a.query(a.name(label), "A", use_edns=0)
         assert str(response.answer[-1][0]) == "10.0.0.1" and [o.code for o in response.options] == [EDE_STALE]
-    assert a.ask(a.name("web"), "SRV") and rcode(a, "web", "AAAA") == NOERROR
+    assert a.query_records(a.name("web"), "SRV") and rcode(a, "web", "AAAA") == NOERROR
     assert {rcode(a, label) for label in ("new", "idle", "red.web", "x.apps")} == {SERVFAIL}
     with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
         a.redis().execute_command("RENEW", "web", "one")
@@ -307,4 +307,4 @@ def test_large_snapshot_is_complete(cluster, tmp_path):
     node.stop()
     c.etcd.stop()
     launch_until(node, "event=snapshot_loaded")
-    wait_until(lambda: all(len(node.ask(node.name(f"all.s{i}"), "A", tcp=True)) == 100 for i in range(60)))
+    wait_until(lambda: all(len(node.query_records(node.name(f"all.s{i}"), "A", tcp=True)) == 100 for i in range(60)))

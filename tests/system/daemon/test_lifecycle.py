@@ -182,7 +182,7 @@ def test_registrations_and_state_changes_are_logged(server):
 
 def test_connections_are_refused_while_the_store_closes(server):
     """The final commits can be slow, so new clients should fail over instead of waiting."""
-    s = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
+    s = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"})
 
     def is_refused():
         try:
@@ -213,10 +213,10 @@ def test_suspension_expires_no_lease(server):
         s.signal(signal.SIGSTOP)
         time.sleep(4.2)  # stay suspended for longer than the lease
         s.signal(signal.SIGCONT)
-        return s.ask("web.service.local") == ["10.0.0.1"]
+        return s.query_records("web.service.local") == ["10.0.0.1"]
 
     sometimes(lease_survives)
-    wait_until(lambda: s.ask("web.service.local") == [], what="the lease expires without renewals")
+    wait_until(lambda: s.query_records("web.service.local") == [], what="the lease expires without renewals")
 
 
 def test_lease_expires_on_time_on_an_idle_server(server):

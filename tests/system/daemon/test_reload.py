@@ -27,8 +27,8 @@ class Site:
                        for section, keys in self.options.items())
 
     def server(self, zone):
-        self.folder = tempfile.TemporaryDirectory(prefix="rollcall-test-")
-        self.zone_path = f"{self.folder.name}/zone"
+        self.directory = tempfile.TemporaryDirectory(prefix="rollcall-test-")
+        self.zone_path = f"{self.directory.name}/zone"
         self.options["dns"]["zone_file"] = self.zone_path
         self.write_zone(zone)
         self.s = self.make(config=self.text(), options={"registry.lease_default": None})
@@ -58,10 +58,11 @@ def ttl(s, name):
 
 def test_zone_files_are_reloaded(site):
     s = site.s
-    assert s.ask("www.service.local") == ["192.0.2.1"]
+    assert s.query_records("www.service.local") == ["192.0.2.1"]
     site.write_zone("$TTL 60\nwww A 192.0.2.2\nnew A 192.0.2.3\n")
     site.reload()
-    assert s.ask("www.service.local") == ["192.0.2.2"] and s.ask("new.service.local") == ["192.0.2.3"]
+    assert s.query_records("www.service.local") == ["192.0.2.2"] and \
+        s.query_records("new.service.local") == ["192.0.2.3"]
     site.write_zone("$TTL 60\nnew A 192.0.2.3\n")
     site.reload()
     assert s.dns.rcode("www.service.local") == "NXDOMAIN"
@@ -70,30 +71,30 @@ def test_zone_files_are_reloaded(site):
 def test_static_name_hides_a_service_until_removed(site):
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
     site.write_zone(ZONE + "web A 192.0.2.9\n")
     site.reload()
-    assert s.ask("web.service.local") == ["192.0.2.9"]
+    assert s.query_records("web.service.local") == ["192.0.2.9"]
     s.wait_log("event=service_hidden service=web")
     with pytest.raises(redis.ResponseError, match="BADARG"):
         s.call("REGISTER", "web", "10.0.0.2", 80)
     site.write_zone(ZONE)
     site.reload()
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
 def test_policies_and_ttl(site):
     s = site.s
     s.call("REGISTER", "web", "127.1.0.1", 80, "TTL", "1h")  # these sort alike on every host
     s.call("REGISTER", "web", "127.1.0.2", 80, "TTL", "1h")
-    assert ttl(s, "web.service.local") == 1 and len(s.ask("web.service.local")) == 2
+    assert ttl(s, "web.service.local") == 1 and len(s.query_records("web.service.local")) == 2
     site.set("dns", ttl="40s")
     site.set("service web", answer="one")
     site.reload()
-    assert ttl(s, "web.service.local") == 40 and len(s.ask("web.service.local")) == 1
+    assert ttl(s, "web.service.local") == 40 and len(s.query_records("web.service.local")) == 1
     del site.options["service web"]
     site.reload()
-    assert len(s.ask("web.service.local")) == 2
+    assert len(s.query_records("web.service.local")) == 2
 
 
 def test_domains(server):
@@ -103,12 +104,12 @@ def test_domains(server):
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     site.set("dns", domain="internal.example, service.local", zone_file=site.zone_path)
     site.reload()
-    assert s.ask("web.internal.example") == s.ask("web.service.local") == ["10.0.0.1"]
-    assert s.ask("www.internal.example") == ["192.0.2.1"] and s.dns.rcode("www.service.local") == "NXDOMAIN"
+    assert s.query_records("web.internal.example") == s.query_records("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("www.internal.example") == ["192.0.2.1"] and s.dns.rcode("www.service.local") == "NXDOMAIN"
     assert "event=restart_needed" not in s.log()
     site.set("dns", domain="internal.example")
     site.reload()
-    assert s.dns.rcode("web.service.local") == "REFUSED" and s.ask("web.internal.example") == ["10.0.0.1"]
+    assert s.dns.rcode("web.service.local") == "REFUSED" and s.query_records("web.internal.example") == ["10.0.0.1"]
 
 
 @pytest.mark.invariant
@@ -178,7 +179,7 @@ def test_invalid_configuration_changes_nothing(site, break_it):
     line = site.reload("event=reload_failed")
     assert "reason=" in line
     assert ttl(s, "web.service.local") == 1
-    assert s.ask("www.service.local") == ["192.0.2.1"]
+    assert s.query_records("www.service.local") == ["192.0.2.1"]
     site.options["dns"] = {"zone_file": site.zone_path, "ttl": "40s"}
     site.options.pop("registry", None)
     site.options.pop("script disk", None)
@@ -212,4 +213,4 @@ def test_registrations_watches_and_connections_survive(site):
     s.call("REGISTER", "web", "10.0.0.2", 80)
     wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message",
                what="the subscription still receives changes")
-    assert sorted(s.ask("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.query_records("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]

@@ -13,7 +13,7 @@ import time
 import pytest
 import redis
 
-from http_client import TOKENS, ask, register
+from http_client import TOKENS, http_request, register
 from listing import instance, pairs
 from memory import resident_kb
 from processes import is_stopped
@@ -78,12 +78,12 @@ def test_long_responses_are_complete_and_take_many_iterations(server):
     s = server(options={"server.log_level": "warn"})
     fill(s, 5000)
     external = {"Node": "far", "Address": "10.9.0.1", "Service": {"ID": "last", "Service": "web", "Port": 80}}
-    assert ask(s, "PUT", "/v1/catalog/register", json.dumps(external))[0] == 200
+    assert http_request(s, "PUT", "/v1/catalog/register", json.dumps(external))[0] == 200
     ids = [f"web:i{i}" for i in range(5000)]
 
     def fetch(target, body=None):
         before = iterations(s)
-        status, headers, text = ask(s, "POST" if body else "GET", target, body)
+        status, headers, text = http_request(s, "POST" if body else "GET", target, body)
         assert (status, headers.get("transfer-encoding")) == (200, "chunked") and iterations(s) - before > 30
         return text
 
@@ -112,7 +112,7 @@ def test_slow_readers_use_bounded_memory_and_block_no_other_client(server):
         assert response.status == 200
         held.append((response, response.read(7_000_000)))
     assert resident_kb(s.pid) - before < 100_000
-    expected = ask(s, "GET", f"{WEB}?pretty")[2].encode()
+    expected = http_request(s, "GET", f"{WEB}?pretty")[2].encode()
     assert len(service_ids(expected)) == 10000
     assert all(start + response.read() == expected for response, start in held[::7])
     for response, _ in held:
@@ -195,7 +195,8 @@ def test_large_service_file_is_applied_in_steps_before_the_reload_returns(server
     before = iterations(s)
     subprocess.run([os.environ["ROLLCALLD"], "--reload", str(s.pid)], check=True, timeout=TIMEOUT_S)
     info = s.redis().info()
-    assert info["instances"] == info["service_file_instances"] == 5000 and s.ask("b4999.web.service.local", "A")
+    assert info["instances"] == info["service_file_instances"] == 5000 and s.query_records("b4999.web.service.local",
+                                                                                           "A")
     assert info["loop_iterations"] - before >= 10000 // WRITES_PER_ITERATION
     (tmp_path / "services.d" / "web.json").unlink()
     wait_until(lambda: s.redis().info()["service_file_instances"] == 0)

@@ -28,5 +28,5 @@ def test_deregister_is_seen_by_kdig_and_drill(server):
 def test_lease_expires(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
     wait_until(lambda: s.dns.rcode("web.service.local") == "NXDOMAIN", what="the 3 s lease expires")

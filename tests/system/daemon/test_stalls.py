@@ -58,7 +58,7 @@ class QuerySockets:
                 return struct.unpack("!H", answer[6:8])[0]
         return None
 
-    def ask(self, service, number, deadline):
+    def query(self, service, number, deadline):
         """Queries on every socket and returns the answer counts, with None for a timeout."""
         self.send(service, number)
         return [self.receive(u, number, deadline) for u in self.sockets]
@@ -134,7 +134,7 @@ def test_stalled_worker_blocks_writes_and_bounds_memory(server):
     with connect(s) as client, connect(s) as late, connect(s) as flood, QuerySockets(s) as dns_sockets:
         for i in range(INSTANCES):
             assert isinstance(client.call(*update(i)), list)
-        assert None not in dns_sockets.ask("web", 1, TIMEOUT_S)
+        assert None not in dns_sockets.query("web", 1, TIMEOUT_S)
         writer = Writer(s)
         worker, other_worker = threads(s.pid, "worker")
         with StoppedThread(worker) as thread:
@@ -153,12 +153,12 @@ def test_stalled_worker_blocks_writes_and_bounds_memory(server):
             stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < limit,
                   3, "memory is bounded")
             assert writer.replies == replies  # nothing is acknowledged
-            answers = dns_sockets.ask("late", 2, 1)
+            answers = dns_sockets.query("late", 2, 1)
             assert 0 in answers and None in answers and 1 not in answers  # the other worker serves old data
             s.signal(signal.SIGHUP)
             assert "thread is stalled" in s.wait_log("event=reload_failed")[0]
         assert isinstance(late.read(), list)
-        assert dns_sockets.ask("late", 3, TIMEOUT_S) == [1] * SOCKETS
+        assert dns_sockets.query("late", 3, TIMEOUT_S) == [1] * SOCKETS
         wait_until(lambda: writer.replies > replies + 100, what="updates resume")
         writer.end()
         info = dns_info(client)
@@ -191,7 +191,7 @@ def test_server_recovers_from_suspension_under_load(server):
                 for i in range(LEASES):
                     client.read()
 
-    def ask():
+    def send_queries():
         with QuerySockets(s) as dns_sockets:
             while not stopping.wait(0.001):
                 dns_sockets.send("web")
@@ -199,7 +199,7 @@ def test_server_recovers_from_suspension_under_load(server):
         for i in range(LEASES):
             assert isinstance(client.call("REGISTER", "leased", f"10.1.0.{i + 1}", 80, "ID", f"n{i}", "TTL", "8s"),
                               list)
-        writer, others = Writer(s), [threading.Thread(target=renew), threading.Thread(target=ask)]
+        writer, others = Writer(s), [threading.Thread(target=renew), threading.Thread(target=send_queries)]
         for thread in (writer, *others):
             thread.start()
         wait_until(lambda: writer.replies > INSTANCES, what="updates are acknowledged")
@@ -209,7 +209,7 @@ def test_server_recovers_from_suspension_under_load(server):
         s.signal(signal.SIGCONT)
         wait_until(lambda: writer.replies > replies + INSTANCES, what="updates resume")
         # The kernel drops queries until the workers have read the backlog that filled their sockets.
-        wait_until(lambda: None not in dns_sockets.ask("web", 1, 1), what="all workers answer")
+        wait_until(lambda: None not in dns_sockets.query("web", 1, 1), what="all workers answer")
         assert resident_kb(s.pid) - before < scaled_kb(s.pid, OTHER_KB)
         stopping.set()
         for thread in others:

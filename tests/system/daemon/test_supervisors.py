@@ -38,9 +38,9 @@ def ttl(s):
     (WEBHOOK + "ca_file", ""),
 ])
 def test_validation_uses_the_permissions_of_the_server_user(option, content):
-    with tempfile.TemporaryDirectory(prefix="rollcall-test-") as folder:
-        os.chmod(folder, 0o755)
-        private, conf = pathlib.Path(folder, "private"), pathlib.Path(folder, "conf")
+    with tempfile.TemporaryDirectory(prefix="rollcall-test-") as directory:
+        os.chmod(directory, 0o755)
+        private, conf = pathlib.Path(directory, "private"), pathlib.Path(directory, "conf")
         private.write_text(content + "\n")
         private.chmod(0o700)
         conf.write_text(f"[server]\nuser = nobody\n{option} = {private}\n")

@@ -21,7 +21,7 @@ from waiting import TIMEOUT_S, wait_until
 
 def replaced_under_load(s):
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
-    wait_until(lambda: s.ask(NAME, "A"), what="the service resolves")
+    wait_until(lambda: s.query_records(NAME, "A"), what="the service resolves")
     with SteadyLoad(s, NAME) as load:
         pids = [s.pid]
         for _ in range(3):
@@ -71,7 +71,7 @@ def test_state_is_preserved(server, store):
     assert s.redis().info("store")["registry_id"] == registry
     assert [pairs(e)["event"] for e in events] == ["critical", "service_down"] and s.call("EVENTS") == events
     assert [(pairs(x)["service"], pairs(x)["note"]) for x in s.call("SILENCE")] == [("db-*", "a move")]
-    assert s.ask(NAME, "A") == ["10.0.0.1"]
+    assert s.query_records(NAME, "A") == ["10.0.0.1"]
 
 
 @pytest.mark.parametrize("store", STORES)
@@ -100,19 +100,19 @@ def test_static_instances_are_served_immediately(server, tmp_path, store):
         (tmp_path / "web.json").write_text(json.dumps({"services": {"web": [
             {"address": "127.0.0.1", "port": target.port, "check": f"http://:{target.port}/ interval=1h"}]}}))
         s = server(options={"registry.services_dir": str(tmp_path), **STORES[store]}, **addresses())
-        wait_until(lambda: s.ask(NAME, "A") == ["127.0.0.1"], what="the check passes")
+        wait_until(lambda: s.query_records(NAME, "A") == ["127.0.0.1"], what="the check passes")
         target.status = 500
         s.replace()
-        assert s.ask(NAME, "A") == ["127.0.0.1"]
+        assert s.query_records(NAME, "A") == ["127.0.0.1"]
 
 
 def check_resolver_cache(s, upstream):
     """Checks that the new process serves a host name's addresses while the upstream is unresponsive."""
     s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
-    wait_until(lambda: s.ask("db.service.local") == [ADDRESS], what="the name is resolved")
+    wait_until(lambda: s.query_records("db.service.local") == [ADDRESS], what="the name is resolved")
     upstream.handler = drop
     s.replace()
-    assert s.ask("db.service.local") == [ADDRESS]
+    assert s.query_records("db.service.local") == [ADDRESS]
 
 
 @pytest.mark.parametrize("store", STORES)
@@ -177,9 +177,9 @@ def test_upgrade_with_changed_options(server):
     more = f"127.0.0.1:{free_port()}"
     s.replace("-o", "server.workers=1", "-o", f"dns.listen={s.ready['dns'][0]},{more}", "-o", "http.listen=")
     assert s.ready["dns"][1] == more and s.ready["http"] == []
-    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))  # 30 source ports reach all 3 sockets
+    assert all(s.query_records(NAME, "A") == ["10.0.0.1"] for _ in range(30))  # 30 source ports reach all 3 sockets
     s.replace("-o", "server.workers=4")
-    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))
+    assert all(s.query_records(NAME, "A") == ["10.0.0.1"] for _ in range(30))
     assert s.http is not None
 
 

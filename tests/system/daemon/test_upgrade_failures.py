@@ -48,7 +48,7 @@ def assert_serving(s, before, number):
     """Checks that the server has all its instances, accepts writes and answers queries."""
     assert s.call("REGISTER", "web", "10.0.0.2", 1000 + number, "ID", f"n{number}", "TTL", 0)[1] is not None
     assert ids(s, "web") == before | {f"n{number}"}
-    assert s.ask(NAME, "A")
+    assert s.query_records(NAME, "A")
 
 
 @pytest.mark.parametrize("store", STORES)
@@ -93,12 +93,12 @@ def test_handover_serves_dns_and_suspends_expiry(server):
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "2s")
     x = FakeNewProcess(s)
     after_handover(x)
-    if s.ask(NAME, "A") == ["10.0.0.1"]:
+    if s.query_records(NAME, "A") == ["10.0.0.1"]:
         suspended = time.monotonic()
-        stays(lambda: s.ask(NAME, "A") == ["10.0.0.1"], 3, "the instance is served during the handover")
+        stays(lambda: s.query_records(NAME, "A") == ["10.0.0.1"], 3, "the instance is served during the handover")
         registered += time.monotonic() - suspended
     x.end()
-    has_lasted = s.cli("renew", "web", "a", check=False).returncode == 0 and s.ask(NAME, "A") == ["10.0.0.1"]
+    has_lasted = s.cli("renew", "web", "a", check=False).returncode == 0 and s.query_records(NAME, "A") == ["10.0.0.1"]
     # On a loaded machine, the steps before and after the handover can use up the lease.
     assert has_lasted or time.monotonic() - registered > 1.5
 
@@ -122,7 +122,7 @@ def test_node_reclaims_its_name(cluster):
 
 @pytest.mark.parametrize("args, text", [
     (["-o", "dns.ttl=never"], "never"),
-    (["-o", "store.type=sqlite", "-o", "store.path={folder}/other.db"],
+    (["-o", "store.type=sqlite", "-o", "store.path={directory}/other.db"],
      "[store] differs from that of the running server (memory"),
     (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
     (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
@@ -131,7 +131,7 @@ def test_invalid_configuration_aborts_the_upgrade(server, args, text):
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0)
     with pytest.raises(ServerError) as error:
-        s.replace(*(a.replace("{folder}", s.folder) for a in args))
+        s.replace(*(a.replace("{directory}", s.directory) for a in args))
     assert text in str(error.value)
     assert_serving(s, {"a"}, 0)
 

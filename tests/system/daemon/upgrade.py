@@ -7,7 +7,7 @@ from ports import free_port
 from waiting import TIMEOUT_S
 
 NAME = "web.service.local"
-STORES = {"memory": {}, "sqlite": {"store.type": "sqlite", "store.path": "{folder}/registry.db"}}
+STORES = {"memory": {}, "sqlite": {"store.type": "sqlite", "store.path": "{directory}/registry.db"}}
 
 
 def addresses():

@@ -25,12 +25,12 @@ def is_responsive(s):
     socket buffer."""
     def answered():
         try:
-            return s.ask("web.service.local", timeout=1) == ["10.0.0.1"]
+            return s.query_records("web.service.local", timeout=1) == ["10.0.0.1"]
         except dns.exception.Timeout:
             return False
 
     return wait_until(answered, what="a valid query is answered") \
-        and s.ask("web.service.local", tcp=True) == ["10.0.0.1"]
+        and s.query_records("web.service.local", tcp=True) == ["10.0.0.1"]
 
 
 def flood(s, packets):

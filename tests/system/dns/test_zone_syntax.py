@@ -58,18 +58,18 @@ class Loaders:
 
     def __init__(self, server):
         self.server = server
-        self.folder = server.folder
+        self.directory = server.directory
 
     def bind(self, file="zone"):
         done = Tool("named-compilezone").run(*"-q -i none -k ignore -n ignore -r ignore -F raw=0 -o raw".split(),
-                                             DOMAIN, file, cwd=self.folder)
+                                             DOMAIN, file, cwd=self.directory)
         if done.returncode != 0:
             return None
         with open(self.server.path("raw"), "rb") as f:
             return read_raw(f.read())
 
     def nsd(self):
-        done = Tool("nsd-checkzone").run("-p", DOMAIN, "zone", cwd=self.folder, errors="replace")
+        done = Tool("nsd-checkzone").run("-p", DOMAIN, "zone", cwd=self.directory, errors="replace")
         return re.sub(r"^\[.*\n", "", done.stdout, flags=re.M) if done.returncode == 0 else None
 
     def reload(self):
@@ -130,7 +130,7 @@ class Loaders:
 @pytest.fixture
 def loaders(server):
     return Loaders(server(files={"zone": "", "hosts": "h MX 1 @\n$TTL 77\n$ORIGIN b.service.local.\ni TXT a\n"},
-                          options={"dns.zone_file": "{folder}/zone", "server.workers": 1}))
+                          options={"dns.zone_file": "{directory}/zone", "server.workers": 1}))
 
 
 @pytest.mark.parametrize("layout", ["{}", "{} ; note", "( {}\r\n\t) \r"])
@@ -157,12 +157,12 @@ def test_syntax(loaders):
 def test_signed_zone_is_served_as_plain_data(loaders, denial):
     s = loaders.server
     s.write("unsigned", zone("a A 10.0.0.1\nwww CNAME a", soa="a b 1 1 1 1 300"))
-    Tool("dnssec-keygen").accepts("-K", loaders.folder, "-a", "ED25519", "-f", "KSK", DOMAIN)
-    Tool("dnssec-signzone").accepts("-Sz", *denial, "-K", loaders.folder, "-d", loaders.folder, "-o", DOMAIN, "-f",
-                                    s.path("zone"), s.path("unsigned"))
+    Tool("dnssec-keygen").accepts("-K", loaders.directory, "-a", "ED25519", "-f", "KSK", DOMAIN)
+    Tool("dnssec-signzone").accepts("-Sz", *denial, "-K", loaders.directory, "-d", loaders.directory, "-o", DOMAIN,
+                                    "-f", s.path("zone"), s.path("unsigned"))
     assert loaders.nsd() and loaders.reload() is None
     assert loaders.mismatches({key: records for key, records in loaders.bind().items() if key[1] != RRSIG}) == []
-    assert s.ask("www.service.local") == ["10.0.0.1"]
+    assert s.query_records("www.service.local") == ["10.0.0.1"]
     assert "zone_served_unsigned" in s.log()
 
 
@@ -171,9 +171,9 @@ def test_generate_error_gives_a_working_command(loaders):
     loaders.server.write("zone", zone("$GENERATE 1-9 host_$ A 10.0.0.$"))
     program, *args = re.search(r"zone:4: .* with: (.* ZONE_FILE)", loaders.reload())[1].split()
     os.rename(loaders.server.path("zone"), loaders.server.path("ZONE_FILE"))
-    assert Tool(program).run(*args, cwd=loaders.folder).returncode == 0
+    assert Tool(program).run(*args, cwd=loaders.directory).returncode == 0
     os.rename(loaders.server.path("NEW_FILE"), loaders.server.path("zone"))
-    assert loaders.reload() is None and loaders.server.ask("host_9.service.local") == ["10.0.0.9"]
+    assert loaders.reload() is None and loaders.server.query_records("host_9.service.local") == ["10.0.0.9"]
 
 
 def test_reload_reads_included_files(loaders):
@@ -183,9 +183,9 @@ def test_reload_reads_included_files(loaders):
     s.write("lab files/all", "$INCLUDE hosts\n$INCLUDE rack rack\n")
     for address in ("10.0.0.1", "10.0.0.2"):
         s.write("lab files/rack", f"db A {address}")
-        assert loaders.reload() is None and s.ask("db.rack.lab.service.local") == [address]
-    assert s.ask("a.service.local") + s.ask("b.service.local") == ["10.0.0.7", "10.0.0.8"]
-    assert s.ask("h.lab.service.local", "MX") == ["1 lab.service.local."]
+        assert loaders.reload() is None and s.query_records("db.rack.lab.service.local") == [address]
+    assert s.query_records("a.service.local") + s.query_records("b.service.local") == ["10.0.0.7", "10.0.0.8"]
+    assert s.query_records("h.lab.service.local", "MX") == ["1 lab.service.local."]
 
 
 def test_include_errors_name_the_file_and_change_nothing(loaders):
@@ -201,7 +201,7 @@ def test_include_errors_name_the_file_and_change_nothing(loaders):
                           ("$INCLUDE fifo", "not a regular file"), ("$INCLUDE many\n" * 101, "10000 included files")]:
         s.write("hosts", text)
         assert re.search(message, loaders.reload())
-        assert s.ask("h.service.local", "MX") == ["1 service.local."]
+        assert s.query_records("h.service.local", "MX") == ["1 service.local."]
 
 
 @pytest.mark.soak

@@ -34,8 +34,8 @@ def test_each_format_is_exported_and_not_reimported(server):
         db = {"/svc/db/main": "10.0.0.3:83"}  # a third-party key: neither modified nor exported again
         s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMATS, "etcd.import": FORMATS,
                             "store.type": "sqlite",
-                            "store.path": "{folder}/registry.db"})
-        assert s.ask("db.service.local", "A") == ["10.0.0.3"]
+                            "store.path": "{directory}/registry.db"})
+        assert s.query_records("db.service.local", "A") == ["10.0.0.3"]
         s.call("REGISTER", "main.db", "10.0.0.66", "80")  # a name with a dot is not exported
         s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a")
         wait_for(etcd, {**db, **WEB_A})
@@ -45,9 +45,9 @@ def test_each_format_is_exported_and_not_reimported(server):
         assert contents(etcd) == {**db, **WEB_A}
         assert s.call("DEREGISTER", "web", "a")
         wait_for(etcd, db)
-        assert s.ask("web.service.local", "A") == []
+        assert s.query_records("web.service.local", "A") == []
     s.call("REGISTER", "web", "10.0.0.1", "80")  # etcd has been stopped
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
 def test_new_leader_continues_the_export(cluster):

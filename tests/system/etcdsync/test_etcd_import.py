@@ -40,12 +40,12 @@ def found(s, name):
 def test_each_format_is_imported(importer, etcd, store):
     etcd.ctl("put", "/skydns/local/service/web/x1", json.dumps({"host": "10.0.0.1", "port": 81, "ttl": 60}))
     etcd.ctl("put", "/services/api/10.0.0.2:82", json.dumps({"Op": 0, "Addr": "10.0.0.2:82", "Metadata": None}))
-    s = importer(**{"store.type": store, "store.path": "{folder}/registry.db"})
+    s = importer(**{"store.type": store, "store.path": "{directory}/registry.db"})
     etcd.ctl("put", "/svc/db/main", "10.0.0.3:83")
     etcd.ctl("put", "user_service", "10.0.0.4:84")
     for name, address, port in (("web", "10.0.0.1", 81), ("api", "10.0.0.2", 82), ("db", "10.0.0.3", 83),
                                 ("user_service", "10.0.0.4", 84)):
-        wait_until(lambda n=name, a=address: s.ask(f"{n}.service.local", "A") == [a], what=f"{name} resolves")
+        wait_until(lambda n=name, a=address: s.query_records(f"{n}.service.local", "A") == [a], what=f"{name} resolves")
         assert found(s, f"{name}.service.local")[0][0] == port
     assert s.call("INFO", "import")["import_instances"] == 4
     assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1",
@@ -55,13 +55,13 @@ def test_each_format_is_imported(importer, etcd, store):
 def test_startup_waits_for_the_initial_import(importer, etcd):
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = importer()
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]  # the first query after startup
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]  # the first query after startup
 
 
 def test_registrations_are_served_without_etcd(server):
     s = server(options={"etcd.endpoints": "127.0.0.1:1", "etcd.import": IMPORT})
     s.call("REGISTER", "web", "10.0.0.1", "80")
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
     s.wait_log("import_timeout")
     assert "event=imported" not in s.log()
 
@@ -73,17 +73,17 @@ def test_instance_expires_with_its_etcd_lease(importer, etcd):
     s = importer()
     lease = client.lease(2)
     client.put("/svc/web/a", "10.0.0.1:80", lease=lease)
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
+    wait_until(lambda: s.query_records("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
     lease.refresh()
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]
-    wait_until(lambda: s.ask("web.service.local", "A") == [], what="the etcd lease expires")
+    assert s.query_records("web.service.local", "A") == ["10.0.0.1"]
+    wait_until(lambda: s.query_records("web.service.local", "A") == [], what="the etcd lease expires")
     client.close()
 
 
 def test_imported_instance_cannot_be_deregistered(importer, etcd):
     s = importer()
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
+    wait_until(lambda: s.query_records("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
     done = s.redis_cli("DEREGISTER", "web", "a", check=False)
     assert "is defined by etcd:/svc/web/a: change it there" in done
     assert "etcd:/svc/web/a" in s.redis_cli("LIST", "web")
@@ -93,7 +93,7 @@ def test_invalid_value_is_logged_once(importer, etcd):
     s = importer()
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:http")
     etcd.ctl("put", "/svc/web/b", "10.0.0.2:80")
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.2"], what="the valid instance resolves")
+    wait_until(lambda: s.query_records("web.service.local", "A") == ["10.0.0.2"], what="the valid instance resolves")
     lines = [line for line in s.log().splitlines() if "import_skipped" in line]
     assert len(lines) == 1 and "/svc/web/a" in lines[0] and "a number from 0 to 65535" in lines[0]
 
@@ -108,25 +108,25 @@ def test_skydns_key_is_served_or_reported(importer, etcd):
     s.wait_log("import_skipped", count=4)
     assert s.call("INFO", "import")["import_skipped"] == 4
     for name in "eu.web", "r1.eu.web", "x.r1.eu.web":
-        assert s.ask(f"{name}.service.local", "A") == ["10.0.0.1"]
+        assert s.query_records(f"{name}.service.local", "A") == ["10.0.0.1"]
 
 
 def test_imported_instance_is_health_checked(importer, etcd):
     s = importer("[service web]\ncheck = tcp://:1 interval=100ms timeout=100ms fall=1\n")
     etcd.ctl("put", "/svc/web/a", "127.0.0.1:80")
     wait_until(lambda: "critical" in s.redis_cli("LIST", "web"), what="the check fails")
-    assert s.ask("web.service.local", "A") == []
+    assert s.query_records("web.service.local", "A") == []
 
 
 def test_restart_restores_health_state(importer, etcd):
     """A recently healthy instance is served until its checks fail."""
     with socket.create_server(("127.0.0.1", 0)) as backend:
         s = importer(f"[service web]\ncheck = tcp://:{backend.getsockname()[1]} interval=10m fall=3\n",
-                     **{"store.type": "sqlite", "store.path": "{folder}/registry.db"})
+                     **{"store.type": "sqlite", "store.path": "{directory}/registry.db"})
         etcd.ctl("put", "/svc/web/a", "127.0.0.1:80")
-        wait_until(lambda: s.ask("web.service.local", "A") == ["127.0.0.1"], what="the check passes")
+        wait_until(lambda: s.query_records("web.service.local", "A") == ["127.0.0.1"], what="the check passes")
     s.restart()
-    assert s.ask("web.service.local", "A") == ["127.0.0.1"]
+    assert s.query_records("web.service.local", "A") == ["127.0.0.1"]
 
 
 def test_upgrade_keeps_serving_imported_instances(server, etcd):
@@ -142,7 +142,7 @@ def test_upgrade_keeps_serving_imported_instances(server, etcd):
 def test_upgrade_is_aborted_without_etcd(importer, etcd):
     """While the new process waits for etcd, no lease expires and neither process changes the registry."""
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
-    s = importer(**{"registry.session_grace": "1s", "store.type": "sqlite", "store.path": "{folder}/registry.db",
+    s = importer(**{"registry.session_grace": "1s", "store.type": "sqlite", "store.path": "{directory}/registry.db",
                     "dns.listen": f"127.0.0.1:{free_port()}", "registry.listen": f"127.0.0.1:{free_port()}",
                     "http.listen": f"127.0.0.1:{free_port()}"})
     with RespClient((s.registry_host, s.registry_port)) as client:
@@ -160,7 +160,7 @@ def test_upgrade_is_aborted_without_etcd(importer, etcd):
         s.wait_log("event=upgrade_failed")
         log = s.log()
         assert "event=expired" not in log and "id=b" not in log[:log.index("event=upgrade_failed")]
-        wait_until(lambda: sorted(s.ask("all.web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
+        wait_until(lambda: sorted(s.query_records("all.web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
                    what="the missed changes are imported")
 
 

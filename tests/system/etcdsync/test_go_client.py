@@ -62,7 +62,7 @@ def test_go_client_registrations_are_imported(server, registrar):
         wait_until(lambda: {r.port for rrset in s.query("user_service.service.local", "SRV").answer for r in rrset}
                    == {8080, 8081}, what="both instances resolve")
         one.kill()
-        wait_until(lambda: s.ask("all.user_service.service.local", "A") == ["10.0.0.2"],
+        wait_until(lambda: s.query_records("all.user_service.service.local", "A") == ["10.0.0.2"],
                    what="the killed client's lease expires")
         assert two.poll() is None
         assert seen()[-1] == "delete user_service/a"

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from http_client import ask
+from http_client import http_request
 from source_tree import source_path
 from tools import Tool
 from waiting import wait_until
@@ -21,7 +21,7 @@ def explain(s, name):
 
 
 def passing(s, **request):
-    text = ask(s, "GET", "/metrics", **request)[2]
+    text = http_request(s, "GET", "/metrics", **request)[2]
     return {name: int(n) for name, n in re.findall(r'_instances{service="(.*)",state="passing"} (\d+)', text)}
 
 
@@ -46,18 +46,19 @@ def test_every_instance_is_explained(server):
     assert "standby" in explain(s, "my_web")[-1]
     assert "b is served" in explain(s, "b.my_web")[1]
     assert explain(s, "my_wbe")[1] == explain(s, "_my-wbe._tcp.service.local")[1] == "Did you mean my_web?"
-    for text in (s.cli("--json", "explain", "c.my_web").stdout, ask(s, "GET", "/v1/explain/c.my_web")[2]):
+    for text in (s.cli("--json", "explain", "c.my_web").stdout, http_request(s, "GET", "/v1/explain/c.my_web")[2]):
         assert [i["state"] for i in json.loads(text)["instances"]] == ["draining"]
     for name in (".", "service.local", "x" * 63, ".".join(["_" * 62] * 4), "_._", "a.\\000"):
         assert len(explain(s, name)) == 1
-    assert s.cli("explain", "a..b", check=False).returncode == 1 and ask(s, "GET", "/v1/explain/a..b")[0] == 400
+    assert s.cli("explain", "a..b", check=False).returncode == 1 and \
+        http_request(s, "GET", "/v1/explain/a..b")[0] == 400
 
 
 def test_different_ports_cause_a_warning(server):
     s = server()
 
     def warnings(name):
-        found = json.loads(ask(s, "GET", f"/v1/explain/{name}")[2])["warnings"]
+        found = json.loads(http_request(s, "GET", f"/v1/explain/{name}")[2])["warnings"]
         assert [line for line in explain(s, name) if "different ports" in line] == found
         return [re.search(r"\((.*)\).*--format haproxy web`", text).group(1) for text in found]
 
@@ -77,7 +78,7 @@ def test_doctor_warns_about_different_ports(server):
     s = server()
 
     def findings(*args):
-        found = json.loads(s.cli("--json", "doctor", "--root", s.folder, *args, check=False).stdout)
+        found = json.loads(s.cli("--json", "doctor", "--root", s.directory, *args, check=False).stdout)
         return [(f["state"], f["message"]) for f in found if f["check"] == "ports"]
 
     for address in ("10.0.0.1", "10.0.0.2"):
@@ -101,7 +102,7 @@ def test_overrides_and_host_drains(server):
 
 
 def test_shadowing_and_on_empty(server):
-    s = server(files={"zone": "x A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone", "dns.on_empty": "all"})
+    s = server(files={"zone": "x A 192.0.2.1\n"}, options={"dns.zone_file": "{directory}/zone", "dns.on_empty": "all"})
     register(s, "web", "a", "CHECK", "ttl 1h")
     assert "on_empty" in explain(s, "web")[0] and "a is served" in explain(s, "web")[1]
     s.write("zone", "web A 192.0.2.1\n")
@@ -115,11 +116,11 @@ def assert_down(s):
                                  "  a is excluded, expired for T: its lease was not renewed"]
     assert explain(s, "wbe")[1] == "Did you mean web?"
     assert s.cli("ls").stdout.split()[4:] == ["web", "0", "0", "down"]
-    assert [(x["name"], x["served"]) for x in json.loads(ask(s, "GET", "/v1/services")[2])] == [("web", 0)]
+    assert [(x["name"], x["served"]) for x in json.loads(http_request(s, "GET", "/v1/services")[2])] == [("web", 0)]
 
 
 def test_expired_service_stays_down_until_it_is_deregistered(server):
-    s = server(dev=False, options={"store.path": "{folder}/db"})
+    s = server(dev=False, options={"store.path": "{directory}/db"})
     register(s, "web", "a", ttl="1s")
     assert_down(s)
     s.restart()
@@ -185,7 +186,7 @@ def test_series_are_bounded_and_prefer_unhealthy_services(server):
     pipe.execute()
     s.call("DRAIN", "s1099", "a")
     assert len(passing(s)) == 1000 and passing(s)["s1099"] == 0
-    assert "\nrollcall_services_omitted 100\n" in ask(s, "GET", "/metrics")[2]
+    assert "\nrollcall_services_omitted 100\n" in http_request(s, "GET", "/metrics")[2]
 
 
 @pytest.mark.third_party
@@ -201,7 +202,7 @@ def test_rules_fire_on_the_servers_metrics(server, tmp_path):
     wait_until(lambda: passing(s)["web"] == 0)
     faults = {"ready": "NotReady", "store_failing": "StoreFailing", "upstreams_failing": "UpstreamsFailing",
               "notify_failing": "NotificationsFailing", "services_omitted": "ServicesOmitted"}
-    samples = re.findall(r"^rollcall_(\w+)(?:{(.*)})? (\d+)$", ask(s, "GET", "/metrics")[2], re.M)
+    samples = re.findall(r"^rollcall_(\w+)(?:{(.*)})? (\d+)$", http_request(s, "GET", "/metrics")[2], re.M)
     series = [{"series": f'rollcall_{name}{{instance="{node}",{labels}}}',
                "values": f"{n}+0x10 {1 - int(n) if name in faults and node == 'a' else n}+0x10"}
               for name, labels, n in samples for node in "ab"]

@@ -67,8 +67,8 @@ def resolver(query):
 
 def start(make, upstream, **options):
     s = make(files={"zone": ZONE}, options={
-        "dns.zone_file": "{folder}/zone", "forward.upstreams": upstream, "forward.timeout": "20s", "server.workers": 1,
-        **options})
+        "dns.zone_file": "{directory}/zone", "forward.upstreams": upstream, "forward.timeout": "20s",
+        "server.workers": 1, **options})
     s.call("REGISTER", "web", "10.9.0.1", 80, "ID", "a")
     return s
 
@@ -125,7 +125,7 @@ def test_local_records_never_come_from_the_cache(daemon):
     assert daemon.dns.rcode("new.example.com") == "NXDOMAIN"
     for address in ("10.0.0.1", "10.0.0.2"):
         daemon.call("REGISTER", "new", address, 80, "ID", "n")
-        assert daemon.ask("new.example.com") == [address]
+        assert daemon.query_records("new.example.com") == [address]
 
 
 def test_local_records_are_selected_for_the_client(daemon):
@@ -143,7 +143,7 @@ def test_alias_shares_the_rotation_of_its_service(daemon):
     for address in ("127.0.0.2", "127.0.0.9", "127.0.3.1", "127.7.0.1"):
         daemon.call("REGISTER", "pool", address, 80)
     names = ["pool.example.com", "pool.example.com", "pool.service.local"] * 8
-    answers = [tuple(daemon.ask(name)) for name in names]
+    answers = [tuple(daemon.query_records(name)) for name in names]
     assert len(set(answers)) == 4 and answers == answers[:4] * 6
 
 
@@ -159,13 +159,13 @@ def test_large_service_behind_an_external_alias_needs_no_tcp(daemon):
         daemon.call("REGISTER", "many", f"10.8.0.{n + 1}", 80)
     response = daemon.query("many.example.com")
     assert "tc" not in flags(response) and len(records(response, "A")) >= 25
-    assert len(daemon.ask("many.example.com", tcp=True)) == 40
+    assert len(daemon.query_records("many.example.com", tcp=True)) == 40
 
 
 def test_chain_can_cause_truncation(daemon):
     assert "tc" not in flags(daemon.query("big.example.com"))
     assert "tc" in flags(daemon.query("big.old.service.local"))
-    assert len(daemon.ask("big.old.service.local", tcp=True)) == 29
+    assert len(daemon.query_records("big.old.service.local", tcp=True)) == 29
 
 
 @both_transports
@@ -173,7 +173,7 @@ def test_chain_can_cause_truncation(daemon):
 def test_cached_addresses_rotate_evenly(daemon, name, tcp):
     first = collections.Counter()
     for rdtype in ("A", "AAAA") * 20:
-        addresses = daemon.ask(name, rdtype, tcp=tcp, want_dnssec=True)
+        addresses = daemon.query_records(name, rdtype, tcp=tcp, want_dnssec=True)
         assert len(addresses) == 4
         first[addresses[0]] += 1
     assert list(first.values()) == [5] * 8
@@ -195,7 +195,7 @@ def test_client_without_recursion_gets_local_data(server, allow, query_flags):
     with Upstream() as u:
         s = start(server, u.address, **{"forward.allow": allow})
         assert len(s.query("db.service.local", flags=query_flags).answer) == 1
-        assert s.ask(REVERSE, "PTR", flags=query_flags) == ["a.web.service.local."]
+        assert s.query_records(REVERSE, "PTR", flags=query_flags) == ["a.web.service.local."]
         assert not u.queries
 
 
@@ -203,13 +203,13 @@ def test_without_default_upstreams(server):
     s = start(server, "no", **{"forward corp.example.upstreams": "127.0.0.1:9"})
     assert s.dns.rcode("www.example.com") == "REFUSED"
     assert records(s.query("db.service.local"), "CNAME") == ["db.example.com."]
-    assert s.ask(REVERSE, "PTR") == ["a.web.service.local."]
+    assert s.query_records(REVERSE, "PTR") == ["a.web.service.local."]
 
 
 def test_upstream_that_rejects_queries(server):
     with Upstream(lambda q: found(q) if q.edns < 0 else failed("FORMERR")(q)) as u:
         s = start(server, u.address)
-        assert s.ask("db.service.local", use_edns=0) == [ADDRESS]
+        assert s.query_records("db.service.local", use_edns=0) == [ADDRESS]
         u.handler = failed("REFUSED")
         assert s.dns.rcode("gone.service.local") == "SERVFAIL"
 
@@ -224,12 +224,12 @@ def test_instance_name_is_the_fallback_for_its_address(server, tcp):
     with Upstream() as u:
         s = start(server, u.address)
         for u.handler in (failed("NXDOMAIN"), failed("NOERROR"), failed("REFUSED")):
-            assert s.ask(REVERSE, "PTR", tcp=tcp) == ["a.web.service.local."]
+            assert s.query_records(REVERSE, "PTR", tcp=tcp) == ["a.web.service.local."]
         u.handler = knows_host
-        wait_until(lambda: s.ask(REVERSE, "PTR", tcp=tcp) == ["host.example.com."])
+        wait_until(lambda: s.query_records(REVERSE, "PTR", tcp=tcp) == ["host.example.com."])
         u.handler = drop
         s.call("REGISTER", "web", "10.9.0.2", 80, "ID", "b")
-        assert s.ask("2.0.9.10.in-addr.arpa", "PTR", tcp=tcp) == ["b.web.service.local."]
+        assert s.query_records("2.0.9.10.in-addr.arpa", "PTR", tcp=tcp) == ["b.web.service.local."]
 
 
 @pytest.mark.parametrize("query_flags", [0, dns.flags.RD], ids=["stub-zone", "forward-zone"])
@@ -240,5 +240,5 @@ def test_upstream_that_routes_the_reverse_zone_back(server, query_flags):
 
     with Upstream(send_back) as u:
         s = start(server, u.address, **{"forward.tries": 1})
-        assert s.ask(REVERSE, "PTR") == ["a.web.service.local."]
+        assert s.query_records(REVERSE, "PTR") == ["a.web.service.local."]
         assert s.dns.rcode("7.0.9.10.in-addr.arpa", "PTR") == "NXDOMAIN"

@@ -7,7 +7,7 @@ import dns.rcode
 import pytest
 
 from dns_client import extended_error, flags, records
-from http_client import ask
+from http_client import http_request
 from ports import free_ports
 from rollcall_server import Server
 from waiting import wait_until
@@ -47,7 +47,8 @@ def test_service_resolves_locally_or_by_failover(clusters):
     dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
     dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1")
     # Each remote cluster is a subdomain.
-    assert dc1.ask("web.dc2.service.local") == ["10.2.0.1"] and dc1.ask("web.dc3.service.local") == ["10.3.0.1"]
+    assert dc1.query_records("web.dc2.service.local") == ["10.2.0.1"] and \
+        dc1.query_records("web.dc3.service.local") == ["10.3.0.1"]
     # Without a local instance, the clusters are tried in order and the query name is preserved.
     answer = dc1.query("wEb.service.local", use_edns=0)
     assert [str(r) for r in answer.answer] == ["wEb.service.local. 1 IN A 10.2.0.1"]
@@ -57,17 +58,17 @@ def test_service_resolves_locally_or_by_failover(clusters):
     assert answer.rcode() == dns.rcode.NOERROR and not answer.answer
     assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
-    assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is unknown locally
-    assert dc1.ask("all.web.service.local") == dc1.ask("ALL.web.service.local") == ["10.2.0.1"]
-    assert dc1.ask("all.v1.web.service.local") == []
+    assert dc1.query_records("v1.web.service.local") == []  # a tag of a service that is unknown locally
+    assert dc1.query_records("all.web.service.local") == dc1.query_records("ALL.web.service.local") == ["10.2.0.1"]
+    assert dc1.query_records("all.v1.web.service.local") == []
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
-    assert dc1.ask("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
+    assert dc1.query_records("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
     # A local instance takes precedence.
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
-    assert dc1.ask("web.service.local") == ["10.1.0.1"]
+    assert dc1.query_records("web.service.local") == ["10.1.0.1"]
     dc1.call("DRAIN", "web", "a1")
-    assert dc1.ask("web.service.local") == ["10.2.0.1"]
-    assert dc1.ask("v1.web.service.local", tcp=True) == ["10.3.0.1"]
+    assert dc1.query_records("web.service.local") == ["10.2.0.1"]
+    assert dc1.query_records("v1.web.service.local", tcp=True) == ["10.3.0.1"]
     # A cluster name cannot be used as a service name.
     with pytest.raises(Exception, match="domain of another cluster"):
         dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
@@ -78,7 +79,7 @@ def test_service_resolves_locally_or_by_failover(clusters):
                                   "* CNAME web"], ids=["address", "other_alias", "own_alias"])
 def test_remote_wildcard_does_not_answer_for_a_service_that_is_down(server, zone):
     def make(dns, options):
-        return server(dns=dns, files={"zone": zone}, options={**options, "dns.zone_file": "{folder}/zone"})
+        return server(dns=dns, files={"zone": zone}, options={**options, "dns.zone_file": "{directory}/zone"})
 
     dc1, _, dc3 = Clusters(make).servers
     dc3.call("REGISTER", "web", "10.3.0.1", 80, "TTL", "1h")
@@ -95,12 +96,12 @@ def test_peers_names_never_fail_over(clusters):
     dc1, dc2, _ = clusters.servers
     dc2.call("REGISTER", "db", "10.2.0.1", 80, "TAG", "v1", "PORT", "raft", 7000)
     names = [f"{name}.{DOMAIN}" for name in ("peers.v1.db", "_raft._tcp.peers.db", "peers.db")]
-    assert [dc1.ask(name, "SRV") for name in names] == [[], [], []]
+    assert [dc1.query_records(name, "SRV") for name in names] == [[], [], []]
     dc1.call("REGISTER", "db", "10.1.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
-    assert [dc1.ask(name, "SRV") for name in names] == [[], [], [f"0 1 80 a.db.{DOMAIN}."]]
-    assert dc1.ask(f"db.{DOMAIN}") == dc1.ask(f"peers.db.dc2.{DOMAIN}") == ["10.2.0.1"]
+    assert [dc1.query_records(name, "SRV") for name in names] == [[], [], [f"0 1 80 a.db.{DOMAIN}."]]
+    assert dc1.query_records(f"db.{DOMAIN}") == dc1.query_records(f"peers.db.dc2.{DOMAIN}") == ["10.2.0.1"]
     dc2.call("REGISTER", "peers", "10.2.0.2", 80)  # an ordinary service
-    assert dc1.ask(f"peers.{DOMAIN}") == ["10.2.0.2"] and dc1.ask(f"_peers._tcp.{DOMAIN}", "SRV")
+    assert dc1.query_records(f"peers.{DOMAIN}") == ["10.2.0.2"] and dc1.query_records(f"_peers._tcp.{DOMAIN}", "SRV")
 
 
 def test_http_query_explains_failover(clusters):
@@ -110,10 +111,10 @@ def test_http_query_explains_failover(clusters):
     dc1.call("DRAIN", "web", "a1")
     for name, status, reason in (("web", "NOERROR", "a1 is excluded, draining"),
                                  ("nobody", "NXDOMAIN", "No registered instance or static record")):
-        reply = json.loads(ask(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
+        reply = json.loads(http_request(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
         assert (reply["status"], reply["answers"]) == (status, 0) and reason in str(reply)
         assert reply["explanation"][-1] == "DNS queries for this name fail over to other clusters."
-    assert ask(dc1, "GET", f"/v1/query?name=web.dc2.{DOMAIN}")[::2] == (
+    assert http_request(dc1, "GET", f"/v1/query?name=web.dc2.{DOMAIN}")[::2] == (
         404, "this name belongs to another cluster and can only be queried over DNS")
 
 
@@ -139,11 +140,11 @@ def test_unreachable_clusters_yield_the_local_response(clusters):
     assert reason(answer) == (
         "failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)")
     clusters.start(1).call("REGISTER", "web", "10.2.0.1", 80)
-    wait_until(lambda: dc1.ask("web.service.local") == ["10.2.0.1"])
+    wait_until(lambda: dc1.query_records("web.service.local") == ["10.2.0.1"])
 
 
 def test_static_name_in_a_cluster_subdomain_is_rejected():
-    s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{folder}/ours,{folder}/other",
+    s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{directory}/ours,{directory}/other",
                         "store.type": "memory", f"forward dc2.{DOMAIN}.upstreams": "192.0.2.1"})
     try:
         s.write("ours", "www IN A 192.0.2.1\n")
@@ -161,7 +162,7 @@ def test_failover_returns_the_whole_set(clusters):
     for service, count in (("web", 20), ("big", 100)):
         for n in range(count):
             dc2.call("REGISTER", service, f"10.2.0.{n + 1}", 80)
-    assert len(dc1.ask("web.service.local")) == len(dc1.ask("web.dc2.service.local")) == 20
+    assert len(dc1.query_records("web.service.local")) == len(dc1.query_records("web.dc2.service.local")) == 20
     # dig retries over TCP, like glibc. dc1 has then cached the addresses that dc2 fitted in a UDP response.
     assert len(dc1.dns.dig("+noedns", "+short", "big.service.local").split()) >= 70
     assert len(dc1.dns.dig("+noedns", "+short", "all.big.service.local").split()) == 100

@@ -139,7 +139,7 @@ def test_upstreams_survive_the_switch(host, server, tmp_path, others):
     with Upstream(found, COMPANY, 53):
         for action in (reload, s.replace, s.restart):
             assert upstreams_after(action, "127.0.0.1", *others) == [COMPANY, "fe80::53", *others]
-            assert s.ask("dc1.corp.local") == [ADDRESS]
+            assert s.query_records("dc1.corp.local") == [ADDRESS]
     # This server is only prepended to the original list, so later changes apply.
     assert upstreams_after(reload, "127.0.0.1", "fe80::53%lo", COMPANY) == ["fe80::53", COMPANY]
     assert upstreams_after(reload, "127.0.0.1", "10.77.0.54") == ["10.77.0.54"]
@@ -183,7 +183,7 @@ def test_private_names_are_withheld_from_public_resolvers(host, server):
         for upstreams, rcode in ((PUBLIC, "NXDOMAIN"), (f"{PUBLIC},{COMPANY}", "NOERROR")):
             s = server(options={"forward.upstreams": upstreams})
             assert s.dns.rcode("dc1.corp.local") == s.dns.rcode("1.0.9.10.in-addr.arpa", "PTR") == rcode
-            assert s.ask("www.example.com") == [ADDRESS]
+            assert s.query_records("www.example.com") == [ADDRESS]
         assert set(public.names()) == {"www.example.com."}
 
 
@@ -223,7 +223,7 @@ def test_delegations_are_followed_for_stub_clients(host, server, tmp_path, optio
     start_bind(host, tmp_path, {"example.com": "six AAAA fd77::53\nin CNAME www.glue.service.local.\n",
                                 **{f"{child}.service.local": CHILD for child in children}})
     s = server(dns="127.0.0.1:53", files={"zone": DELEGATIONS},
-               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY})
+               options={"dns.zone_file": "{directory}/zone", "forward.upstreams": COMPANY})
     s.call("REGISTER", "dns", COMPANY, 53)
     (tmp_path / "resolv.conf").write_text(f"nameserver 127.0.0.1\nsearch service.local\noptions ndots:3\n{options}")
     expected = {**{name: "192.0.2.1" for name in ("alias", "in.example.com.", *(f"www.{c}" for c in children))},
@@ -231,7 +231,7 @@ def test_delegations_are_followed_for_stub_clients(host, server, tmp_path, optio
     with Upstream(found, "10.77.0.54", 53):
         assert {name: host.output("getent", "-A", "ahostsv4", name).split(" ")[0] for name in expected} == expected
     assert s.dns.rcode("missing.glue.service.local") == "NXDOMAIN"
-    assert s.ask("static.service.local", "NS") == ["ns.static.service.local."]
+    assert s.query_records("static.service.local", "NS") == ["ns.static.service.local."]
     for child in ("dead", "self", "cycle"):
         assert s.dns.rcode(f"www.{child}.service.local", tcp=bool(options)) == "SERVFAIL"
     referral = s.query("www.glue.service.local", flags=0)
@@ -241,10 +241,10 @@ def test_delegations_are_followed_for_stub_clients(host, server, tmp_path, optio
 def test_more_delegated_servers_than_upstream_slots(host, server):
     zone = "$TTL 60\n" + "".join(f"z{i} NS ns.z{i}\nns.z{i} A 10.77.0.{i}\n" for i in range(100, 140))
     s = server(files={"zone": zone},
-               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
+               options={"dns.zone_file": "{directory}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
     for i in range(100, 140):
         with Upstream(found, f"10.77.0.{i}", 53):
-            assert s.ask(f"www.z{i}.service.local") == [ADDRESS]
+            assert s.query_records(f"www.z{i}.service.local") == [ADDRESS]
 
 
 def scripted(responses):
@@ -261,7 +261,7 @@ def scripted(responses):
 @pytest.fixture
 def lab(host, server):
     return server(files={"zone": "$TTL 60\nlab NS a\nlab NS b\na A 10.77.0.61\nb A 10.77.0.62\n"},
-                  options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
+                  options={"dns.zone_file": "{directory}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
@@ -302,4 +302,5 @@ def test_lame_server_is_skipped(lab):
     with Upstream(lame, "10.77.0.61", 53):
         assert lab.dns.rcode("root.x.lab.service.local") == "SERVFAIL"
         with Upstream(found, "10.77.0.62", 53):
-            assert lab.ask("root.lab.service.local", tcp=True) == lab.ask("same.lab.service.local") == [ADDRESS]
+            assert lab.query_records("root.lab.service.local", tcp=True) == \
+                lab.query_records("same.lab.service.local") == [ADDRESS]

@@ -80,7 +80,7 @@ def test_failure_of_all_upstreams_is_logged(server):
         wait_until(lambda: "upstreams_failing" in s.log())
         assert f"{refusing.address} refusing, {dead.address} unresponsive" in s.log()
         refusing.handler = found
-        assert s.ask(NAME) == [ADDRESS]
+        assert s.query_records(NAME) == [ADDRESS]
         wait_until(lambda: "upstreams_recovered" in s.log())
 
 
@@ -98,9 +98,9 @@ def test_local_names_are_not_forwarded(server):
     with Upstream() as u:
         s = forwarding(server, u)
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        assert s.ask("web.service.local") == ["10.0.0.1"]
+        assert s.query_records("web.service.local") == ["10.0.0.1"]
         assert s.dns.rcode("nobody.service.local") == "NXDOMAIN"
-        assert s.ask("localhost") == ["127.0.0.1"] and s.ask("localhost", "AAAA") == ["::1"]
+        assert s.query_records("localhost") == ["127.0.0.1"] and s.query_records("localhost", "AAAA") == ["::1"]
         assert "ra" in flags(s.query("web.service.local"))
         assert not u.queries
 
@@ -110,9 +110,9 @@ def test_per_domain_upstreams(server):
         s = forwarding(server, outside, **{"forward corp.example__upstreams": corp.address,
                                            "forward 10.in-addr.arpa__upstreams": corp.address,
                                            "forward secret.example__upstreams": "no"})
-        assert s.ask("www.corp.example") == ["10.1.1.1"] and s.ask("corp.example") == ["10.1.1.1"]
-        assert s.ask("www.example") == [ADDRESS]
-        assert s.ask("1.0.0.10.in-addr.arpa") == ["10.1.1.1"]
+        assert s.query_records("www.corp.example") == ["10.1.1.1"] and s.query_records("corp.example") == ["10.1.1.1"]
+        assert s.query_records("www.example") == [ADDRESS]
+        assert s.query_records("1.0.0.10.in-addr.arpa") == ["10.1.1.1"]
         answer = s.query("a.secret.example", use_edns=0)
         assert answer.rcode() == dns.rcode.REFUSED and extended_error(answer)[0] == 20
 
@@ -168,7 +168,7 @@ def test_disconnect_cancels_pending_queries(server):
                 wait_until(lambda i=i: counter(s, "forward_queries") == 20 * (i + 1), what="the queries have arrived")
         wait_until(lambda: counter(s, "tcp_open", "dns") == 0, what="all connections are closed")
         u.handler = found
-        assert s.ask(NAME) == [ADDRESS]
+        assert s.query_records(NAME) == [ADDRESS]
 
 
 def test_upstream_failure_is_servfail_with_ede(server):
@@ -244,7 +244,7 @@ def test_spoofed_responses_are_ignored(server):
     with Upstream(forge) as u:
         s = forwarding(server, u)
         for i in range(20):
-            assert s.ask(f"n{i}.example") == [ADDRESS]
+            assert s.query_records(f"n{i}.example") == [ADDRESS]
         assert counter(s, "unmatched_responses") > 50
 
 
@@ -260,10 +260,10 @@ def test_spoofing_flood_triggers_tcp(server):
     with Upstream(flood) as u:
         s = forwarding(server, u, forward__tries=1)
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        assert s.ask(NAME) == [ADDRESS]
+        assert s.query_records(NAME) == [ADDRESS]
         assert [transport for _, transport, _ in u.queries][:2] == ["udp", "tcp"]
         assert counter(s, "spoofing_suspected") >= 1
-        assert s.ask("web.service.local") == ["10.0.0.1"]
+        assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
 def test_names_in_random_case(server):
@@ -278,7 +278,7 @@ def test_source_ports_and_ids_vary(server):
     with Upstream() as u:
         s = forwarding(server, u)
         for i in range(100):
-            s.ask(f"n{i}.example")
+            s.query_records(f"n{i}.example")
         assert len({port for _, _, port in u.queries}) == 8
         assert len({query.id for query, _, _ in u.queries}) > 90
 
@@ -290,7 +290,7 @@ def test_denied_client_is_refused(server):
         s.call("REGISTER", "web", "10.0.0.1", 80)
         answer = s.query(NAME, use_edns=0)
         assert answer.rcode() == dns.rcode.REFUSED and extended_error(answer)[0] == 18
-        assert "ra" not in flags(s.query("web.service.local")) and s.ask("web.service.local") == ["10.0.0.1"]
+        assert "ra" not in flags(s.query("web.service.local")) and s.query_records("web.service.local") == ["10.0.0.1"]
         with s.dns.tcp() as tcp:
             assert tcp.query(NAME, use_edns=0).rcode() == dns.rcode.REFUSED
         assert not u.queries
@@ -319,18 +319,18 @@ def test_upstreams_track_resolv_conf(server, tmp_path):
         (tmp_path / "written").write_text("# by hand\nsearch example.org\nnameserver 127.0.0.61\noptions edns0\n")
         (tmp_path / "resolv.conf").symlink_to("written")
         s = server(options={"forward.upstreams": tmp_path / "resolv.conf"}, dns="127.0.0.1:0")
-        assert s.ask(NAME) == [ADDRESS]
+        assert s.query_records(NAME) == [ADDRESS]
         (tmp_path / "new").write_text("nameserver 127.0.0.62\n")
         (tmp_path / "new").rename(tmp_path / "written")
-        wait_until(lambda: s.ask(NAME) == ["10.9.9.9"], what="the new upstream answers")
+        wait_until(lambda: s.query_records(NAME) == ["10.9.9.9"], what="the new upstream answers")
 
 
 def test_server_never_forwards_to_itself(server):
-    s = server(options={"forward.upstreams": "{folder}/resolv.conf"}, dns="127.0.0.63:53"
+    s = server(options={"forward.upstreams": "{directory}/resolv.conf"}, dns="127.0.0.63:53"
                if os.geteuid() == 0 else "127.0.0.1:0",
                files={"resolv.conf": "nameserver 127.0.0.63\n" if os.geteuid() == 0 else ""})
     s.wait_log("event=no_upstreams")
-    assert s.dns.rcode(NAME) == "REFUSED" and s.ask("localhost") == ["127.0.0.1"]
+    assert s.dns.rcode(NAME) == "REFUSED" and s.query_records("localhost") == ["127.0.0.1"]
 
 
 @pytest.mark.parametrize("dies", [False, True], ids=["unresponsive", "killed"])
@@ -348,7 +348,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 for k in range(50):
                     flood.send(bytes([i, k]) + query[2:].replace(b"00000", b"%03d%02d" % (i, k)))
                 begin = time.monotonic()
-                assert s.ask("web.service.local") == ["10.0.0.1"]
+                assert s.query_records("web.service.local") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
         wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "overload_rejected")) == 10000,
@@ -370,7 +370,7 @@ def test_unbound_as_the_upstream(server):
   do-daemonize: no
   username: ""
   chroot: ""
-  directory: "{s.folder}"
+  directory: "{s.directory}"
   pidfile: ""
   use-syslog: no
   module-config: "iterator"
@@ -383,7 +383,7 @@ def test_unbound_as_the_upstream(server):
                                stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         wait_until(lambda: s.dns.rcode("www.example") == "NOERROR", what="unbound answers")
-        assert s.ask("www.example") == ["192.0.2.80"]
+        assert s.query_records("www.example") == ["192.0.2.80"]
         assert s.dns.rcode("nobody.example") == "NXDOMAIN"
         assert len(s.dns.dig("many.example", "TXT", "+short").splitlines()) == 100
         assert "x" * 100 in s.dns.kdig("many.example", "TXT", "+tcp") \

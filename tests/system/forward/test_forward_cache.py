@@ -25,8 +25,8 @@ def test_repeated_queries_are_served_from_the_cache(server):
         s = server(options={"forward.upstreams": u.address, **ONCE})
         begin = time.monotonic()
         for _ in range(100):
-            assert s.ask(NAME) == [ADDRESS]
-        assert s.ask("WWW.Example.ORG") == [ADDRESS] and s.ask(NAME, tcp=True) == [ADDRESS]
+            assert s.query_records(NAME) == [ADDRESS]
+        assert s.query_records("WWW.Example.ORG") == [ADDRESS] and s.query_records(NAME, tcp=True) == [ADDRESS]
         assert u.names() == [f"{NAME}."]
         wait_until(lambda: ttl(s.query(NAME)) < 300, what="the cached TTL counts down")
         assert ttl(s.query(NAME)) >= 300 - (time.monotonic() - begin) - 1
@@ -52,14 +52,14 @@ def test_without_a_cache(server):
     with Upstream() as u:
         s = server(options={"forward.upstreams": u.address, "forward.cache": 0, **ONCE})
         for _ in range(10):
-            assert s.ask(NAME) == [ADDRESS]
+            assert s.query_records(NAME) == [ADDRESS]
         assert len(u.queries) == 10
 
 
 def test_stale_response_is_served_on_upstream_timeout(server):
     with Upstream(lambda query: found(query, ttl=1)) as u:
         s = server(options={"forward.upstreams": u.address, "forward.serve_stale": "1h"})
-        assert s.ask(NAME, use_edns=0) == [ADDRESS]
+        assert s.query_records(NAME, use_edns=0) == [ADDRESS]
         u.handler = drop
         answer = wait_until(lambda: (lambda a: a if extended_error(a) else None)(s.query(NAME, use_edns=0)),
                             what="a stale response is served")
@@ -86,4 +86,4 @@ def test_forged_responses_are_not_cached(server):
     with Upstream(flood) as u:
         s = server(options={"forward.upstreams": u.address, "forward.timeout": "20s"})
         for i in range(2):
-            assert s.ask(f"n{i}.example") == [ADDRESS] and s.ask(f"n{i}.example") == [ADDRESS]
+            assert s.query_records(f"n{i}.example") == [ADDRESS] and s.query_records(f"n{i}.example") == [ADDRESS]

@@ -23,7 +23,7 @@ def register(s, port, spec):
 
 
 def is_served(s):
-    return "127.0.0.1" in s.ask("all.web.service.local")
+    return "127.0.0.1" in s.query_records("all.web.service.local")
 
 
 def health(s):

@@ -12,7 +12,7 @@ import pytest
 import redis
 
 import hosts
-from http_client import ask, register
+from http_client import http_request, register
 from listing import pairs
 from scripted_target import ScriptedTarget
 from waiting import wait_until
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.invariant
 
 ADMIN, APP, OTHER, READER = (letter * 32 for letter in "abcd")
 TOKENS = f"ops {ADMIN} admin\napp {APP} write=*\nother {OTHER} write=*\nreader {READER} read=*\n"
-SQLITE = {"store.type": "sqlite", "store.path": "{folder}/db"}
+SQLITE = {"store.type": "sqlite", "store.path": "{directory}/db"}
 SERVERS, LOOPBACK = "denied: only an admin may", "denied: only an admin or a local client"
 SCHEMES = "http", "https", "tcp", "tls", "udp", "grpc", "grpcs"
 IDS = (f"i{n}" for n in itertools.count())
@@ -146,7 +146,7 @@ def test_instance_without_an_author_has_the_least_privilege(server, access, t):
     check = {"TCP": t.endpoint, "Interval": "1h"}
     service = {"name": "file", "address": "127.0.0.1", "port": 9, "check": check}
     s = server(files={"file.json": json.dumps({"service": service})},
-               options={**access, **SQLITE, "registry.services_dir": "{folder}"})
+               options={**access, **SQLITE, "registry.services_dir": "{directory}"})
     for name in "intact", "edited":
         assert register(s, name, ADMIN, Address="127.0.0.1", Check=check) == 200
     s.stop()
@@ -185,7 +185,8 @@ def test_secrets_and_bodies(server, access, t):
     s.wait_log("HTTP 500")
     for token in ADMIN, READER, APP:
         paths = "services/web", "health/service/web", "health/checks/web", "health/state/any", "agent/checks"
-        for text in str(call(s, token, "LIST", "web")), *(ask(s, "GET", f"/v1/{p}", token=token)[2] for p in paths):
+        for text in str(call(s, token, "LIST", "web")), *(http_request(s, "GET", f"/v1/{p}", token=token)[2]
+                                                          for p in paths):
             assert "HTTP 500" in text and "hunter" not in text and (body in text) == (token != READER)
     export = s.cli("export", "--format", "services")
     for text in s.log(), s.cli("events").stdout, export.stdout:

@@ -29,8 +29,8 @@ CONSUL_VERDICTS = {
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("tls")
-    files = str(folder / "cert.pem"), str(folder / "key.pem")
+    directory = tmp_path_factory.mktemp("tls")
+    files = str(directory / "cert.pem"), str(directory / "key.pem")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", files[0],
                     "-addext", "subjectAltName=DNS:web.test,DNS:localhost", "-keyout", files[1]],
                    check=True, capture_output=True)
@@ -140,7 +140,7 @@ def test_request_is_the_same_through_every_interface(server, t):
     spec = url + r' method=PUT body="{\"a\":  \"\xc3\xa9\\\"}\n" header=Host:web.test header="X-Two: a b"' \
         " header=X-Two:c header=X-Empty:"
     service = {"name": "web", "id": "file", "address": "127.0.0.1", "port": 9, "check": {**fields, "interval": "1h"}}
-    s = server(files={"web.json": json.dumps({"service": service})}, options={"registry.services_dir": "{folder}"})
+    s = server(files={"web.json": json.dumps({"service": service})}, options={"registry.services_dir": "{directory}"})
     s.cli("register", "web", "127.0.0.1", 9, "--id", "cli", "--check", f"{spec} interval=1h timeout=20s")
     assert {result(s, "file"), result(s, "cli"), native(s, spec), consul(s, **fields)} == {("passing", "HTTP 200")}
     for r in t.requests:
@@ -211,7 +211,8 @@ def test_initial_status(server):
                   "status": "passing", "failures_before_critical": 5}
         service = {"name": "web", "id": "file", "address": "127.0.0.1", "port": 9, "check": fields}
         s = server(files={"web.json": json.dumps({"service": service})},
-                   options={"registry.services_dir": "{folder}", "store.type": "sqlite", "store.path": "{folder}/db"})
+                   options={"registry.services_dir": "{directory}", "store.type": "sqlite",
+                            "store.path": "{directory}/db"})
         assert register(s, "web", ID="http", Address="127.0.0.1", Check=fields) == 200
         assert register(s, "web", ID="ttl", Check={"TTL": "1h", "Status": "warning"}) == 200
         assert [state(s, "web", id) for id in ("file", "http", "ttl")] == ["passing", "passing", "warning"]
@@ -223,11 +224,11 @@ def test_initial_status(server):
 
 def test_long_quoted_check_is_preserved(server, cluster, t):
     spec = rf'http://u:p@{t.endpoint}/ header="X-Key: {"k" * 3000}" body="a  \\n\n\"\x00" timeout=20s mode=consul'
-    s, c = server(options={"store.type": "sqlite", "store.path": "{folder}/db"}), cluster(nodes=2)
+    s, c = server(options={"store.type": "sqlite", "store.path": "{directory}/db"}), cluster(nodes=2)
     s.call("REGISTER", "web", "127.0.0.1", 9, "ID", "a", "TTL", 0, "CHECK", spec)
     s.restart()
     static = server(files={"web.json": s.cli("backup", "-").stdout},
-                    options={"registry.services_dir": "{folder}"})
+                    options={"registry.services_dir": "{directory}"})
     s.cli("backup", s.path("backup.json"))
     c[0].cli("restore", s.path("backup.json"))
     c.wait_answer("web", ["127.0.0.1"])

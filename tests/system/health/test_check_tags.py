@@ -10,7 +10,7 @@ import redis
 
 from cli_process import CliProcess
 from event_stream import EventStream
-from http_client import ask, register
+from http_client import http_request, register
 from http_target import HttpTarget
 from listing import instance
 from ports import free_ports
@@ -44,7 +44,7 @@ def pair():
 
 
 def primaries(s):
-    return sorted(s.ask(s.name("all", "primary", "db"), "A"))
+    return sorted(s.query_records(s.name("all", "primary", "db"), "A"))
 
 
 def wait_primary(s, *addresses):
@@ -52,7 +52,7 @@ def wait_primary(s, *addresses):
 
 
 def get(s, path):
-    status, _, body = ask(s, "GET", path)
+    status, _, body = http_request(s, "GET", path)
     assert status == 200, body
     return json.loads(body)
 
@@ -70,11 +70,11 @@ def db(server, pair):
 def test_the_name_follows_a_switchover_without_an_alert(db, pair):
     pair.switch()
     wait_primary(db, B)
-    assert db.ask(db.name("primary", "db"), "A") == [B]
-    targets = [record.split()[-1] for record in db.ask(db.name("primary", "db"), "SRV")]
+    assert db.query_records(db.name("primary", "db"), "A") == [B]
+    targets = [record.split()[-1] for record in db.query_records(db.name("primary", "db"), "SRV")]
     assert [target.rstrip(".") for target in targets] == [db.name("b", "db")]
-    assert sorted(db.ask(db.name("all", "db"), "A")) == [A, B]
-    assert db.ask(db.name("eu", "db"), "A") == [A]
+    assert sorted(db.query_records(db.name("all", "db"), "A")) == [A, B]
+    assert db.query_records(db.name("eu", "db"), "A") == [A]
     assert db.cli("pick", "db", "--tag", "primary").stdout.startswith(B)
     assert db.call("EVENTS") == []
     db.wait_log('event=tags service=db id=b old="" new=primary')
@@ -144,7 +144,7 @@ def test_consul_clients_see_healthy_standbys_and_a_moving_tag(db, pair):
     assert {check["Status"] for entry in entries for check in entry["Checks"]} == {"passing"}
     assert get(db, "/v1/health/state/critical") == []
     paths = ["/v1/health/service/db?tag=primary", "/v1/catalog/service/db?tag=primary", "/v1/catalog/services?stale"]
-    blocking = [f"{path}&index={ask(db, 'GET', path)[1]['x-consul-index']}" for path in paths]
+    blocking = [f"{path}&index={http_request(db, 'GET', path)[1]['x-consul-index']}" for path in paths]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         replies = [pool.submit(get, db, path) for path in blocking]
         pair.a.status = 503
@@ -156,16 +156,16 @@ def test_a_consul_registration_can_have_a_tag_check(server):
     s = server()
     checks = [{"CheckID": "alive", "TTL": "1h"}, {"CheckID": "role", "TTL": "1h", "Tag": "primary"}]
     assert register(s, "db", Address=A, Checks=checks) == 200
-    assert ask(s, "PUT", "/v1/agent/check/pass/alive")[0] == 200
-    assert s.ask(s.name("db"), "A") == [A] and primaries(s) == []
-    assert ask(s, "PUT", "/v1/agent/check/pass/role")[0] == 200
+    assert http_request(s, "PUT", "/v1/agent/check/pass/alive")[0] == 200
+    assert s.query_records(s.name("db"), "A") == [A] and primaries(s) == []
+    assert http_request(s, "PUT", "/v1/agent/check/pass/role")[0] == 200
     assert primaries(s) == [A]
-    assert ask(s, "PUT", "/v1/agent/check/deregister/role")[0] == 200  # This registers a copy of the instance.
-    assert s.ask(s.name("db"), "A") == [A] and primaries(s) == []
+    assert http_request(s, "PUT", "/v1/agent/check/deregister/role")[0] == 200  # This registers a copy of the instance.
+    assert s.query_records(s.name("db"), "A") == [A] and primaries(s) == []
 
 
 def test_a_script_in_a_service_section(server):
-    s = server(config="[script role]\ncommand = /bin/sh {folder}/role.sh\n"
+    s = server(config="[script role]\ncommand = /bin/sh {directory}/role.sh\n"
                       f"[service db]\ncheck = script:role tag=primary {FAST}\n",
                files={"role.sh": '[ "$ROLLCALL_ID" = a ]'})
     s.call("REGISTER", "db", A, 5432, "ID", "a")
@@ -201,7 +201,7 @@ def test_the_tag_survives_a_new_process(server, tmp_path, source, store, how):
     assert primaries(s) == [A]
     s.cli("report", "db", "a", "critical", "--check", "primary")
     getattr(s, how)()
-    assert primaries(s) == [] and s.ask(s.name("db"), "A") == [A]
+    assert primaries(s) == [] and s.query_records(s.name("db"), "A") == [A]
 
 
 def test_every_node_follows_and_a_new_owner_keeps_the_tag(cluster, pair):

@@ -37,7 +37,7 @@ def test_first_success_serves_at_once(server, target):
     s = server()
     register(s, target.port, "http:///healthz interval=1h rise=5")
     wait_state(s, "passing")
-    assert s.ask(WEB) == ["127.0.0.1"]
+    assert s.query_records(WEB) == ["127.0.0.1"]
     assert target.paths == ["/healthz"]
 
 
@@ -57,12 +57,12 @@ def test_not_served_before_the_first_result(server, target):
 def test_killed_target_leaves_dns_and_comes_back(server, target):
     s = server()
     register(s, target.port, "http:/// interval=100ms rise=2 fall=3")
-    wait_until(lambda: s.ask(WEB) == ["127.0.0.1"])
+    wait_until(lambda: s.query_records(WEB) == ["127.0.0.1"])
     target.stop()
-    wait_until(lambda: s.ask(WEB) == [], what="the instance leaves DNS")
+    wait_until(lambda: s.query_records(WEB) == [], what="the instance leaves DNS")
     assert check(s, "web", "a") == ("critical", "connection refused")
     target.start()
-    wait_until(lambda: s.ask(WEB) == ["127.0.0.1"], what="the instance returns to DNS")
+    wait_until(lambda: s.query_records(WEB) == ["127.0.0.1"], what="the instance returns to DNS")
 
 
 def test_fall_failures_and_rise_successes_in_a_row(server, target):
@@ -124,7 +124,7 @@ def test_probe_of_another_port_and_host(server, target):
     s = server()
     register(s, 9, f"http://127.0.0.1:{target.port}/ interval=1h", address="192.0.2.1")
     wait_state(s, "passing")
-    assert s.ask(WEB) == ["192.0.2.1"]
+    assert s.query_records(WEB) == ["192.0.2.1"]
 
 
 def test_host_name_is_resolved(server, target):
@@ -219,16 +219,16 @@ def test_ttl_check_follows_reports(server):
     s = server()
     register(s, 80, "ttl 4s")
     assert state(s, "web", "a") == "starting"
-    assert s.ask(WEB) == []
+    assert s.query_records(WEB) == []
     s.call("REPORT", "web", "a", "PASSING", "all systems go")
-    assert s.ask(WEB) == ["127.0.0.1"]
+    assert s.query_records(WEB) == ["127.0.0.1"]
     assert check(s, "web", "a") == ("passing", "all systems go")
     wait_state(s, "critical")
-    assert s.ask(WEB) == []
+    assert s.query_records(WEB) == []
     s.call("REPORT", "web", "a", "WARNING", "disk 91% full")
-    assert (state(s, "web", "a"), s.ask(WEB)) == ("warning", ["127.0.0.1"])
+    assert (state(s, "web", "a"), s.query_records(WEB)) == ("warning", ["127.0.0.1"])
     s.call("REPORT", "web", "a", "CRITICAL", "disk full")
-    assert s.ask(WEB) == []
+    assert s.query_records(WEB) == []
     assert check(s, "web", "a") == ("critical", "disk full")
 
 
@@ -244,8 +244,8 @@ def test_ttl_check_with_remove(server):
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("tls")
-    files = folder / "cert.pem", folder / "key.pem"
+    directory = tmp_path_factory.mktemp("tls")
+    files = directory / "cert.pem", directory / "key.pem"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-days", "2", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1],
                     "-out", files[0]],
@@ -291,7 +291,7 @@ def test_reload_changes_the_check_of_the_service(server, target):
     s.write("rollcalld.conf", "[service web]\ncheck = http:///new interval=100ms timeout=20s\n")
     s.signal(1)
     wait_until(lambda: "/new" in target.paths, what="the new check runs")
-    assert s.ask(WEB) == ["127.0.0.1"]  # the instance stays in DNS during the reload
+    assert s.query_records(WEB) == ["127.0.0.1"]  # the instance stays in DNS during the reload
 
 
 # ── many ──

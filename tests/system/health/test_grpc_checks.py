@@ -33,9 +33,9 @@ def test_instance_fails_and_recovers(server):
     with HealthTarget() as t:
         probed(s, t.port, "grpc:// interval=100ms", ("passing", "SERVING"))
         t.services[""] = NOT_SERVING
-        wait_until(lambda: s.ask("web.service.local") == [], what="the instance leaves DNS")
+        wait_until(lambda: s.query_records("web.service.local") == [], what="the instance leaves DNS")
         t.services[""] = SERVING
-        wait_until(lambda: s.ask("web.service.local") == ["127.0.0.1"], what="the instance returns to DNS")
+        wait_until(lambda: s.query_records("web.service.local") == ["127.0.0.1"], what="the instance returns to DNS")
     wait_until(lambda: state(s, "web", "a") == "critical", what="the check fails")
     assert check(s, "web", "a") == ("critical", "connection refused")
 
@@ -62,7 +62,7 @@ def test_tls_skip_verify_is_honoured_over_http(server, tmp_path):
         assert register(s, "web", ID="a", Address="127.0.0.1", Check={**grpc, "TLSSkipVerify": True}) == 200
         assert register(s, "web", ID="b", Address="127.0.0.2", Check={**grpc, "TLSSkipVerify": False}) == 200
         wait_until(lambda: "starting" not in (state(s, "web", "a"), state(s, "web", "b")), what="both checks have run")
-        assert s.ask("web.service.local") == ["127.0.0.1"]
+        assert s.query_records("web.service.local") == ["127.0.0.1"]
 
 
 def test_tls(server, tmp_path):
@@ -81,4 +81,4 @@ def test_grpc_check_in_a_consul_service_file(server, tmp_path):
             '{"service": {"name": "shop", "address": "127.0.0.1", "port": %d,'
             ' "check": {"grpc": "127.0.0.1:%d/shop.Cart", "interval": "1h"}}}' % (t.port, t.port))
         s = server(options={"registry.services_dir": str(tmp_path)})
-        wait_until(lambda: s.ask("shop.service.local") == ["127.0.0.1"])
+        wait_until(lambda: s.query_records("shop.service.local") == ["127.0.0.1"])

@@ -10,7 +10,7 @@ from waiting import TIMEOUT_S, wait_until
 
 def script_server(server, scripts, more=""):
     """Starts a server with a [script NAME] section and a NAME.sh for each entry of {name: shell code}."""
-    config = more + "".join(f"[script {name}]\ncommand = {{folder}}/{name}.sh\ntimeout = 5m\n" for name in scripts)
+    config = more + "".join(f"[script {name}]\ncommand = {{directory}}/{name}.sh\ntimeout = 5m\n" for name in scripts)
     s = server(config=config, files={f"{name}.sh": "" for name in scripts}, options={"server.log_level": "debug"})
     for name, text in scripts.items():
         write_script(s, name, text)
@@ -49,11 +49,11 @@ def test_exit_status_decides(server):
     assert check(s, "web", "a") == ("passing", "exit 0: everything is fine")
     write_script(s, "probe", "echo a bit slow; exit 1")
     wait_state(s, "warning")
-    assert s.ask("web.service.local") == ["127.0.0.1"]  # warning is served
+    assert s.query_records("web.service.local") == ["127.0.0.1"]  # warning is served
     write_script(s, "probe", "echo broken; echo more; exit 2")
     wait_state(s, "critical")
     assert check(s, "web", "a") == ("critical", "exit 2: broken")
-    assert s.ask("web.service.local") == []
+    assert s.query_records("web.service.local") == []
 
 
 def test_instance_is_in_the_environment(server):

@@ -33,17 +33,18 @@ class BrowserError(AssertionError):
 class Browser:
     def __init__(self, width=1280, height=800, is_dark=True):
         self.size, self.is_dark = (width, height), is_dark
-        self.folder = tempfile.mkdtemp(prefix="rollcall-browser-")
+        self.directory = tempfile.mkdtemp(prefix="rollcall-browser-")
         self.session = ""
 
     def __enter__(self):
         # A new session allows killing the driver together with its children.
         self.driver = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                       text=True, start_new_session=True, env={**os.environ, "HOME": self.folder})
+                                       text=True, start_new_session=True, env={**os.environ, "HOME": self.directory})
         try:
             line = next(line for line in self.driver.stdout if READY in line)
             self.url = "http://127.0.0.1:" + line.split(READY)[1].strip(" .\n")
-            flags = [*FLAGS, f"--user-data-dir={self.folder}/profile", f"--window-size={self.size[0]},{self.size[1]}"]
+            flags = [*FLAGS, f"--user-data-dir={self.directory}/profile",
+                     f"--window-size={self.size[0]},{self.size[1]}"]
             flags += ["--no-sandbox"] if os.geteuid() == 0 else []
             options = {"binary": CHROMIUM, "args": flags}
             self.session = "/session/" + self._call("POST", "/session", {"capabilities": {"alwaysMatch": {
@@ -64,7 +65,7 @@ class Browser:
             os.killpg(self.driver.pid, signal.SIGKILL)
             self.driver.wait()
             self.driver.stdout.close()
-            shutil.rmtree(self.folder, ignore_errors=True)
+            shutil.rmtree(self.directory, ignore_errors=True)
 
     def _call(self, method, path, body=None):
         request = urllib.request.Request(self.url + self.session + path, method=method,

@@ -8,7 +8,7 @@ import zlib
 
 import consul_reads
 import consul_writes
-from http_client import ask
+from http_client import http_request
 from waiting import wait_until
 
 # Intentional differences, all listed in rollcall-http(7). Patterns for: (case, Consul's outcome, rollcall's outcome).
@@ -39,7 +39,7 @@ def unexpected(consul, rollcall):
 
 
 def get(agent, path):
-    status, _, text = ask(agent, "GET", f"/v1/{path}")
+    status, _, text = http_request(agent, "GET", f"/v1/{path}")
     assert status == 200, text
     return json.loads(text)
 
@@ -74,11 +74,11 @@ def names(value):
 
 def reads(agent):
     for path, body in consul_reads.CATALOG:
-        assert ask(agent, "PUT", path, json.dumps(body))[0] == 200
+        assert http_request(agent, "PUT", path, json.dumps(body))[0] == 200
     wait_until(lambda: is_synced(agent))
     outcomes = {}
     for name, target, headers in consul_reads.requests():
-        status, headers, text = ask(agent, "GET", target, headers=headers)
+        status, headers, text = http_request(agent, "GET", target, headers=headers)
         words = [str(status), *(["index"] if status in (200, 404) and "x-consul-index" in headers else [])]
         if status in (200, 429, 503):
             found = names(json.loads(text)) if "json" in headers["content-type"] else [text]
@@ -111,7 +111,7 @@ def writes(agent):
     with consul_writes.target() as port:
         for name, steps in consul_writes.SCENARIOS.items():
             steps = json.loads(json.dumps(steps).replace("$ID", ids[name]).replace("$PORT", str(port)))
-            statuses[name] = [str(ask(agent, "PUT", f"/v1/{path}", body and json.dumps(body))[0])
+            statuses[name] = [str(http_request(agent, "PUT", f"/v1/{path}", body and json.dumps(body))[0])
                               for path, body in steps]
         wait_until(lambda: has_results(agent) and is_synced(agent))
         return {name: " ".join([*statuses[name], describe(agent, ids[name])]) for name in ids}

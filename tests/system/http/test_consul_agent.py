@@ -6,21 +6,21 @@ import json
 import pytest
 import redis
 
-from http_client import ask, register
+from http_client import http_request, register
 from waiting import wait_until
 
 TTL = {"TTL": "1h"}
-SQLITE = {"store.type": "sqlite", "store.path": "{folder}/registry.db"}
+SQLITE = {"store.type": "sqlite", "store.path": "{directory}/registry.db"}
 NODE = {"Node": "ext", "Address": "10.0.0.9"}
 
 
 def put(s, path, headers=None, **body):
-    status, _, text = ask(s, "PUT", "/v1/" + path, json.dumps(body), headers=headers)
+    status, _, text = http_request(s, "PUT", "/v1/" + path, json.dumps(body), headers=headers)
     assert status == 200, text
 
 
 def get(s, path):
-    return json.loads(ask(s, "GET", "/v1/" + path)[2])
+    return json.loads(http_request(s, "GET", "/v1/" + path)[2])
 
 
 def checks(s, field="Status", path="agent/checks"):
@@ -29,7 +29,7 @@ def checks(s, field="Status", path="agent/checks"):
 
 
 def addresses(s, name):
-    return sorted(s.ask(f"{name}.service.local", "A"))
+    return sorted(s.query_records(f"{name}.service.local", "A"))
 
 
 class TestLikeConsul:
@@ -41,7 +41,7 @@ class TestLikeConsul:
         put(s, f"agent/check/pass/service:{name}:2".replace(" ", "%20"))
         assert register(s, "web", ID=name, Checks=[TTL, TTL], Tags=["new"]) == 200
         assert checks(s) == {f"service:{name}:1": "critical", f"service:{name}:2": "passing"}
-        assert ask(s, "GET", "/v1/agent/health/service/name/web")[0] == 503
+        assert http_request(s, "GET", "/v1/agent/health/service/name/web")[0] == 503
         put(s, f"agent/check/deregister/service:{name}:1".replace(" ", "%20"))
         assert checks(s) == {f"service:{name}:2": "passing"}
 
@@ -156,7 +156,7 @@ def test_unsupported_fields_are_rejected(server):
         ("catalog/deregister", {**NODE, "Namespace": "x"}, "namespace"),
     ]
     for path, body, word in requests:
-        status, _, text = ask(s, "PUT", "/v1/" + path, json.dumps(body))
+        status, _, text = http_request(s, "PUT", "/v1/" + path, json.dumps(body))
         assert status >= 400 and word in text, text
     assert get(s, "catalog/services") == {}
     assert register(s, "a", Namespace="default", Partition="default") == 200
@@ -170,8 +170,8 @@ def test_names_do_not_capture_each_other(server):
     register(s, "db", ID="b", Address="10.0.0.2")
     assert addresses(s, "primary.db") == addresses(s, "tcp.db") == addresses(s, "a.db") == ["10.0.0.1"]
     assert addresses(s, "b.db") == ["10.0.0.2"]
-    assert len(s.ask("_db._tcp.service.local", "SRV")) == 2
-    assert s.ask("1.0.0.10.in-addr.arpa", "PTR") and not s.query("66.0.0.10.in-addr.arpa", "PTR").answer
+    assert len(s.query_records("_db._tcp.service.local", "SRV")) == 2
+    assert s.query_records("1.0.0.10.in-addr.arpa", "PTR") and not s.query("66.0.0.10.in-addr.arpa", "PTR").answer
     assert len(get(s, "health/service/primary.db?passing")) == 1
     assert s.cli("pick", "primary.db").stdout == "10.0.0.66:80\n"
     put(s, "agent/service/deregister/b")
@@ -262,7 +262,7 @@ def test_node_meta_applies_to_the_whole_node(server):
     assert len(get(s, "catalog/services?node-meta=rack:z")) == 4
     for invalid in ({"NodeMeta": "rack"}, {"Node": get(s, "catalog/nodes")[0]["Node"], "NodeMeta": {"rack": "x"}}):
         body = json.dumps({**NODE, "Service": {"Service": "e"}, **invalid})
-        assert ask(s, "PUT", "/v1/catalog/register", body)[0] == 400
+        assert http_request(s, "PUT", "/v1/catalog/register", body)[0] == 400
 
 
 class TestLargeInstances:
@@ -282,7 +282,7 @@ class TestLargeInstances:
         for k in range(10):
             assert register(s, "web" if k < 9 else "db", ID=f"i{k}", Tags=self.TAGS[1:] + [f"v{k}"]) == 200
         query = "?filter=ServiceID+matches+%22[089]%22"
-        _, headers, text = ask(s, "GET", "/v1/catalog/service/web" + query)
+        _, headers, text = http_request(s, "GET", "/v1/catalog/service/web" + query)
         assert headers["transfer-encoding"] == "chunked" and int(headers["x-consul-index"]) > 0
         assert [i["ServiceID"] for i in json.loads(text)] == ["i0", "i8"]
         assert get(s, "catalog/services" + query) == {"web": [self.TAGS[0], "v0", "v8"], "db": [self.TAGS[0], "v9"]}

@@ -12,7 +12,7 @@ import pytest
 import consul_compare
 from consul_reads import NODE
 from hosts import Namespace
-from http_client import ask, count
+from http_client import count, http_request
 from tools import Tool
 from waiting import TIMEOUT_S, stays, wait_until
 
@@ -45,7 +45,7 @@ def start(tmp_path):
 def fetch(port, target, **headers):
     """Returns the body of a response, or "" if the program is not listening yet."""
     try:
-        return ask(SimpleNamespace(http=f"127.0.0.1:{port}"), "GET", target, headers=headers)[2]
+        return http_request(SimpleNamespace(http=f"127.0.0.1:{port}"), "GET", target, headers=headers)[2]
     except ConnectionError:
         return ""
 
@@ -75,7 +75,7 @@ def test_consul_command_line(start, server):
     assert consul.accepts("catalog", "datacenters") == "dc1\n"
     assert NODE in consul.accepts("catalog", "nodes", "-service=web") and NODE in consul.accepts("members")
     consul.accepts("maint", "-enable", "-service=web")
-    assert s.ask(s.name("web"), "A") == []
+    assert s.query_records(s.name("web"), "A") == []
     consul.accepts("services", "deregister", "-id=web")
     assert "No key exists" in consul.run("kv", "get", "x").stdout
     for command in ("kv put x 1", "lock x true", "acl token list", "intention check a b"):
@@ -122,7 +122,7 @@ job "shop" {
       driver = "raw_exec"
       config {
         command = "PYTHON"
-        args    = ["FOLDER/shop.py", "FOLDER/fail"]
+        args    = ["DIRECTORY/shop.py", "DIRECTORY/fail"]
       }
       template {
         data        = "{{ keyOrDefault `x` `none` }}{{ range service `shop` }} {{ .Address }}:{{ .Port }}{{ end }}"
@@ -155,7 +155,7 @@ def test_nomad_job_is_resolved_routed_and_scraped(start, server, tmp_path):
     s, nomad = server(http=CONSUL, dns="127.0.0.1:53"), Tool("nomad")
     files = {"shop.py": APPLICATION, "job.hcl": JOB, "nomad.hcl": NOMAD, "prometheus.yml": PROMETHEUS}
     for name, text in files.items():
-        (tmp_path / name).write_text(text.replace("PYTHON", sys.executable).replace("FOLDER", str(tmp_path)))
+        (tmp_path / name).write_text(text.replace("PYTHON", sys.executable).replace("DIRECTORY", str(tmp_path)))
 
     def dig(*labels, kind="A"):
         return Tool("dig").accepts("+short", "@127.0.0.1", s.name(*labels), kind).split()

@@ -11,7 +11,7 @@ import pytest
 import consul_compare
 from consul_compare import get
 from consul_reads import CATALOG, EXPRESSIONS, NODE
-from http_client import ask, count, register
+from http_client import count, http_request, register
 from waiting import wait_until
 
 INDEXED = ["health/service/web", "health/service/none", "health/checks/web", "health/state/any", "catalog/services",
@@ -31,7 +31,7 @@ def indexes(s):
     """Returns the index of each endpoint, and checks that Lua can format all indexes in the responses."""
     found = []
     for path in INDEXED:
-        _, headers, text = ask(s, "GET", f"/v1/{path}?consistent")
+        _, headers, text = http_request(s, "GET", f"/v1/{path}?consistent")
         found.append(int(headers["x-consul-index"]))
         assert all(0 < int(n) < 10**14 for n in [found[-1], *re.findall(r'Index":(\d+)', text)]), path
     return found
@@ -59,7 +59,8 @@ def test_indexes_are_short_and_shared_in_a_cluster(cluster):
 @pytest.mark.parametrize("index", ["1797520746255436", "1.7975207462554e%2B15", "3.59e+15", str(2**64 - 1)])
 def test_a_client_with_a_long_index_receives_a_current_one(server, index):
     s = server()
-    assert [int(ask(s, "GET", f"/v1/{path}?index={index}")[1]["x-consul-index"]) for path in INDEXED] == indexes(s)
+    assert [int(http_request(s, "GET", f"/v1/{path}?index={index}")[1]["x-consul-index"]) for path in INDEXED] == \
+        indexes(s)
 
 
 # ── parameters that Consul 1.7.3 lacks or that depend on the configuration ──
@@ -68,7 +69,7 @@ def test_a_client_with_a_long_index_receives_a_current_one(server, index):
 def catalog(module_server):
     s = module_server(options={"http.datacenter": "eu-1"})
     for path, body in CATALOG:
-        assert ask(s, "PUT", path, json.dumps(body))[0] == 200
+        assert http_request(s, "PUT", path, json.dumps(body))[0] == 200
     return s
 
 
@@ -76,15 +77,15 @@ def test_datacenter_name(catalog):
     for path in ("catalog/datacenters", "agent/self", "agent/services", "agent/service/web-1", "health/service/web"):
         text = json.dumps(get(catalog, f"{path}?dc=eu-1"))
         assert '"eu-1"' in text and '"dc1"' not in text
-    assert ask(catalog, "PUT", "/v1/catalog/deregister?dc=dc1", '{"Node": "far"}')[::2] == \
+    assert http_request(catalog, "PUT", "/v1/catalog/deregister?dc=dc1", '{"Node": "far"}')[::2] == \
         (500, 'No path to datacenter "dc1": [http] datacenter is "eu-1"')
 
 
 def test_other_scopes_are_refused(catalog):
     for name in ("ns", "partition", "peer", "sameness-group"):
-        status, _, text = ask(catalog, "GET", f"/v1/health/service/web?{name}=x")
+        status, _, text = http_request(catalog, "GET", f"/v1/health/service/web?{name}=x")
         assert status == 400 and text.startswith(f'{name} "x" is not supported')
-    assert ask(catalog, "GET", "/v1/agent/services", headers={"X-Consul-Partition": "x"})[0] == 400
+    assert http_request(catalog, "GET", "/v1/agent/services", headers={"X-Consul-Partition": "x"})[0] == 400
     assert len(get(catalog, "health/service/db?ns=default&partition=default&peer=&merge-central-config")) == 1
 
 
@@ -99,13 +100,13 @@ def test_a_node_is_found_by_id(catalog):
 
 def test_filter_selects_the_services_and_tags_of_the_catalog(catalog):
     assert get(catalog, "catalog/services?pretty&filter=ServicePort==8003") == {"web": ["v2"]}
-    status, _, text = ask(catalog, "GET", "/v1/catalog/services?filter=ServicePort==1+or+Prot==1")
+    status, _, text = http_request(catalog, "GET", "/v1/catalog/services?filter=ServicePort==1+or+Prot==1")
     assert status == 400 and "'Prot==1': unknown selector" in text
-    assert ask(catalog, "GET", "/v1/agent/members?filter=Name==x")[0] == 400
+    assert http_request(catalog, "GET", "/v1/agent/members?filter=Name==x")[0] == 400
 
 
 def test_an_error_that_quotes_part_of_a_value_is_valid_utf8(catalog):
-    assert "xéé" in ask(catalog, "GET", "/v1/catalog/nodes?filter=x" + quote("é" * 100))[2]
+    assert "xéé" in http_request(catalog, "GET", "/v1/catalog/nodes?filter=x" + quote("é" * 100))[2]
 
 
 @pytest.mark.soak
@@ -115,7 +116,7 @@ def test_damaged_filters_get_a_response(catalog):
         text = list(rng.choice(EXPRESSIONS))
         for at in rng.choices(range(len(text)), k=rng.randint(1, 3)):
             text[at:at + rng.choice([0, 0, 1, 99])] = rng.choice('"`\\[](){}.*|^$-,x9 é') * rng.choice([1, 1, 2, 300])
-        assert ask(catalog, "GET", "/v1/health/service/web?filter=" + quote("".join(text)))[0] in (200, 400)
+        assert http_request(catalog, "GET", "/v1/health/service/web?filter=" + quote("".join(text)))[0] in (200, 400)
 
 
 def random_pattern(rng, depth=2):
@@ -150,7 +151,7 @@ REPLAYS = {  # (watched for changes, then read)
 @pytest.mark.parametrize("client", REPLAYS)
 def test_replayed_watch_blocks_and_finds_an_instance(server, client):
     s, (watched, read) = server(), REPLAYS[client]
-    index = "%.14g" % int(ask(s, "GET", f"/v1/{watched}")[1]["x-consul-index"])  # Lua's number format
+    index = "%.14g" % int(http_request(s, "GET", f"/v1/{watched}")[1]["x-consul-index"])  # Lua's number format
     with ThreadPoolExecutor() as pool:
         watch = pool.submit(get, s, f"{watched}&index={index}")
         wait_until(lambda: watch.done() or count(s, "http_waiting") == 1)

@@ -10,7 +10,7 @@ import urllib.request
 
 import pytest
 
-from http_client import ask, metrics
+from http_client import http_request, metrics
 from source_tree import source_path
 from tools import Tool
 from waiting import TIMEOUT_S, wait_until
@@ -46,8 +46,8 @@ def test_metrics_count_queries_and_registrations(server):
 
 def test_healthz_and_readyz_succeed(server):
     s = server()
-    assert ask(s, "GET", "/healthz")[::2] == (200, "ok\n")
-    assert ask(s, "GET", "/readyz")[::2] == (200, "ready\n")
+    assert http_request(s, "GET", "/healthz")[::2] == (200, "ok\n")
+    assert http_request(s, "GET", "/readyz")[::2] == (200, "ready\n")
 
 
 # ── Prometheus ──
@@ -55,7 +55,7 @@ def test_healthz_and_readyz_succeed(server):
 def test_prometheus_scrapes_the_tcp_port_of_a_name(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "PORT", "metrics", "8125/udp", "PORT", "metrics", 9100)
-    assert json.loads(ask(s, "GET", "/v1/prometheus?port=metrics")[2])[0]["targets"] == ["10.0.0.5:9100"]
+    assert json.loads(http_request(s, "GET", "/v1/prometheus?port=metrics")[2])[0]["targets"] == ["10.0.0.5:9100"]
 
 
 def test_targets_for_prometheus(server):
@@ -69,14 +69,15 @@ def test_targets_for_prometheus(server):
                                                 f"{label}region": "eu",
                                                 f"{label}tags": ",v1,blue,", f"{label}metadata_rack_no": "7"}}
     b = {"targets": ["[2001:db8::1]:80"], "labels": {"service": "web", f"{label}id": "b", f"{label}state": "starting"}}
-    status, headers, text = ask(s, "GET", "/v1/prometheus/web")
+    status, headers, text = http_request(s, "GET", "/v1/prometheus/web")
     assert (status, headers["content-type"], json.loads(text)) == (200, "application/json", [a, b])
-    assert json.loads(ask(s, "GET", "/v1/prometheus/web?port=metrics")[2]) == [{**a, "targets": ["10.0.0.5:9100"]}]
-    assert json.loads(ask(s, "GET", "/v1/prometheus/web?tag=blue")[2]) == [a]
+    assert json.loads(http_request(s, "GET", "/v1/prometheus/web?port=metrics")[2]) == [{**a,
+                                                                                         "targets": ["10.0.0.5:9100"]}]
+    assert json.loads(http_request(s, "GET", "/v1/prometheus/web?tag=blue")[2]) == [a]
     assert [t["targets"]
-            for t in json.loads(ask(s, "GET", "/v1/prometheus")[2])] == [["10.0.0.5:80"], ["[2001:db8::1]:80"],
-                                                                         ["10.0.0.6:5432"]]
-    assert json.loads(ask(s, "GET", "/v1/prometheus/nobody")[2]) == []
+            for t in json.loads(http_request(s, "GET", "/v1/prometheus")[2])] == [["10.0.0.5:80"], ["[2001:db8::1]:80"],
+                                                                                  ["10.0.0.6:5432"]]
+    assert json.loads(http_request(s, "GET", "/v1/prometheus/nobody")[2]) == []
 
 
 def unpacked_prometheus():
@@ -112,11 +113,11 @@ scrape_configs:
             address = wait_until(listening)[1]
             wait_until(lambda: "ready to receive web requests" in (tmp_path / "log").read_text())
 
-            def ask_prometheus(query):
+            def query_prometheus(query):
                 url = f"http://{address}/api/v1/query?query={query}"
                 with urllib.request.urlopen(url, timeout=TIMEOUT_S) as reply:
                     return json.load(reply)["data"]["result"]
-            found = wait_until(lambda: ask_prometheus("rollcall_instances%7Bstate=%22passing%22%7D"))
+            found = wait_until(lambda: query_prometheus("rollcall_instances%7Bstate=%22passing%22%7D"))
             assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"
             assert found[0]["value"][1] == "1"
         finally:
@@ -129,7 +130,7 @@ scrape_configs:
 def discover(s, names, version=""):
     body = {"version_info": version, "node": {"id": "e1", "cluster": "edge"}, "resource_names": names,
             "type_url": "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"}
-    status, _, text = ask(s, "POST", "/v3/discovery:endpoints", json.dumps(body))
+    status, _, text = http_request(s, "POST", "/v3/discovery:endpoints", json.dumps(body))
     return status, json.loads(text) if status == 200 else text
 
 
@@ -154,7 +155,7 @@ def test_envoy_discovers_endpoints(server):
     status, reply = discover(s, ["web", "nobody"], reply["version_info"])
     assert reply["resources"][0]["endpoints"][0]["lb_endpoints"][0]["health_status"] == "DRAINING"
     assert discover(s, ["web", "nobody", "WEB"])[0] == 400  # duplicates would allow huge responses
-    assert discover(s, [])[0] == 400 and ask(s, "POST", "/v3/discovery:endpoints", "{")[0] == 400
+    assert discover(s, [])[0] == 400 and http_request(s, "POST", "/v3/discovery:endpoints", "{")[0] == 400
 
 
 def test_query_over_http_is_answered_as_in_dns(server):
@@ -162,7 +163,7 @@ def test_query_over_http_is_answered_as_in_dns(server):
     s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "CHECK", "ttl 1h")
 
     def query(name, kind):
-        reply = json.loads(ask(s, "GET", f"/v1/query?name={name}&type={kind}")[2])
+        reply = json.loads(http_request(s, "GET", f"/v1/query?name={name}&type={kind}")[2])
         return reply["status"], reply["answers"], reply["explanation"], reply["extended_error"]
     assert query("my-web.service.local", "A") == (
         "NOERROR", 0, ["1 instance of my_web, 0 of them included in responses.",
@@ -175,7 +176,8 @@ def test_query_over_http_is_answered_as_in_dns(server):
     assert query("a.my-web.service.local", "TXT")[2][0].startswith("This is the instance a of my_web")
     assert query("example.org", "A")[::2] == ("REFUSED", ["The name is outside this server's domains."])
     assert query("ns.service.local", "A")[2] == ["The name is defined by static zone data."]
-    assert ask(s, "GET", "/v1/query?name=a&type=B")[0] == 400 and ask(s, "GET", "/v1/query?name=a..b")[0] == 400
+    assert http_request(s, "GET", "/v1/query?name=a&type=B")[0] == 400 and \
+        http_request(s, "GET", "/v1/query?name=a..b")[0] == 400
 
 
 def test_dashboard_uses_only_existing_metrics(server):
@@ -183,7 +185,7 @@ def test_dashboard_uses_only_existing_metrics(server):
         text = f.read()
     json.loads(text)
     used = set(re.findall(r"\b((?:rollcall|process)_\w+)", text))
-    exported = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
+    exported = set(re.findall(r"# HELP (\w+)", http_request(server(), "GET", "/metrics")[2]))
     exported |= {"rollcall_loop_iteration_duration_seconds_bucket", "rollcall_cluster_staleness_seconds"}
     assert len(used) > 20 and used <= exported, used - exported
 
@@ -194,7 +196,7 @@ def test_promtool_accepts_the_metrics(server, cluster, mode):
     promtool = Tool("promtool")
     options = {"region eu.subnets": "10.0.0.0/8", "forward.upstreams": "127.0.0.1:9"}
     s = server(options=options) if mode == "standalone" else cluster(nodes=1, options=options)[0]
-    text = ask(s, "GET", "/metrics")[2]
+    text = http_request(s, "GET", "/metrics")[2]
     assert '{region="eu"}' in text and '{upstream="127.0.0.1:9"}' in text
     assert ("rollcall_cluster_nodes" in text) == (mode == "cluster")
     done = promtool.run("check", "metrics", input=text)
@@ -208,7 +210,7 @@ def test_man_pages_list_everything_that_is_reported(server):
             return set(re.findall(rf"^\.It {macro} (\S+)", f.read(), re.M))
 
     s = server()
-    assert set(re.findall(r"# HELP (\w+)", ask(s, "GET", "/metrics")[2])) <= items("rollcall-http.7", "Ic")
+    assert set(re.findall(r"# HELP (\w+)", http_request(s, "GET", "/metrics")[2])) <= items("rollcall-http.7", "Ic")
     documented = items("rollcall-protocol.7", "Sy") - {"<region>"}
     fields = "|".join(re.sub(r"<\w+>", ".+", re.escape(name)) for name in documented)
     assert [name for name in s.redis().info() if not re.fullmatch(fields, name)] == []

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from event_stream import EventStream, brief
-from http_client import TOKENS, ask, count
+from http_client import TOKENS, count, http_request
 from memory import MEASURED, resident_kb, scaled_kb
 from processes import cpu_ticks
 from waiting import TIMEOUT_S, sometimes, wait_until
@@ -60,7 +60,7 @@ def test_filtered_stream_ignores_other_services(server):
     assert count(s, "http_waiting") == 1
     s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a")
     assert brief(stream.next()) == ("change", "my_web", "a", "none", "passing")
-    assert ask(s, "GET", "/v1/events?service=a:b")[0] == 400
+    assert http_request(s, "GET", "/v1/events?service=a:b")[0] == 400
 
 
 def test_stream_reports_protection_mode(server):
@@ -95,7 +95,7 @@ def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     s.call("DRAIN", "db", "a")
     s.call("DRAIN", "web", "b")
     assert brief(stream.next())[1] == "web"
-    assert ask(s, "GET", "/v1/events?service=db")[0] == 403
+    assert http_request(s, "GET", "/v1/events?service=db")[0] == 403
     assert len(EventStream(s, token="operator-1234").until_live()) == 3
 
 

@@ -33,12 +33,12 @@ def test_python_registers_and_dns_finds_it(client):
     assert client.agent.checks()["service:user_service-1"]["Status"] == "critical"
     assert client.health.service("user_service", passing=True)[1] == []
     assert client.agent.check.ttl_pass("service:user_service-1", "fine")
-    assert client.rollcall.ask("user_service.service.local", "A") == ["10.0.0.5"]
+    assert client.rollcall.query_records("user_service.service.local", "A") == ["10.0.0.5"]
     found = client.health.service("user_service", passing=True, tag="blue")[1]
     assert [(f["Service"]["ID"], f["Checks"][1]["Output"]) for f in found] == [("user_service-1", "fine")]
     assert client.agent.check.ttl_warn("service:user_service-1")
     assert client.agent.check.ttl_fail("service:user_service-1")
-    assert client.rollcall.ask("user_service.service.local", "A") == []
+    assert client.rollcall.query_records("user_service.service.local", "A") == []
     assert client.agent.service.deregister("user_service-1")
     assert client.agent.services() == {}
 
@@ -83,7 +83,7 @@ def test_python_maintenance_checks_and_catalog(client):
     assert sorted(n["Node"] for n in client.catalog.nodes()[1])[0] == "far"
     assert sorted(client.catalog.services()[1]) == ["db", "web"]
     assert list(client.catalog.node("far")[1]["Services"]) == ["db-1"]
-    assert client.rollcall.ask("db.service.local", "A") == ["10.9.0.1"]
+    assert client.rollcall.query_records("db.service.local", "A") == ["10.9.0.1"]
     assert client.catalog.deregister("far")
     assert sorted(client.catalog.services()[1]) == ["web"]
     assert client.status.leader() == "127.0.0.1:8300" and client.agent.self()["Config"]["Datacenter"] == "dc1"
@@ -99,11 +99,11 @@ def curl(s, path, *args):
 
 
 def test_curl_registers_from_a_file_and_over_a_unix_socket(server, tmp_path):
-    s = server(http="127.0.0.1:0,unix:{folder}/http.sock")
+    s = server(http="127.0.0.1:0,unix:{directory}/http.sock")
     (tmp_path / "web.json").write_text(json.dumps({"Name": "web", "ID": "host:web:80", "Address": "10.0.0.5",
                                                    "Port": 80}))
     assert curl(s, "/v1/agent/service/register", "-T", str(tmp_path / "web.json"), "-w", "%{http_code}") == "200"
-    assert list(json.loads(curl(s, "/v1/agent/services", "--unix-socket", os.path.join(s.folder, "http.sock")))) == \
+    assert list(json.loads(curl(s, "/v1/agent/services", "--unix-socket", os.path.join(s.directory, "http.sock")))) == \
         ["host:web:80"]
     assert curl(s, "/v1/agent/service/deregister/host:web:80", "-X", "PUT", "-w", "%{http_code}") == "200"
     assert curl(s, "/v1/agent/services") == "{}"
@@ -115,13 +115,13 @@ def test_curl_registers_from_a_file_and_over_a_unix_socket(server, tmp_path):
 def node_modules(tmp_path_factory):
     if shutil.which("npm") is None:
         pytest.skip("npm is not installed")
-    folder = tmp_path_factory.mktemp("npm")
-    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
+    directory = tmp_path_factory.mktemp("npm")
+    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(directory),
                            "consul@2.0.1", "@creditkarma/consul-client@1.0.0"],
                           capture_output=True, text=True, timeout=TIMEOUT_S)
     if done.returncode != 0:
         pytest.skip(f"npm install consul: {done.stderr[-200:]}")
-    return folder / "node_modules"
+    return directory / "node_modules"
 
 
 @pytest.mark.third_party
@@ -169,4 +169,4 @@ const register = (address) =>
     done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)},
                           capture_output=True, text=True, timeout=TIMEOUT_S)
     assert (done.stdout, done.stderr) == ('["10.0.0.7:5432","10.0.0.8:5432"]\n', "")
-    wait_until(lambda: s.ask("db.service.local", "A") == ["10.0.0.8"])
+    wait_until(lambda: s.query_records("db.service.local", "A") == ["10.0.0.8"])

@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from http_client import TOKENS, ask, count, register
+from http_client import TOKENS, count, http_request, register
 from waiting import TIMEOUT_S, wait_until
 
 BODY_MAX = 512 * 1024
@@ -35,15 +35,15 @@ def test_token_permissions_are_enforced(server, tmp_path):
     assert register(s, "web", "no-such-token") == 403
     assert [register(s, name, "deploy-12345") for name in ("web", "api-v2", "db")] == [200, 200, 403]
     assert register(s, "db", "operator-1234") == 200
-    assert json.loads(ask(s, "GET", "/v1/health/service/web")[2])[0]["Service"]["Service"] == "web"
-    assert ask(s, "GET", "/v1/health/service/db")[0] == 403
-    assert [ask(s, "GET", f"/v1/query?name={name}.service.local")[0]
+    assert json.loads(http_request(s, "GET", "/v1/health/service/web")[2])[0]["Service"]["Service"] == "web"
+    assert http_request(s, "GET", "/v1/health/service/db")[0] == 403
+    assert [http_request(s, "GET", f"/v1/query?name={name}.service.local")[0]
             for name in ("web", "db", "nobody")] == [200, 403, 200]
-    assert ask(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
-    assert ask(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
-    assert list(json.loads(ask(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # only readable services
-    assert ask(s, "PUT", "/v1/agent/service/deregister/db", token="deploy-12345")[0] == 403
-    assert ask(s, "GET", "/v1/agent/service/db")[0] == 403
+    assert http_request(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
+    assert http_request(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
+    assert list(json.loads(http_request(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # only readable services
+    assert http_request(s, "PUT", "/v1/agent/service/deregister/db", token="deploy-12345")[0] == 403
+    assert http_request(s, "GET", "/v1/agent/service/db")[0] == 403
 
 
 @pytest.mark.invariant
@@ -53,9 +53,10 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path.chmod(0o600)
     s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     assert register(s, "db", "operator-1234") == 200
-    index = ask(s, "GET", "/v1/health/service/db", token="deploy-12345")[1]["x-consul-index"]
+    index = http_request(s, "GET", "/v1/health/service/db", token="deploy-12345")[1]["x-consul-index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        waiting = pool.submit(ask, s, "GET", f"/v1/health/service/db?index={index}&wait=60s", None, "deploy-12345")
+        waiting = pool.submit(http_request, s, "GET", f"/v1/health/service/db?index={index}&wait=60s", None,
+                              "deploy-12345")
         wait_until(lambda: count(s, "http_waiting") == 1)
         path.write_text(TOKENS.replace("deploy-12345", "deploy-99999"))
         s.signal(1)
@@ -63,7 +64,7 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path.write_text("broken\n")
     s.signal(1)
     wait_until(lambda: "tokens:1: expected NAME TOKEN" in s.log())
-    assert ask(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
+    assert http_request(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
 
 
 @pytest.mark.invariant
@@ -75,19 +76,19 @@ def test_non_loopback_address_requires_tokens(server):
 
 # ── TLS ──
 
-def certificates(folder):
+def certificates(directory):
     """Creates a CA and a certificate for 127.0.0.1 that both the client and the server use."""
     def run(*args):
-        return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=TIMEOUT_S)
+        return subprocess.run(["openssl", *args], cwd=directory, check=True, capture_output=True, timeout=TIMEOUT_S)
 
     run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out",
         "ca.pem", "-subj", "/CN=ca", "-days", "2", "-addext", "keyUsage=keyCertSign")
     run("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "one.key",
         "-out", "one.csr", "-subj", "/CN=one")
-    (folder / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
+    (directory / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
     run("x509", "-req", "-in", "one.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-out", "one.pem",
         "-days", "2", "-extfile", "ext")
-    os.chmod(folder / "one.key", 0o600)
+    os.chmod(directory / "one.key", 0o600)
 
 
 @pytest.mark.invariant
@@ -128,14 +129,14 @@ def test_keepalive_pipelining_and_head(server):
 
 def test_oversized_and_malformed_requests(server):
     s = server()
-    assert ask(s, "PUT", "/v1/agent/service/register", "x" * (BODY_MAX + 1))[0] == 413
-    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * (BODY_MAX // 3)] * 4),
-               headers={"Transfer-Encoding": "chunked"})[0] == 413
-    assert ask(s, "GET", "/v1/health/service/" + "a" * 20000)[0] in (414, 431)
-    assert ask(s, "GET", "/v1/health/service/%zz")[0] == 400
-    assert ask(s, "GET", "/v1/health/service/x?" + "&".join(f"a{n}=1" for n in range(30)))[0] == 400
-    assert ask(s, "GET", "/v1/health/service/" + "a" * 300)[2] == "[]"
-    assert ask(s, "GET", "/v1/status/leader")[0] == 200
+    assert http_request(s, "PUT", "/v1/agent/service/register", "x" * (BODY_MAX + 1))[0] == 413
+    assert http_request(s, "PUT", "/v1/agent/service/register", iter([b"x" * (BODY_MAX // 3)] * 4),
+                        headers={"Transfer-Encoding": "chunked"})[0] == 413
+    assert http_request(s, "GET", "/v1/health/service/" + "a" * 20000)[0] in (414, 431)
+    assert http_request(s, "GET", "/v1/health/service/%zz")[0] == 400
+    assert http_request(s, "GET", "/v1/health/service/x?" + "&".join(f"a{n}=1" for n in range(30)))[0] == 400
+    assert http_request(s, "GET", "/v1/health/service/" + "a" * 300)[2] == "[]"
+    assert http_request(s, "GET", "/v1/status/leader")[0] == 200
 
 
 def test_request_smuggling_is_rejected(server):
@@ -159,10 +160,10 @@ def test_request_smuggling_is_rejected(server):
 
 def test_script_checks_are_rejected(server):
     s = server()
-    status, _, text = ask(s, "PUT", "/v1/agent/service/register", json.dumps(
+    status, _, text = http_request(s, "PUT", "/v1/agent/service/register", json.dumps(
         {"Name": "web", "Port": 80, "Check": {"Args": ["/bin/sh", "-c", "id"], "Interval": "10s"}}))
     assert status == 400 and "Scripts are disabled" in text
-    assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
+    assert http_request(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
 @pytest.mark.invariant
@@ -170,10 +171,10 @@ def test_cross_site_writes_are_rejected(server):
     s = server()
     register(s, "web")
     cross_site = {"Sec-Fetch-Site": "cross-site"}
-    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=cross_site)[0] == 403
-    assert ask(s, "GET", "/v1/agent/services", headers=cross_site)[0] == 200
-    assert ask(s, "GET", "/v1/agent/service/deregister/web")[0] == 200  # Consul's clients before 1.0
-    assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
+    assert http_request(s, "GET", "/v1/agent/service/deregister/web", headers=cross_site)[0] == 403
+    assert http_request(s, "GET", "/v1/agent/services", headers=cross_site)[0] == 200
+    assert http_request(s, "GET", "/v1/agent/service/deregister/web")[0] == 200  # Consul's clients before 1.0
+    assert http_request(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
 @pytest.mark.invariant
@@ -182,20 +183,20 @@ def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     s = server()
     register(s, "web")
     browser = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}  # no Sec-Fetch-Site over plain HTTP
-    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=browser)[0] == 403
+    assert http_request(s, "GET", "/v1/agent/service/deregister/web", headers=browser)[0] == 403
     drain = "/v1/instances/web/10-0-0-1-80?drain=yes"
     for origin in ("http://evil.example:8500", "http://1.evil.example", "null"):
-        assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 403
+        assert http_request(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 403
     for origin in ("http://127.0.0.1:8500", "http://[::1]:8500", "http://localhost:8500",
                    "https://rollcall.example.com"):
-        assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 200
+        assert http_request(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 200
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
     s = server(options={"access.tokens": path, "access.anonymous": "read=web"})
     register(s, "web", "operator-1234")
-    assert ask(s, "PUT", drain, token="operator-1234",
-               headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
+    assert http_request(s, "PUT", drain, token="operator-1234",
+                        headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
 
 
 @pytest.mark.invariant
@@ -205,7 +206,7 @@ def test_untrusted_host_header_is_rejected(server, tmp_path):
     port = s.http.rsplit(":", 1)[1]
 
     def read(host, target="/v1/agent/services", **more):
-        return ask(s, "GET", target, headers={"Host": host}, **more)[0]
+        return http_request(s, "GET", target, headers={"Host": host}, **more)[0]
 
     for host in (f"127.0.0.1:{port}", "[::1]:8500", "localhost", "rollcall:8500", "localhost.",
                  f"ns.service.local:{port}", "SERVICE.local.", "%", "example.com", "rollcall.Example.com:80",
@@ -215,10 +216,10 @@ def test_untrusted_host_header_is_rejected(server, tmp_path):
                  "prod.example.net", "a..b", "x." * 200, "1.2.3.4x.y"):
         assert read(host) == 421, host
         assert read(host, "/healthz") == 200 and read(host, "/metrics") == 200
-    assert "[http] allowed_hosts" in ask(s, "GET", "/v1/services", headers={"Host": "evil.example"})[2]
+    assert "[http] allowed_hosts" in http_request(s, "GET", "/v1/services", headers={"Host": "evil.example"})[2]
     drain = {"Origin": "http://rollcall.example.com", "Host": "rollcall.example.com"}
     register(s, "web")
-    assert ask(s, "PUT", "/v1/instances/web/10-0-0-1-80?drain=yes", headers=drain)[0] == 200
+    assert http_request(s, "PUT", "/v1/instances/web/10-0-0-1-80?drain=yes", headers=drain)[0] == 200
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
@@ -235,7 +236,7 @@ def test_connection_limit_per_address(server):
     s = server(options={"http.clients_per_address": 5})
     held = [connect(s) for _ in range(5)]
     wait_until(lambda: count(s, "http_connections") == 5)
-    assert ask(s, "GET", "/v1/status/leader")[0] == 200
+    assert http_request(s, "GET", "/v1/status/leader")[0] == 200
     assert held[0].recv(1000).startswith(b"HTTP/1.1 429 ")
     wait_until(lambda: count(s, "http_connections") == 4)
     for c in held:
@@ -255,7 +256,7 @@ def test_request_body_memory_is_bounded(server):
     for c in held:
         c.close()
     wait_until(lambda: count(s, "http_connections") == 0)
-    assert ask(s, "PUT", "/v1/agent/service/register", 500000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
+    assert http_request(s, "PUT", "/v1/agent/service/register", 500000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
 
 
 def test_disconnect_during_a_request_frees_the_connection(server):
@@ -270,7 +271,7 @@ def test_disconnect_during_a_request_frees_the_connection(server):
 def test_disconnect_during_a_blocking_query_frees_the_connection(server):
     s = server()
     register(s, "web")
-    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    index = http_request(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
     waiting = [connect(s) for _ in range(20)]
     for c in waiting:
         c.sendall(f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n".encode())
@@ -283,7 +284,7 @@ def test_disconnect_during_a_blocking_query_frees_the_connection(server):
 def test_half_closed_connection_gets_its_response(server):
     s = server()
     register(s, "web")
-    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    index = http_request(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
     body = json.dumps({"Name": "api", "Port": 80})
     requests = {f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"',
                 f"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}": b"",
@@ -303,10 +304,12 @@ def test_change_wakes_only_queries_for_its_service(server):
     s = server()
     for name in ("web", "api"):
         register(s, name)
-    indexes = {name: ask(s, "GET", f"/v1/health/service/{name}")[1]["x-consul-index"] for name in ("web", "api")}
+    indexes = {name: http_request(s, "GET", f"/v1/health/service/{name}")[1]["x-consul-index"]
+               for name in ("web", "api")}
     with concurrent.futures.ThreadPoolExecutor(40) as pool:
-        web = [pool.submit(ask, s, "GET", f"/v1/health/service/web?index={indexes['web']}&wait=60s") for _ in range(20)]
-        api = pool.submit(ask, s, "GET", f"/v1/health/service/api?index={indexes['api']}&wait=60s")
+        web = [pool.submit(http_request, s, "GET", f"/v1/health/service/web?index={indexes['web']}&wait=60s")
+               for _ in range(20)]
+        api = pool.submit(http_request, s, "GET", f"/v1/health/service/api?index={indexes['api']}&wait=60s")
         wait_until(lambda: count(s, "http_waiting") == 21)
         s.call("REGISTER", "web", "10.0.0.2", 80)
         replies = [f.result(timeout=TIMEOUT_S) for f in web]
@@ -320,17 +323,18 @@ def test_end_of_protection_mode_wakes_blocking_queries(server):
     s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "4s"})
     for i in ("a", "b"):
         register(s, "web", ID=i, Check={"TTL": "1h", "Status": "passing"})
-    assert ask(s, "PUT", "/v1/agent/check/fail/service:a")[0] == 200
-    _, headers, text = ask(s, "GET", "/v1/health/service/web?passing")
+    assert http_request(s, "PUT", "/v1/agent/check/fail/service:a")[0] == 200
+    _, headers, text = http_request(s, "GET", "/v1/health/service/web?passing")
     assert len(json.loads(text)) == 2  # protection mode includes the failed instance
-    _, later, text = ask(s, "GET", f"/v1/health/service/web?passing&index={headers['x-consul-index']}&wait=20s")
+    _, later, text = http_request(s, "GET",
+                                  f"/v1/health/service/web?passing&index={headers['x-consul-index']}&wait=20s")
     assert [i["Service"]["ID"] for i in json.loads(text)] == ["b"]
     assert int(later["x-consul-index"]) > int(headers["x-consul-index"])
     for path in ("/v1/health/service/web?passing", "/v1/services/web?"):  # both endpoints share the index
         begin = time.monotonic()
-        ask(s, "GET", f"{path}&index={later['x-consul-index']}&wait=1s")
+        http_request(s, "GET", f"{path}&index={later['x-consul-index']}&wait=1s")
         assert time.monotonic() - begin >= 1
-        _, now, _ = ask(s, "GET", f"{path}&index={headers['x-consul-index']}&wait=20s")
+        _, now, _ = http_request(s, "GET", f"{path}&index={headers['x-consul-index']}&wait=20s")
         assert now["x-consul-index"] == later["x-consul-index"]
 
 
@@ -348,7 +352,7 @@ def test_reset_before_a_listing_leaks_no_stream(server):
 def test_shutdown_does_not_wait_for_blocking_queries(server):
     s = server()
     register(s, "web")
-    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    index = http_request(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
     with connect(s) as c:
         c.sendall(f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         wait_until(lambda: count(s, "http_waiting") == 1)
@@ -361,30 +365,30 @@ def test_unknown_path_is_404(server):
     """As in Consul, a missing KV key has an empty body, because scripts use the output of `curl -s` as the value."""
     s = server()
     for path in ("/v1/foo", "/foo"):
-        status, headers, text = ask(s, "GET", path)
+        status, headers, text = http_request(s, "GET", path)
         assert status == 404 and headers["content-type"].startswith("text/plain") \
             and text.startswith("Invalid URL path: ")
-    assert ask(s, "GET", "/v1/kv/foo?raw")[::2] == (404, "")
+    assert http_request(s, "GET", "/v1/kv/foo?raw")[::2] == (404, "")
 
 
 def test_consistent_and_stale(server):
     s = server()
     register(s, "web")
     for mode in ("consistent", "stale"):
-        status, headers, text = ask(s, "GET", f"/v1/health/service/web?{mode}")
+        status, headers, text = http_request(s, "GET", f"/v1/health/service/web?{mode}")
         assert status == 200 and len(json.loads(text)) == 1
         assert headers["x-consul-effective-consistency"] == (mode if mode in ("consistent", "stale") else "leader")
 
 
 def test_openapi_description_matches_the_routes(server):
     s = server()
-    description = json.loads(ask(s, "GET", "/v1/openapi.json")[2])
+    description = json.loads(http_request(s, "GET", "/v1/openapi.json")[2])
     assert description["openapi"].startswith("3.") and len(description["paths"]) >= 28
-    no_path = ask(s, "GET", "/v1/nosuch")[1]["content-length"]
+    no_path = http_request(s, "GET", "/v1/nosuch")[1]["content-length"]
     for path, operations in description["paths"].items():
         for method in ("GET", "PUT", "POST", "DELETE"):
             sent = "HEAD" if method == "GET" else method  # a GET of a stream would never finish
-            status, headers, _ = ask(s, sent, path.replace("{", "").replace("}", ""))
+            status, headers, _ = http_request(s, sent, path.replace("{", "").replace("}", ""))
             if method.lower() in operations:
                 assert status != 405, (method, path)
                 assert status != 404 or "x-consul-index" in headers \

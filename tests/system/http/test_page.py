@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 import browser
-from http_client import ask
+from http_client import http_request
 from waiting import TIMEOUT_S, sometimes
 
 pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party,
@@ -146,7 +146,8 @@ def test_search_and_hosts(page):
     b = page.page
     page.call("REGISTER", "web", "10.0.0.10", 80, "TTL", "1h", "TAG", "Canary")
     page.call("REGISTER", "db", "10.0.0.10", 81, "TTL", "1h", "CHECK", "ttl 1h")
-    assert ask(page, "PUT", "/v1/agent/service/register", '{"Name": "portless", "Address": "fd00::9"}')[0] == 200
+    portless = '{"Name": "portless", "Address": "fd00::9"}'
+    assert http_request(page, "PUT", "/v1/agent/service/register", portless)[0] == 200
     for text, found in (("canary", ["web"]), ("10.0.0.10", ["db", "web"]), ("fd00::", ["portless"])):
         b.run("document.querySelector('#find').value = ''")
         b.type("#find", text)
@@ -300,13 +301,13 @@ def test_keyboard_navigation(page):
 def axe(tmp_path_factory):
     if shutil.which("npm") is None:
         pytest.skip("apt-get install nodejs npm")
-    folder = tmp_path_factory.mktemp("npm")
-    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
+    directory = tmp_path_factory.mktemp("npm")
+    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(directory),
                            "axe-core@4"],
                           capture_output=True, text=True, timeout=TIMEOUT_S)
     if done.returncode != 0:
         pytest.skip(f"npm install axe-core: {done.stderr[-200:]}")
-    return (folder / "node_modules/axe-core/axe.min.js").read_text()
+    return (directory / "node_modules/axe-core/axe.min.js").read_text()
 
 
 @pytest.mark.parametrize("is_dark", [True, False], ids=["dark", "light"])

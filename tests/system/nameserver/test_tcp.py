@@ -149,8 +149,8 @@ def test_ten_thousand_idle_connections(server, files):
     assert counter(s, "tcp_open") <= 2000
     assert n <= 2000 or counter(s, "tcp_evicted") > 0
     for _ in range(20):
-        assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
-        assert s.ask(NAME) == ["10.0.0.1"]
+        assert s.query_records(NAME, tcp=True) == ["10.0.0.1"]
+        assert s.query_records(NAME) == ["10.0.0.1"]
     for held in sockets:
         held.close()
     wait_until(lambda: counter(s, "tcp_open") == 0, 60, "all connections are closed")
@@ -163,7 +163,7 @@ def test_descriptor_exhaustion_evicts_old_connections(server, files):
     sockets = open_idle(s.dns.host, s.dns.port, 300)
     wait_until(lambda: counter(s, "tcp_accepted") >= 300, what="all connections are accepted")
     assert counter(s, "tcp_accept_errors") > 0 and counter(s, "tcp_open") < 64
-    assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
+    assert s.query_records(NAME, tcp=True) == ["10.0.0.1"]
     for held in sockets:
         held.close()
 
@@ -176,7 +176,7 @@ def test_flood_of_connections_that_reset(server):
             c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             c.sendall(b"\x00\x1d" + query_wire()[:7])
     wait_until(lambda: counter(s, "tcp_open") == 0, what="all connections are closed")
-    assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
+    assert s.query_records(NAME, tcp=True) == ["10.0.0.1"]
 
 
 @pytest.mark.invariant

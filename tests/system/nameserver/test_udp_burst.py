@@ -41,7 +41,7 @@ def receive(client, ids, query):
 def test_burst_is_answered_and_the_worker_goes_idle(server):
     s = server(options={"server.workers": 1, "server.log_level": "warn"})
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
     query = dns.message.make_query("web.service.local", "A", id=7).to_wire()
     sockets = []
     for _ in range(SOCKETS):
@@ -66,4 +66,4 @@ def test_burst_is_answered_and_the_worker_goes_idle(server):
         return True
 
     wait_until(sleeps, what="the worker is idle")
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]

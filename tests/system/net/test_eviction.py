@@ -20,9 +20,9 @@ VICTIM, OTHER = "victim-token-1", "other-token-12"
 
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("pki")
-    ca = Authority(folder, "ca")
-    return ca, tls_options(*ca.issue(folder / "server"), ca.pem)
+    directory = tmp_path_factory.mktemp("pki")
+    ca = Authority(directory, "ca")
+    return ca, tls_options(*ca.issue(directory / "server"), ca.pem)
 
 
 class Interface:

@@ -14,12 +14,12 @@ from processes import map_threads
 from waiting import TIMEOUT_S, wait_until
 
 
-def ask_all(address, name, times=16):
+def query_all_workers(address, name, times=16):
     """Queries over TCP, and over UDP from enough source ports to reach every worker."""
     client = DnsClient(address)
     for _ in range(times):
-        assert client.ask(name) == ["10.0.0.1"]
-        assert client.ask(name, tcp=True) == ["10.0.0.1"]
+        assert client.query_records(name) == ["10.0.0.1"]
+        assert client.query_records(name, tcp=True) == ["10.0.0.1"]
 
 
 def run_rollcalld(*args):
@@ -32,7 +32,7 @@ def test_both_families_both_transports_two_workers(server):
     s = server(dns="127.0.0.1:0,[::1]:0", options={"server.workers": 2})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     for address in s.ready["dns"]:
-        ask_all(address, "web.service.local")
+        query_all_workers(address, "web.service.local")
 
 
 def test_responses_set_the_dont_fragment_bit(server):
@@ -44,7 +44,7 @@ def test_responses_set_the_dont_fragment_bit(server):
         pytest.skip("packet capture requires root")
 
     def fragment_bits():
-        client.ask("web.service.local")
+        client.query_records("web.service.local")
         while True:
             try:
                 packet = wire.recv(4096, socket.MSG_DONTWAIT)
@@ -80,7 +80,7 @@ def test_workers_are_pinned_and_others_are_not(server):
         info = s.call("INFO", "server")
         assert (info["workers"], worker_cpus(info)) == (len(chosen), chosen)
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        ask_all(s.ready["dns"][0], "web.service.local")
+        query_all_workers(s.ready["dns"][0], "web.service.local")
 
 
 def test_more_workers_than_processors_share_them(server):
@@ -110,17 +110,17 @@ def test_thirty_addresses(server):
     assert [split_address(a)[0] for a in s.ready["dns"]] == [split_address(a)[0] for a in addresses]
     s.call("REGISTER", "web", "10.0.0.1", 80)
     for address in s.ready["dns"]:
-        ask_all(address, "web.service.local", times=2)
+        query_all_workers(address, "web.service.local", times=2)
 
 
-@pytest.mark.parametrize("wildcard, asked, family", [
+@pytest.mark.parametrize("wildcard, queried, family", [
     ("0.0.0.0", "127.0.0.77", socket.AF_INET), pytest.param("[::]", "::1", socket.AF_INET6, marks=pytest.mark.ipv6)])
-def test_wildcard_responds_from_the_queried_address(server, wildcard, asked, family):
+def test_wildcard_responds_from_the_queried_address(server, wildcard, queried, family):
     s = server(dns=f"{wildcard}:0")
     s.call("REGISTER", "web", "10.0.0.1", 80)
     port = split_address(s.ready["dns"][0])[1]
-    client = DnsClient(f"[{asked}]:{port}" if family == socket.AF_INET6 else f"{asked}:{port}")
-    assert client.ask("web.service.local") == ["10.0.0.1"]  # the connected socket drops other sources
+    client = DnsClient(f"[{queried}]:{port}" if family == socket.AF_INET6 else f"{queried}:{port}")
+    assert client.query_records("web.service.local") == ["10.0.0.1"]  # the connected socket drops other sources
 
 
 def test_ns_addresses_are_deduplicated(server):
@@ -131,7 +131,7 @@ def test_ns_addresses_are_deduplicated(server):
 def test_wildcard_is_not_used_as_an_ns_address(server):
     s = server(dns="0.0.0.0:0")
     assert "ns.service.local." in s.wait_log("ns_without_address")[0]
-    s = server(dns="0.0.0.0:0", files={"zone": "ns A 127.0.0.1\n"}, options={"dns.zone_file": "{folder}/zone"})
+    s = server(dns="0.0.0.0:0", files={"zone": "ns A 127.0.0.1\n"}, options={"dns.zone_file": "{directory}/zone"})
     assert "ns_without_address" not in s.log()
 
 
@@ -152,7 +152,7 @@ def test_second_server_on_the_port_is_refused(server, option):
     assert done.returncode == 1
     assert f"cannot listen on {taken}/" in done.stderr and "Address already in use" in done.stderr
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
 def test_non_local_address_fails(server):
@@ -178,17 +178,17 @@ def test_only_a_stale_unix_socket_is_replaced(server):
 
 
 def test_socket_directory_is_created_and_removed(server, tmp_path):
-    folder = tmp_path / "run"
+    directory = tmp_path / "run"
     old = os.umask(0o077)
     try:
-        s = server(registry=f"127.0.0.1:0,unix:{folder}/a.sock,unix:{folder}/b.sock")
+        s = server(registry=f"127.0.0.1:0,unix:{directory}/a.sock,unix:{directory}/b.sock")
     finally:
         os.umask(old)
-    assert stat.S_IMODE(folder.stat().st_mode) == 0o755
-    assert sorted(os.listdir(folder)) == ["a.sock", "b.sock"]
-    assert stat.S_IMODE((folder / "a.sock").stat().st_mode) == 0o666
+    assert stat.S_IMODE(directory.stat().st_mode) == 0o755
+    assert sorted(os.listdir(directory)) == ["a.sock", "b.sock"]
+    assert stat.S_IMODE((directory / "a.sock").stat().st_mode) == 0o666
     s.stop()
-    assert not folder.exists()
+    assert not directory.exists()
 
 
 def test_existing_socket_directory_is_kept(server, tmp_path):
@@ -238,7 +238,7 @@ def test_root_is_dropped_permanently(server):
     assert "0" not in status["Uid"].split() and "0" not in status["Gid"].split() and "0" not in status["Groups"].split()
     assert int(status["CapEff"], 16) == 0 and int(status["CapPrm"], 16) == 0
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")

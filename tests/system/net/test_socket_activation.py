@@ -24,7 +24,8 @@ def test_inherited_sockets_are_used_and_preserved(server, tmp_path):
 
     def works():
         for _ in range(10):
-            assert s.ask("web.service.local", "A") == s.ask("web.service.local", "A", tcp=True) == ["10.0.0.1"]
+            assert s.query_records("web.service.local", "A") == s.query_records("web.service.local", "A", tcp=True) == \
+                ["10.0.0.1"]
         with socket.socket(socket.AF_UNIX) as c:
             c.settimeout(TIMEOUT_S)
             c.connect(unix)
@@ -52,7 +53,7 @@ def test_unconfigured_socket_is_closed(server):
 def test_sockets_for_another_pid_are_ignored(server):
     """The server may have inherited environment variables that were meant for another process."""
     s = server(env={"LISTEN_PID": "1", "LISTEN_FDS": "1"})
-    assert s.ask("service.local", "SOA") and "socket_unused" not in s.log()
+    assert s.query_records("service.local", "SOA") and "socket_unused" not in s.log()
 
 
 def test_dual_stack_socket_is_rejected():

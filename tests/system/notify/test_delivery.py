@@ -54,13 +54,13 @@ class Hook:
         self.server.server_close()
 
 
-def make_certificate(folder):
+def make_certificate(directory):
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
                     "-keyout", "key.pem", "-out", "cert.pem", "-subj", "/CN=mail",
                     "-addext", "subjectAltName=DNS:mail.localhost", "-days", "2"],
-                   cwd=folder, check=True, capture_output=True)
+                   cwd=directory, check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+    context.load_cert_chain(directory / "cert.pem", directory / "key.pem")
     return context
 
 
@@ -95,8 +95,8 @@ server = smtp://mail.localhost:{safe}
 to = ops@example.com
 from = registry@example.org
 user = rollcall
-password_file = {folder}/open.txt
-ca_file = {folder}/cert.pem
+password_file = {directory}/open.txt
+ca_file = {directory}/cert.pem
 [notify untrusted]
 type = mail
 server = mail.localhost:{safe}
@@ -106,13 +106,13 @@ type = mail
 server = mail.localhost:{safe}
 to = ops@example.com
 user = rollcall
-password_file = {folder}/wrong.txt
-ca_file = {folder}/cert.pem
+password_file = {directory}/wrong.txt
+ca_file = {directory}/cert.pem
 [notify anonymous]
 type = mail
 server = mail.localhost:{safe}
 to = ops@example.com
-ca_file = {folder}/cert.pem
+ca_file = {directory}/cert.pem
 [notify silent]
 type = mail
 server = 127.0.0.1:{silent}
@@ -124,20 +124,20 @@ to = nobody@example.com
 [notify hook]
 type = webhook
 url = http://127.0.0.1:{hook}{place}
-secret_file = {folder}/open.txt
+secret_file = {directory}/open.txt
 user = rollcall
-password_file = {folder}/open.txt
+password_file = {directory}/open.txt
 [notify room]
 type = webhook
 format = matrix
 url = http://127.0.0.1:{hook}/rooms/!r:example.com/send/m.room.message
-password_file = {folder}/open.txt
+password_file = {directory}/open.txt
 [notify closed]
 type = webhook
 url = http://127.0.0.1:1/
 [notify log]
 type = syslog
-server = {folder}/log
+server = {directory}/log
 """
 
 
@@ -148,18 +148,18 @@ def write_secret(path, text):
 
 
 class Environment:
-    def __init__(self, folder, module_server):
-        write_secret(folder / "open.txt", "open-sesame")
-        write_secret(folder / "wrong.txt", "wrong-sesame")
-        context = make_certificate(folder)
+    def __init__(self, directory, module_server):
+        write_secret(directory / "open.txt", "open-sesame")
+        write_secret(directory / "wrong.txt", "wrong-sesame")
+        context = make_certificate(directory)
         self.plain, self.silent, self.hook = Mailbox(), SilentMailbox(), Hook()
         self.safe = Mailbox(tls_context=context, auth_required=True,
                             authenticator=lambda _server, _session, _envelope, _mechanism, data:
                             smtp.AuthResult(success=data.password == b"open-sesame", handled=False))
         self.log = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.log.bind(f"{folder}/log")
+        self.log.bind(f"{directory}/log")
         ports = {name: getattr(self, name).port for name in ("plain", "safe", "silent", "hook")}
-        self.server = module_server(config=CONFIG.format(folder=folder, place=SECRET_PATH, **ports))
+        self.server = module_server(config=CONFIG.format(directory=directory, place=SECRET_PATH, **ports))
 
     def close(self):
         for part in (self.plain, self.safe, self.silent, self.hook, self.log):
@@ -333,14 +333,14 @@ def test_unknown_notifier_is_an_error(site):
 PROGRAMS = """
 [notify record]
 type = exec
-command = {folder}/record one two
+command = {directory}/record one two
 [notify fail]
 type = exec
 command = /bin/false
 [notify letter]
 type = mail
 to = ops@example.com, root
-command = {folder}/sendmail --account ops
+command = {directory}/sendmail --account ops
 """
 
 

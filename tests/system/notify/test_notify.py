@@ -14,10 +14,10 @@ from waiting import wait_until
 CONFIG = """
 [notify ops]
 type = exec
-command = /usr/bin/tee -a {folder}/received
+command = /usr/bin/tee -a {directory}/received
 group_wait = 300ms
 """
-SQLITE = {"store.type": "sqlite", "store.path": "{folder}/registry.db"}
+SQLITE = {"store.type": "sqlite", "store.path": "{directory}/registry.db"}
 
 
 def messages(s):
@@ -125,7 +125,8 @@ def test_mass_failure_is_grouped(server):
         for service, id in names:
             pipe.execute_command("REPORT", service, id, "CRITICAL")
         pipe.execute()
-        wait_until(lambda: s.ask("web1.service.local", "A") == [] and messages(s), what="the failure is reported")
+        wait_until(lambda: s.query_records("web1.service.local", "A") == [] and messages(s),
+                   what="the failure is reported")
         assert [m["counts"] for m in messages(s)] == [{"critical": 1000, "service_down": 100}]
         assert [(n[1], n[3], n[7]) for n in s.call("NOTIFY")] == [("ops", 1, 0), ("hang", 0, 1100)]
 

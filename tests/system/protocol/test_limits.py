@@ -200,14 +200,14 @@ def test_expensive_requests_do_not_starve_other_clients(server):
         t.start()
     for t in senders:
         t.join()
-    asked = s.redis().info("clients")["requests_total"]
+    requests_before = s.redis().info("clients")["requests_total"]
     for _ in range(20):
         with connect(s) as c:
             assert c.call("PING") == "PONG"
     # The PINGs were answered before any flood had finished.
-    assert s.redis().info("clients")["requests_total"] < asked + 10000
-    wait_until(lambda: s.ask("web0.service.local") == [], what="leases expire during the flood")
-    assert asked < 40000, "the flood finished too early to affect other clients"
+    assert s.redis().info("clients")["requests_total"] < requests_before + 10000
+    wait_until(lambda: s.query_records("web0.service.local") == [], what="leases expire during the flood")
+    assert requests_before < 40000, "the flood finished too early to affect other clients"
     for c in floods:
         c.close()
 
@@ -311,7 +311,7 @@ def test_ten_thousand_idle_connections(server, many_descriptors):
         assert (resident_kb(s.pid) - before) / n < 2  # KiB per connection
         before = cpu_seconds(s.pid)
         s.call("REGISTER", "web", "10.0.0.1", 80)
-        assert s.ask("web.service.local") == ["10.0.0.1"]
+        assert s.query_records("web.service.local") == ["10.0.0.1"]
         assert cpu_seconds(s.pid) - before < 1
         assert all(c.recv(100) == b"+PONG\r\n" for c in idle[1::500])
     finally:
@@ -452,8 +452,8 @@ def test_session_ends_with_its_connection(server):
     with connect(s) as c:
         c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "other")
-        assert sorted(s.ask("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
-    wait_until(lambda: s.ask("all.web.service.local") == ["10.0.0.2"], what="the grace period ends")
+        assert sorted(s.query_records("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
+    wait_until(lambda: s.query_records("all.web.service.local") == ["10.0.0.2"], what="the grace period ends")
 
 
 def test_new_connection_takes_a_session_over(server):
@@ -462,7 +462,7 @@ def test_new_connection_takes_a_session_over(server):
         c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
     with connect(s) as c:
         assert c.call("RENEW", "web", "mine") == LEASE_S
-        stays(lambda: s.ask("web.service.local") == ["10.0.0.1"], 4)
+        stays(lambda: s.query_records("web.service.local") == ["10.0.0.1"], 4)
 
 
 def test_clean_shutdown_with_connected_clients(server):

@@ -198,7 +198,7 @@ def test_change_is_in_dns_before_watchers_are_notified(server):
             with connect(s) as writer:
                 writer.send("REGISTER", f"s{i}", "10.0.0.1", 80)
                 assert frame(c.read())["service"] == f"s{i}"
-                assert s.ask(f"s{i}.service.local") == ["10.0.0.1"]
+                assert s.query_records(f"s{i}.service.local") == ["10.0.0.1"]
 
 
 def test_watch_ends_with_its_client(server):

@@ -11,7 +11,7 @@ import time
 import dns.message
 import pytest
 
-from http_client import ask
+from http_client import http_request
 from tools import Tool
 from upstream import ADDRESS, Upstream
 from listing import pairs
@@ -128,10 +128,11 @@ def test_scopes_limit_the_log(server, tmp_path):
     (tmp_path / "tokens").touch(0o600)
     (tmp_path / "tokens").write_text("root root-secret admin\nweb web-secret read=web\n")
     s = server(options={"access.tokens": tmp_path / "tokens"})
-    cursor = json.loads(ask(s, "GET", "/v1/queries", token="root-secret")[2])["cursor"]
+    cursor = json.loads(http_request(s, "GET", "/v1/queries", token="root-secret")[2])["cursor"]
     expected = {"web": 200, "v2." + WEB: 200, "db": 403, "*": 403, ".": 403, "service.local": 403, "web.com": 403,
                 "_tcp.service.local": 403, "web.db.service.local": 403, "web&cursor=" + cursor: 400, "a..b": 400}
-    assert {name: ask(s, "GET", "/v1/queries?name=" + name, token="web-secret")[0] for name in expected} == expected
+    assert {name: http_request(s, "GET", "/v1/queries?name=" + name, token="web-secret")[0] for name in expected} == \
+        expected
 
 
 def test_a_slow_reader_loses_counted_entries(server):
@@ -164,7 +165,7 @@ def test_other_tokens_cannot_occupy_all_readers(server, tmp_path):
     s = server(options={"access.tokens": tmp_path / "tokens"})
 
     def poll(name, cursor=""):
-        status, _, body = ask(s, "GET", "/v1/queries?name=web" + cursor, token=name + "-secret-1")
+        status, _, body = http_request(s, "GET", "/v1/queries?name=web" + cursor, token=name + "-secret-1")
         assert status == 200, body
         return "&cursor=" + json.loads(body)["cursor"]
 
@@ -181,7 +182,7 @@ def read_dnstap(path):
 
 
 def test_dnstap_files_survive_rotation_and_restart(server):
-    s = server(options={"dns.dnstap": "{folder}/tap"})
+    s = server(options={"dns.dnstap": "{directory}/tap"})
     s.query("a.service.local", tcp=True)
     wait_until(lambda: "a.service.local" in Tool("dnstap-read").run(s.path("tap")).stdout)
     details = Tool("dnstap-read").accepts("-y", s.path("tap"))
@@ -197,7 +198,7 @@ def test_dnstap_files_survive_rotation_and_restart(server):
 
 
 def test_dnstap_reaches_a_collector_that_starts_later(server):
-    s = server(options={"dns.dnstap": "unix:{folder}/socket"})
+    s = server(options={"dns.dnstap": "unix:{directory}/socket"})
     s.wait_log("dnstap_failing")
     with subprocess.Popen([Tool("fstrm_capture").program, "-t", "protobuf:dnstap.Dnstap", "-u", s.path("socket"),
                            "-w", s.path("tap")]) as collector:
@@ -211,7 +212,7 @@ def test_dnstap_reaches_a_collector_that_starts_later(server):
 
 
 def test_a_stalled_collector_blocks_neither_dns_nor_shutdown(server):
-    s = server(options={"dns.dnstap": "unix:{folder}/socket"})
+    s = server(options={"dns.dnstap": "unix:{directory}/socket"})
     with socket.socket(socket.AF_UNIX) as collector:
         collector.bind(s.path("socket"))
         collector.listen()

@@ -30,7 +30,7 @@ def listed(s):
 
 @pytest.mark.invariant
 def test_attributes_survive_restart_backup_and_update(server):
-    s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"}), server()
+    s, other = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"}), server()
     with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAMPLES) + " or SESSION"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
@@ -81,7 +81,7 @@ def test_service_file(server):
     s, imported = server(), server()
     register(s)
     text = s.cli("export", "--format", "services").stdout
-    static = server(files={"web.json": text}, options={"registry.services_dir": "{folder}"})
+    static = server(files={"web.json": text}, options={"registry.services_dir": "{directory}"})
     imported.cli("import", static.path("web.json"))
     assert listed(imported) == listed(s)
     assert {**listed(static), "file": None} == {**listed(s), "file": None, "lease_ms": 0}

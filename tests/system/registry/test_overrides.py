@@ -6,7 +6,7 @@ import pytest
 from certificates import reload
 from cli_process import CliProcess
 from event_stream import EventStream
-from http_client import ask, register
+from http_client import http_request, register
 from listing import listed, pairs
 from ports import free_port
 from resp_client import RespClient
@@ -23,7 +23,7 @@ def ls(s, *args):
 
 def served(s):
     """Returns {id: (priority, weight)} from the SRV records."""
-    rows = [record.split() for record in s.ask("all.web.service.local", "SRV")]
+    rows = [record.split() for record in s.query_records("all.web.service.local", "SRV")]
     return {target.split(".")[0]: (int(priority), int(weight)) for priority, weight, _, target in rows}
 
 
@@ -69,7 +69,7 @@ def test_overrides_survive(server, tmp_path, event):
         assert "registered 0 instances" in again and "overrides and host drains: 2 already set, 0 restored" in again
     if event in ("registration", "restore"):
         assert "state=maintenance" in s.cli("events", "--count", 1, "web").stdout
-    assert served(s) == {"a": (2, 7)} and s.ask("blue.web.service.local", "A") == ["10.0.0.1"]
+    assert served(s) == {"a": (2, 7)} and s.query_records("blue.web.service.local", "A") == ["10.0.0.1"]
     undo(s)
 
 
@@ -79,10 +79,10 @@ def fill_for_balancing(s):
 
 
 def is_balanced(s):
-    sizes = {len(s.ask(f"{name}.service.local")) for name in ("web", "blue.web")}
+    sizes = {len(s.query_records(f"{name}.service.local")) for name in ("web", "blue.web")}
     assert sizes == {12} or max(sizes) <= 8
     assert pairs(s.call("EXPLAIN", "web"))["balanced"] == (sizes != {12})
-    assert len(s.ask("all.web.service.local")) == 12
+    assert len(s.query_records("all.web.service.local")) == 12
     return sizes != {12}
 
 
@@ -128,11 +128,11 @@ def test_answer_mode_survives(server, tmp_path, event):
 def test_answer_mode_in_every_interface(server):
     s = server(options={"dns.answer": "balanced"})
     fill_for_balancing(s)
-    assert ask(s, "PUT", "/v1/services/web?answer=auto")[0] == 200 and not is_balanced(s)
-    assert json.loads(ask(s, "GET", "/v1/overrides")[2]) == [{"service": "web", "answer": "auto"}]
+    assert http_request(s, "PUT", "/v1/services/web?answer=auto")[0] == 200 and not is_balanced(s)
+    assert json.loads(http_request(s, "GET", "/v1/overrides")[2]) == [{"service": "web", "answer": "auto"}]
     assert "auto" in s.cli("ls", "--overrides").stdout and "answer=auto" in s.cli("events").stdout
-    assert json.loads(ask(s, "PUT", "/v1/services/web?reset=yes")[2]) == {"removed": True} and is_balanced(s)
-    assert s.call("OVERRIDE", "web", "ANSWER", "One") == 0 and len(s.ask("web.service.local")) == 1
+    assert json.loads(http_request(s, "PUT", "/v1/services/web?reset=yes")[2]) == {"removed": True} and is_balanced(s)
+    assert s.call("OVERRIDE", "web", "ANSWER", "One") == 0 and len(s.query_records("web.service.local")) == 1
     assert [s.call("OVERRIDE", "web", "RESET") for _ in range(2)] == [1, 0]
     assert json.loads(s.cli("set", "--json", "web", "--answer", "one").stdout) == {"removed": False, "balanced": True}
 
@@ -165,19 +165,19 @@ def test_every_view_shows_overrides(server):
     s = server()
     fill(s)
     override(s, s)
-    assert ls(s, "--overrides") == json.loads(ask(s, "GET", "/v1/overrides")[2]) == [
+    assert ls(s, "--overrides") == json.loads(http_request(s, "GET", "/v1/overrides")[2]) == [
         {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"}]
-    for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(ask(s, "GET", "/v1/host-instances/10.0.0.2")[2])):
+    for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(http_request(s, "GET", "/v1/host-instances/10.0.0.2")[2])):
         assert (b["service"], b["id"], b["state"], b["host_drain"]) == ("web", "b", "maintenance", "disk")
     assert "maintenance  disk" in s.cli("ls", "--host", "10.0.0.2").stdout
     assert "7 (overrides 1; priority 2)" in s.cli("ls", "web").stdout
     assert "weight=7" in s.cli("export", "--format", "nginx").stdout
     assert "web a  weight=7  token=" in s.cli("events").stdout and s.wait_log("reason=disk")
-    (a,) = json.loads(ask(s, "GET", "/v1/health/service/web?passing")[2])
+    (a,) = json.loads(http_request(s, "GET", "/v1/health/service/web?passing")[2])
     assert a["Service"]["Weights"]["Passing"] == 7
     assert [service["name"] for service in ls(s)] == ["web"] and s.redis().info("registry")["instances"] == 2
     for path in ("catalog/services", "agent/services", "prometheus"):
-        assert "overrides" not in ask(s, "GET", f"/v1/{path}")[2]
+        assert "overrides" not in http_request(s, "GET", f"/v1/{path}")[2]
 
 
 CHANGES = [
@@ -240,7 +240,8 @@ def test_events_follow_the_right_to_read(server, tmp_path):
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert json.loads(subscriber.read()[2])["kind"] == "registered"  # Pub/Sub carries only instances
     assert stream.next()[1]["answer"] == "all" and stream.next()[1]["kind"] == "registered"
-    assert json.loads(ask(s, "GET", "/v1/overrides", token="reader-secret")[2]) == [{"service": "web", "answer": "all"}]
+    assert json.loads(http_request(s, "GET", "/v1/overrides", token="reader-secret")[2]) == [{"service": "web",
+                                                                                              "answer": "all"}]
     with RespClient((s.registry_host, s.registry_port)) as reader:
         reader.call("AUTH", "reader-secret")
         assert len(reader.call("AUDIT")) == 2 and len(reader.call("OVERRIDE")) == 1
@@ -287,10 +288,11 @@ def test_every_balancer_follows_overrides(server):
     assert sum("10.0.0.1" in str(s.call("PICK", "web")) for _ in range(20)) == 18
     assert "10.0.0.1:80 weight 9" in s.cli("export", "--format", "haproxy").stdout
     assert f"0 {9 * 256} 80 a.web" in s.cli("export", "--format", "zone").stdout
-    assert '"ServiceWeights":{"Passing":9,"Warning":9}' in ask(s, "GET", "/v1/catalog/service/web")[2]
+    assert '"ServiceWeights":{"Passing":9,"Warning":9}' in http_request(s, "GET", "/v1/catalog/service/web")[2]
     s.call("OVERRIDE", "web", "a", "PRIORITY", 1)
     assert "10.0.0.2" in str(s.call("PICK", "web"))
-    (envoy,) = json.loads(ask(s, "POST", "/v3/discovery:endpoints", '{"resource_names": ["web"]}')[2])["resources"]
+    (envoy,) = json.loads(http_request(s, "POST", "/v3/discovery:endpoints",
+                                       '{"resource_names": ["web"]}')[2])["resources"]
     assert [[e["load_balancing_weight"] for e in group["lb_endpoints"]] for group in envoy["endpoints"]] == [[1], [9]]
 
 
@@ -312,7 +314,7 @@ def test_service_files_consul_and_host_names(server, tmp_path):
                            ("instances/web/f?reset=yes", {"f": (0, 1)}),
                            ("hosts/10.0.0.1?drain=yes", {}), ("instances/web/c?weight=5", {}),
                            ("agent/maintenance?enable=false", {"c": (0, 5)})):
-        assert ask(s, "PUT", f"/v1/{path}")[0] == 200 and served(s) == expected, path
+        assert http_request(s, "PUT", f"/v1/{path}")[0] == 200 and served(s) == expected, path
     assert "has no instances" in s.cli("drain", "--host", "LocalHost").stderr
     add(s, "n", "localhost")
     assert [i["state"] for i in ls(s, "--host", "LOCALHOST")] == ["maintenance"]
@@ -367,8 +369,8 @@ def test_invalid_input_changes_nothing(server):
                  "services/web", "services/web?answer=", "services/web?answer=all&reset=yes", "services/web?reset=no",
                  "services/web?answer=all&weight=2", "instances/web/a?answer=all",
                  "hosts/10.0.0?drain=yes", "hosts/10.0.0.1", "hosts/10.0.0.1?weight=2", "agent/maintenance"):
-        assert ask(s, "PUT", f"/v1/{path}")[0] == 400, path
-    assert ask(s, "PUT", "/v1/instances/web/x?weight=2")[0] == 404
+        assert http_request(s, "PUT", f"/v1/{path}")[0] == 400, path
+    assert http_request(s, "PUT", "/v1/instances/web/x?weight=2")[0] == 404
     assert s.call("AUDIT") == before
 
 
@@ -384,7 +386,7 @@ def test_the_number_is_bounded(server):
     assert "LIMIT" in s.cli("set", "web", "a", "--weight", 2, check=False).stderr
     new = server()
     new.cli("restore", "-", stdin=s.cli("backup", "-").stdout)
-    assert len(ls(new, "--overrides")) == len(json.loads(ask(new, "GET", "/v1/overrides")[2])) == 10000
+    assert len(ls(new, "--overrides")) == len(json.loads(http_request(new, "GET", "/v1/overrides")[2])) == 10000
 
 
 @pytest.mark.extended
@@ -402,7 +404,7 @@ def test_a_token_cannot_use_all_overrides(server, tmp_path):
         pipe.execute_command("DEREGISTER", "web", f"i{n}")
     (error,) = [reply for reply in pipe.execute(raise_on_error=False) if isinstance(reply, Exception)]
     assert "used its share" in str(error)
-    assert ask(s, "PUT", "/v1/instances/web/a?weight=2&token=other-secret")[0] == 200
+    assert http_request(s, "PUT", "/v1/instances/web/a?weight=2&token=other-secret")[0] == 200
 
 
 def test_cluster(cluster):
@@ -420,7 +422,7 @@ def test_cluster(cluster):
     add(c[0], "a", "10.0.0.1", "CHECK", "ttl 1h")  # records the node, but runs on another host
     c[0].call("REPORT", "web", "a", "PASSING")
     for enable in ("true", "false"):
-        assert ask(c[0], "PUT", f"/v1/agent/maintenance?enable={enable}")[0] == 200
+        assert http_request(c[0], "PUT", f"/v1/agent/maintenance?enable={enable}")[0] == 200
         wait_until(lambda: sorted(served(c[1])) == (["a", "b"] if enable == "true" else ["a", "b", "c"]))
 
 
@@ -452,7 +454,8 @@ def test_overrides_survive_crashes_and_a_restore_of_etcd(cluster, tmp_path):
 
 def test_the_local_snapshot_includes_overrides(cluster):
     c = cluster(nodes=0)
-    c.add("a", dns=f"127.0.0.1:{free_port()}", options={"server.state_dir": "{folder}", "etcd.snapshot_max_age": "1h"})
+    c.add("a", dns=f"127.0.0.1:{free_port()}",
+          options={"server.state_dir": "{directory}", "etcd.snapshot_max_age": "1h"})
     fill(c[0])
     override(c[0], c[0])
     c[0].stop()

@@ -16,7 +16,7 @@ ALL = sorted(f"10.0.0.{i}" for i in range(N))
 def register_all(s, ttl=2):
     for i in range(N):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)
-    assert sorted(s.ask(WEB)) == ALL
+    assert sorted(s.query_records(WEB)) == ALL
     for i in range(N if ttl != 60 else 0):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", ttl)
 
@@ -32,7 +32,7 @@ def info(s, field):
 def test_mass_expiry_without_protection_removes_all_instances(server):
     s = server(options={"dns.answer": "all"})
     register_all(s)
-    wait_until(lambda: s.ask(WEB) == [], what="all instances leave DNS")
+    wait_until(lambda: s.query_records(WEB) == [], what="all instances leave DNS")
     assert s.call("LIST", "web") == []
 
 
@@ -40,7 +40,7 @@ def test_mass_expiry_starts_protection_mode(server):
     s = server(config=PROTECTION.format("1h"))
     register_all(s)
     wait_until(lambda: ede_text(s) == "protection mode: 10 registered, 0 passing, 10 served", what="protection starts")
-    assert sorted(s.ask(WEB)) == ALL
+    assert sorted(s.query_records(WEB)) == ALL
     assert 1 <= s.query(WEB).answer[0].ttl <= 5
     assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining_ms"] <= 3600000
     assert info(s, "services_protected") == 1 and info(s, "protections_total") == 1 and info(s, "state_lost") == N
@@ -54,7 +54,7 @@ def test_protection_mode_ends_after_protect_time(server):
     s = server(config=PROTECTION.format("2s"))
     register_all(s)
     s.wait_log("event=protection_started service=web")
-    wait_until(lambda: s.ask(WEB) == [], what="protect_time elapses")
+    wait_until(lambda: s.query_records(WEB) == [], what="protect_time elapses")
     s.wait_log("event=protection_ended service=web")
     wait_until(lambda: s.call("LIST", "web") == [], what="the lost instances are removed")
     assert info(s, "services_protected") == 0
@@ -67,7 +67,7 @@ def test_recovery_ends_protection_mode(server):
     wait_until(lambda: state(s, "web", "i9") == "lost")
     for i in range(N):
         assert s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)[0] == f"i{i}"
-    assert ede_text(s) is None and sorted(s.ask(WEB)) == ALL
+    assert ede_text(s) is None and sorted(s.query_records(WEB)) == ALL
     s.wait_log('reason="no longer below protect_threshold"')
 
 
@@ -77,11 +77,11 @@ def test_deregistration_bypasses_protection_mode(server):
     wait_until(lambda: ede_text(s) is not None, what="protection starts")
     for i in range(N):
         assert s.call("DEREGISTER", "web", f"i{i}") == 1
-    assert s.ask(WEB) == [] and s.call("LIST", "web") == []
+    assert s.query_records(WEB) == [] and s.call("LIST", "web") == []
     register_all(s, ttl=60)
     for i in range(N):
         s.call("DEREGISTER", "web", f"i{i}")
-    assert s.ask(WEB) == []
+    assert s.query_records(WEB) == []
 
 
 def test_reload_disables_protection_mode(server):
@@ -90,7 +90,7 @@ def test_reload_disables_protection_mode(server):
     wait_until(lambda: ede_text(s) is not None, what="protection starts")
     s.write("rollcalld.conf", PROTECTION.format("1h").replace("= 50", "= 0"))
     s.signal(signal.SIGHUP)
-    wait_until(lambda: s.ask(WEB) == [], what="protection mode ends")
+    wait_until(lambda: s.query_records(WEB) == [], what="protection mode ends")
     s.wait_log('reason="protect_threshold was set to 0"')
 
 
@@ -105,7 +105,7 @@ def test_flapping_instance_is_suppressed(server):
     assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
     assert info(s, "flap_suppressions_total") == 1 and info(s, "state_held") == 1
     s.wait_log('new=held reason="flapping, consecutive suppression 1')
-    stays(lambda: s.ask(WEB) == [], 1.0, "the suppressed instance is not served")
-    wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="flap suppression ends")
+    stays(lambda: s.query_records(WEB) == [], 1.0, "the suppressed instance is not served")
+    wait_until(lambda: s.query_records(WEB) == ["10.0.0.1"], what="flap suppression ends")
     s.call("REPORT", "web", "a", "CRITICAL")
     assert 8000 < instance(s, "web", "a")["state_remaining_ms"] <= 16000  # twice as long

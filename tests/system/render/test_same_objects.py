@@ -37,7 +37,7 @@ CLOCKS = {"remaining_ms", "registered_ms", "since_ms"}
 @pytest.fixture
 def s(server):
     s = server(config=CONFIG, files={"static.json": '{"services": {"web": ["10.2.0.9:80"]}}'},
-               options={"registry.services_dir": "{folder}"})
+               options={"registry.services_dir": "{directory}"})
     with connect(s, 2) as client:
         for line in SETUP:
             reply = client.line(line)

@@ -12,7 +12,7 @@ import dns.rrset
 import pytest
 import redis
 
-from http_client import ask
+from http_client import http_request
 from http_target import HttpTarget
 from upstream import Upstream, failed
 from waiting import wait_until
@@ -41,7 +41,7 @@ class Zone:
 
 
 def wait_for(s, service, *addresses, kind="A"):
-    wait_until(lambda: sorted(s.ask(s.name("all", service), kind)) == sorted(addresses),
+    wait_until(lambda: sorted(s.query_records(s.name("all", service), kind)) == sorted(addresses),
                what=f"{service} has {addresses}")
 
 
@@ -55,20 +55,21 @@ def test_peers_name_has_the_addresses_of_unhealthy_hosts(server):
         s = server(options={"forward.upstreams": u.address})
         for host in ("db", "missing"):
             s.call("REGISTER", "db", f"{host}.example", 5432, "ID", host, "CHECK", "ttl 1h")
-        wait_until(lambda: sorted(s.ask(s.name("peers", "db"))) == ["10.1.0.1", "10.1.0.2"], what="the host resolves")
-        assert s.ask(s.name("peers", "db"), "SRV") == ["0 1 5432 db.db.service.local."]
+        wait_until(lambda: sorted(s.query_records(s.name("peers", "db"))) == ["10.1.0.1", "10.1.0.2"],
+                   what="the host resolves")
+        assert s.query_records(s.name("peers", "db"), "SRV") == ["0 1 5432 db.db.service.local."]
 
 
 def test_host_names_work_with_every_registration_method(server):
     zone = Zone(db=["10.1.0.1", "10.1.0.2", "2001:db8::1"], api="api-1.example", web=["10.1.0.4"], job=["10.1.0.5"])
     zone.names["api-1.example"] = ["10.1.0.3"]
     with Upstream(zone) as u:
-        s = server(options={"forward.upstreams": u.address, "registry.services_dir": "{folder}"},
+        s = server(options={"forward.upstreams": u.address, "registry.services_dir": "{directory}"},
                    files={"job.json": json.dumps({"services": {"job": ["job.example:7"]}})})
         assert s.call("REGISTER", "db", "db.example", 5432)[0] == "db-example-5432"
         s.cli("register", "api", "api.example", 80)
-        assert ask(s, "PUT", "/v1/agent/service/register",
-                   '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
+        assert http_request(s, "PUT", "/v1/agent/service/register",
+                            '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
         wait_for(s, "db", "10.1.0.1", "10.1.0.2")
         wait_for(s, "db", "2001:db8::1", kind="AAAA")
         wait_for(s, "api", "10.1.0.3")
@@ -83,7 +84,7 @@ def test_host_names_work_with_every_registration_method(server):
                 listed(s, "db")["resolved"]) == ("db.example", ["10.1.0.1", "10.1.0.2", "2001:db8::1"])
         assert "10.1.0.1\tdb-example-5432.db.service.local" in s.cli("export", "--format", "hosts").stdout
         assert '"address": "db.example"' in s.cli("export", "--format", "services").stdout
-        (node,) = json.loads(ask(s, "GET", "/v1/catalog/service/web")[2])
+        (node,) = json.loads(http_request(s, "GET", "/v1/catalog/service/web")[2])
         assert node["ServiceAddress"] == "web.example"
 
 
@@ -96,7 +97,7 @@ def test_address_changes_and_lookup_failures(server):
         u.handler = failed("SERVFAIL")
         wait_until(lambda: listed(s, "db")["unresolved"] == "no usable response from any name server",
                    what="a lookup has failed")
-        assert s.ask("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
+        assert s.query_records("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
         zone.names["db.example"] = ["10.1.0.2"]
         u.handler = zone
         wait_for(s, "db", "10.1.0.2")
@@ -117,7 +118,7 @@ def test_in_zone_host_names_are_rejected(server):
 @pytest.mark.skipif(os.geteuid() != 0, reason="binding port 53 requires root")
 def test_server_never_queries_itself(server):
     """The only configured name server is the server itself, so the lookup fails without sending a query."""
-    s = server(options={"forward.upstreams": "{folder}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
+    s = server(options={"forward.upstreams": "{directory}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
                files={"resolv.conf": "nameserver 127.0.0.64\n"})
     s.call("REGISTER", "me", "localhost", 80)
     wait_for(s, "me", "127.0.0.1")
@@ -142,7 +143,7 @@ def test_upstreams_by_name(server):
         port = u.address.split(":")[1]
         s = server(options={"forward.upstreams": f"localhost:{port}", "forward example.upstreams": u.address})
         wait_until(lambda: s.dns.rcode("www.test") == "NXDOMAIN", what="the upstream's name is resolved")
-        assert s.ask("www.example") == ["10.2.0.1"]
+        assert s.query_records("www.example") == ["10.2.0.1"]
         s.call("REGISTER", "db", "db.example", 5432)
         wait_for(s, "db", "10.1.0.1")
 
@@ -180,7 +181,7 @@ def test_hostile_responses(server):
 def test_host_name_is_resolved_again_after_a_restart(server):
     zone = Zone(db=["10.1.0.1"])
     with Upstream(zone) as u:
-        s = server(options={"forward.upstreams": u.address, "store.type": "sqlite", "store.path": "{folder}/db"})
+        s = server(options={"forward.upstreams": u.address, "store.type": "sqlite", "store.path": "{directory}/db"})
         s.call("REGISTER", "db", "db.example", 5432, "TTL", 0)
         wait_for(s, "db", "10.1.0.1")
         zone.names["db.example"] = ["10.1.0.2"]
@@ -197,7 +198,7 @@ def test_saved_addresses_in_an_unknown_format_are_not_used(server, header, is_ke
         s.stop()
         text = header + "db.example 10.9.9.9\n"
         path = s.write("resolver-cache", text)
-        assert s.restart().ask(s.name("db")) in (["10.1.0.1"], [])
+        assert s.restart().query_records(s.name("db")) in (["10.1.0.1"], [])
         wait_for(s, "db", "10.1.0.1")
         assert ("event=resolver_cache_ignored" in s.log()) == is_kept
         s.stop()
@@ -237,4 +238,4 @@ def test_first_response_after_a_restart_has_the_addresses(server, has_crashed):
         if has_crashed:
             s.kill()
         has_restarted = True
-        assert s.restart().ask(s.name("db")) == ["10.1.0.1"]
+        assert s.restart().query_records(s.name("db")) == ["10.1.0.1"]

@@ -12,7 +12,7 @@ import redis
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
-FOLDER = "services.d"
+DIRECTORY = "services.d"
 A = "10.0.0.5:8080"
 
 
@@ -24,18 +24,18 @@ def text(**services):
 def site(server, tmp_path):
     """site({"web.json": text(web=[A])}) starts a server whose services directory contains these files."""
     def make(files=None, **options):
-        folder = tmp_path / FOLDER
-        folder.mkdir()
+        directory = tmp_path / DIRECTORY
+        directory.mkdir()
         for name, content in (files or {}).items():
-            (folder / name).write_text(content)
-        s = server(options={"registry.services_dir": str(folder), **options})
-        s.services = folder
+            (directory / name).write_text(content)
+        s = server(options={"registry.services_dir": str(directory), **options})
+        s.services = directory
         return s
     return make
 
 
 def addresses(s, service):
-    return sorted(s.ask(f"all.{service}.service.local", "A"))
+    return sorted(s.query_records(f"all.{service}.service.local", "A"))
 
 
 def wait_for(s, service, expected):
@@ -241,7 +241,7 @@ def test_static_name_wins(site, tmp_path):
     zone.write_text("$TTL 60\nweb A 192.0.2.1\n")
     s = site({"web.json": text(web=[A], api=[A])}, **{"dns.zone_file": str(zone)})
     assert addresses(s, "api") == ["10.0.0.5"]
-    assert s.ask("web.service.local") == ["192.0.2.1"]
+    assert s.query_records("web.service.local") == ["192.0.2.1"]
     s.wait_log('web.json:1: service \\"web\\" conflicts with a static name in the zone')
     assert info(s) == (1, 1, 1)
 
@@ -257,15 +257,15 @@ def test_static_instances_are_health_checked(site):
 
 
 def test_sample_files_are_valid(server, tmp_path):
-    source = source_path("contrib", FOLDER)
-    folder = tmp_path / FOLDER
-    shutil.copytree(source, folder)
-    assert list(folder.glob("*.json"))
-    for sample in folder.glob("*.json"):  # The health checks must not leave this host.
+    source = source_path("contrib", DIRECTORY)
+    directory = tmp_path / DIRECTORY
+    shutil.copytree(source, directory)
+    assert list(directory.glob("*.json"))
+    for sample in directory.glob("*.json"):  # The health checks must not leave this host.
         sample.write_text(sample.read_text().replace("10.0.0.", "127.0.0."))
-    s = server(options={"registry.services_dir": str(folder)})
+    s = server(options={"registry.services_dir": str(directory)})
     files, bad, instances = info(s)
-    assert files == len(list(folder.glob("*.json"))) and bad == 0 and instances > 0
+    assert files == len(list(directory.glob("*.json"))) and bad == 0 and instances > 0
 
 
 def test_empty_values_of_generated_files(site):

@@ -83,7 +83,7 @@ def test_disk_fault_rejects_only_writes(faulty, op, error):
                   ("DRAIN", "web", "a"), ("DEREGISTER", "web", "a"), ("DEREGISTER", "web", "a", "HOLD", "1m")):
         reply = call(s, *words)
         assert is_refused(reply), (words, reply)
-        assert s.ask(NAME, "A") == ["10.0.0.1"]
+        assert s.query_records(NAME, "A") == ["10.0.0.1"]
         assert call(s, "RENEW", "web", "a") == 600
         assert call(s, "REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")[:2] == ["a", 600]  # a renewal
     assert disk.faults(op) > 0
@@ -98,7 +98,7 @@ def test_disk_fault_rejects_only_writes(faulty, op, error):
     s.kill()
     s.expected_status = 0
     s.start()
-    assert s.ask(NAME, "A") == ["10.0.0.9"]
+    assert s.query_records(NAME, "A") == ["10.0.0.9"]
     assert [instance(s, "web", i)["state"] for i in "ab"] == ["passing", "draining"]
 
 
@@ -128,9 +128,9 @@ def test_leases_expire_during_a_disk_fault(faulty):
     """An expired instance leaves DNS immediately, and is deleted once the disk recovers."""
     s, disk = faulty
     call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "3s")
-    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
     disk.fail("sync", errno.EIO)
-    wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"])
+    wait_until(lambda: s.query_records(NAME, "A") == ["10.0.0.1"])
     assert state(s, "web", "b") == "lost"
     disk.heal()
     wait_until(lambda: instance(s, "web", "b") is None)
@@ -144,7 +144,7 @@ def test_slow_disk_delays_only_writes(faulty):
     writer.start()
     answered = 0
     while writer.is_alive():
-        assert "10.0.0.1" in s.ask(NAME, "A") and call(s, "RENEW", "web", "a") == 600
+        assert "10.0.0.1" in s.query_records(NAME, "A") and call(s, "RENEW", "web", "a") == 600
         answered += 1
     writer.join()
     assert replies[0][0] == "b" and answered > 5, (replies, answered)
@@ -158,14 +158,14 @@ def test_hung_disk_does_not_keep_dead_instances_in_dns(faulty):
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "ends", "TTL", "4s")
         s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "fails", "TTL", "10m", "CHECK",
                f"http://127.0.0.1:{target.port}/ interval=100ms timeout=20s fall=1")
-        wait_until(lambda: len(s.ask(NAME, "A")) == 3)
+        wait_until(lambda: len(s.query_records(NAME, "A")) == 3)
         disk.slow("sync", 60)
         target.status = 500
         replies = []
         writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.4", 80, "ID",
                                                                      "new")))
         writer.start()
-        wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead instances leave DNS")
+        wait_until(lambda: s.query_records(NAME, "A") == ["10.0.0.1"], what="the dead instances leave DNS")
         assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
         assert "disk I/O is stalled" in s.call("INFO", "store")["store_failing"]
         disk.heal()
@@ -190,7 +190,7 @@ def test_disk_fault_at_startup(faulty):
         assert disk.path in str(refusal.value) and "status 1" in str(refusal.value), refusal.value
         disk.heal()
     s.start()
-    assert s.ask(NAME, "A") == ["10.0.0.1"]
+    assert s.query_records(NAME, "A") == ["10.0.0.1"]
 
 
 @pytest.mark.seconds(300)
@@ -260,13 +260,13 @@ def start_fails(server, *words):
 @pytest.fixture
 def small_disk(tmp_path):
     """A file system of 1 MB that a test may fill."""
-    folder = tmp_path / "disk"
-    folder.mkdir()
-    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "rollcall-test", folder],
+    directory = tmp_path / "disk"
+    directory.mkdir()
+    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "rollcall-test", directory],
                                            capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting a tmpfs requires root")
-    yield folder
-    subprocess.run(["umount", "-l", folder], check=True)
+    yield directory
+    subprocess.run(["umount", "-l", directory], check=True)
 
 
 def fill(path):
@@ -286,14 +286,14 @@ def test_full_disk(small_disk):
             if not isinstance(reply, Error):
                 accepted.append(reply[0])
         assert is_refused(reply), reply
-        assert s.ask(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "a") == LEASE_S
+        assert s.query_records(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "a") == LEASE_S
         os.unlink(small_disk / "filler")
         accepted.append(retry(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "after")[0])
         s.kill()
         s.expected_status = 0
         s.start()
         assert [instance_id(x) for x in call(s, "LIST", "many")] == accepted
-        assert s.ask(NAME, "A") == ["10.0.0.1"]
+        assert s.query_records(NAME, "A") == ["10.0.0.1"]
 
 
 def instance_id(item):
@@ -312,14 +312,14 @@ def test_start_on_a_full_disk(small_disk, end):
         os.unlink(f"{path}.lock")
         fill(small_disk / "filler")
         s.restart()
-        assert s.ask(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "10-0-0-1-80") == LEASE_S
+        assert s.query_records(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "10-0-0-1-80") == LEASE_S
         assert is_refused(call(s, "REGISTER", "web", "10.0.0.2", 80))
         s.wait_log(f"{path}: no space left on the disk")
         os.unlink(small_disk / "filler")
         retry(s, "REGISTER", "web", "10.0.0.3", 80)
         s.kill()
         s.restart()
-        assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
+        assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
 
 
 def test_read_only_disk(small_disk):
@@ -336,7 +336,7 @@ def test_read_only_disk(small_disk):
 
 
 def test_missing_directory_fails_startup():
-    s = new_server(options={"store.path": "{folder}/missing/too/registry.db"})
+    s = new_server(options={"store.path": "{directory}/missing/too/registry.db"})
     try:
         start_fails(s, s.path("missing/too/registry.db"))
     finally:
@@ -406,6 +406,6 @@ def test_second_server_on_the_same_file():
             start_fails(second, first.path("registry.db"))
         finally:
             second.clean()
-        assert first.ask(NAME, "A") == ["10.0.0.1"]
+        assert first.query_records(NAME, "A") == ["10.0.0.1"]
         first.call("REGISTER", "web", "10.0.0.2", 80)
         assert len(call(first, "LIST", "web")) == 2

@@ -68,7 +68,7 @@ def checked(store_server):
 def test_passing_instances_are_served_immediately(checked, kill):
     s, target = checked
     restart(s, LEASE_S // 2, kill)
-    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
     assert target.counts == {200: 2}, "a check was answered after the restart"
     assert [r["state"] for r in rows(s)] == ["passing", "passing"]
 
@@ -88,10 +88,10 @@ def test_failing_check_overrides_the_restored_state(checked):
 def test_downtime_longer_than_the_lease_resets_health(checked):
     s, target = checked
     restart(s, LEASE_S + 1)
-    assert s.ask(NAME, "A") == []
+    assert s.query_records(NAME, "A") == []
     assert [(r["id"], r["state"]) for r in rows(s)] == [("a", "starting"), ("b", "starting")]
     target.delay.set()
-    wait_until(lambda: sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"])
+    wait_until(lambda: sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.2"])
 
 
 def test_downtime_is_compared_with_each_lease(checked):
@@ -100,7 +100,7 @@ def test_downtime_is_compared_with_each_lease(checked):
            f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m")
     assert state(s, "web", "b") == "passing"
     restart(s, LEASE_S + 1)
-    assert s.ask(NAME, "A") == ["10.0.0.2"]
+    assert s.query_records(NAME, "A") == ["10.0.0.2"]
 
 
 def test_critical_instance_is_reset_to_starting(store_server):
@@ -109,10 +109,10 @@ def test_critical_instance_is_reset_to_starting(store_server):
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "warned", "CHECK", "ttl 1h")
     s.call("REPORT", "web", "bad", "CRITICAL", "out of memory")
     s.call("REPORT", "web", "warned", "WARNING")
-    assert s.ask(NAME, "A") == ["10.0.0.2"]
+    assert s.query_records(NAME, "A") == ["10.0.0.2"]
     restart(s)
     assert {r["id"]: r["state"] for r in rows(s)} == {"bad": "starting", "warned": "warning"}
-    assert s.ask(NAME, "A") == ["10.0.0.2"]
+    assert s.query_records(NAME, "A") == ["10.0.0.2"]
     assert check(s, "web", "bad")[0] == "none"
 
 
@@ -123,10 +123,10 @@ def test_latest_health_state_is_restored(store_server):
     for word in ("PASSING", "CRITICAL"):
         s.call("REPORT", "web", "a", word)
     restart(s, kill=True)
-    assert s.ask(NAME, "A") == []
+    assert s.query_records(NAME, "A") == []
     s.call("REPORT", "web", "a", "PASSING")
     restart(s, kill=True)
-    assert s.ask(NAME, "A") == ["10.0.0.1"]
+    assert s.query_records(NAME, "A") == ["10.0.0.1"]
 
 
 @pytest.mark.parametrize("kill", [False, True])
@@ -169,7 +169,7 @@ def test_draining_and_permanent_instances_survive_long_downtime(store_server):
     s.call("DRAIN", "web", "draining")
     restart(s, 86400)
     assert [(r["id"], r["state"]) for r in rows(s)] == [("forever", "passing"), ("draining", "draining")]
-    assert s.ask(NAME, "A") == ["10.0.0.1"]
+    assert s.query_records(NAME, "A") == ["10.0.0.1"]
 
 
 def test_reregistration_block_uses_wall_clock_time(store_server):
@@ -188,7 +188,7 @@ def test_unrenewed_leases_expire_after_a_restart(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "4s")
     restart(s)
-    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining_ms"] <= 4000
+    assert s.query_records(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining_ms"] <= 4000
     wait_until(lambda: instance(s, "web", "a") is None)
     restart(s)
     assert instance(s, "web", "a") is None
@@ -208,18 +208,18 @@ def test_revision_is_preserved_with_an_empty_registry(store_server):
 @pytest.fixture
 def static_instances(tmp_path):
     """Yields (server, service file) with "a" and "c" passing and "b" draining. Further probes get no response."""
-    folder = tmp_path / "services.d"
-    folder.mkdir()
-    s = new_server(options={"registry.services_dir": str(folder)})
+    directory = tmp_path / "services.d"
+    directory.mkdir()
+    s = new_server(options={"registry.services_dir": str(directory)})
     with HttpTarget() as target:
         spec = f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m"
-        (folder / "web.json").write_text(json.dumps({"services": {"web": [
+        (directory / "web.json").write_text(json.dumps({"services": {"web": [
             {"id": id, "address": f"10.0.0.{n}", "port": 80, "check": spec} for n, id in enumerate("abc", 1)]}}))
         s.start()
         wait_until(lambda: [state(s, "web", id) for id in "abc"] == ["passing"] * 3)
         s.call("DRAIN", "web", "b")
         target.delay_s = 60
-        yield s, folder / "web.json"
+        yield s, directory / "web.json"
         target.delay.set()
         s.stop()
         s.clean()
@@ -230,14 +230,14 @@ def test_static_instances_are_served_immediately(static_instances, kill):
     s, path = static_instances
     wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # health state is saved asynchronously
     restart(s, LEASE_S // 2, kill)
-    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
+    assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
     assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
 
 
 def test_long_downtime_resets_static_instance_health(static_instances):
     s, path = static_instances
     restart(s, 86400)
-    assert s.ask(NAME, "A") == []
+    assert s.query_records(NAME, "A") == []
     assert [r["state"] for r in rows(s)] == ["starting", "draining", "starting"]
 
 

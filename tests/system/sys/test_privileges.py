@@ -37,7 +37,7 @@ def assert_is_confined(s, user):
 
 def assert_serves(s):
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]
+    assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
 @needs_root

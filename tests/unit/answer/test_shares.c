@@ -372,7 +372,7 @@ static void setup_equal(unsigned n)
     }
 }
 
-static struct reply ask_as(unsigned client, bool is_tcp)
+static struct reply query_as(unsigned client, bool is_tcp)
 {
     char from[32];
     snprintf(from, sizeof(from), "192.0.2.%u", client);
@@ -384,7 +384,7 @@ static void clients_in_lock_step_each_use_every_instance(void **state)
     unsigned counts[6][4] = {0};
     setup_equal(4);
     for (unsigned i = 0; i < 6 * 40; i++)
-        counts[i % 6][ask_as(i % 6, false).members[0]]++;
+        counts[i % 6][query_as(i % 6, false).members[0]]++;
     for (unsigned i = 0; i < 6 * 4; i++)
         assert_int_equal(counts[i / 4][i % 4], 10);
     dns_fixture_fini(&fixture);
@@ -397,7 +397,7 @@ static void new_clients_start_far_apart(void **state)
         unsigned counts[200] = {0};
         setup_equal(200);
         for (unsigned i = 0; i < 200; i++)
-            assert_in_range(++counts[ask_as(i % n_clients, false).members[0]], 1, n_clients == 200 ? 1 : 2);
+            assert_in_range(++counts[query_as(i % n_clients, false).members[0]], 1, n_clients == 200 ? 1 : 2);
         dns_fixture_fini(&fixture);
     }
 }
@@ -405,8 +405,8 @@ static void new_clients_start_far_apart(void **state)
 static void large_responses_are_truncated(void **state)
 {
     setup_equal(40);
-    assert_true(ask_as(1, false).is_truncated);
-    assert_int_equal(ask_as(1, true).n, 40);
+    assert_true(query_as(1, false).is_truncated);
+    assert_int_equal(query_as(1, true).n, 40);
     dns_fixture_fini(&fixture);
 }
 

@@ -126,8 +126,8 @@ static void unwritable_path_is_reported(void **state)
     struct err e = {.code = 0};
     assert_int_equal(output_begin(&o, directory, &e), ERR_BADARG);
     assert_non_null(strstr(e.text, "not a regular file"));
-    assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-folder/x", &e), ERR_UNAVAILABLE);
-    assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-folder/x: "));
+    assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-directory/x", &e), ERR_UNAVAILABLE);
+    assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-directory/x: "));
     assert_int_equal(output_begin(&o, "/dev/null", &e), ERR_BADARG);
 }
 

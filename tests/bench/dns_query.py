@@ -6,7 +6,7 @@ import struct
 TIMEOUT_SECONDS = 10
 
 
-def ask_many(port, names):
+def query_many(port, names):
     """Sends an A query for each name at once, and returns the numbers of answer records in the same order."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
         s.settimeout(TIMEOUT_SECONDS)
@@ -18,5 +18,5 @@ def ask_many(port, names):
     return [counts[id] for id in range(len(names))]
 
 
-def ask(port, name):
-    return ask_many(port, [name])[0]
+def query(port, name):
+    return query_many(port, [name])[0]
