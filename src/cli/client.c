@@ -372,7 +372,8 @@ static int check_hello(const struct client *c, const struct reply *hello, struct
     return 0;
 }
 
-/* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is sent. */
+/* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is
+ * sent. */
 static int greet(struct client *c, struct err *e)
 {
     struct reply hello;

@@ -286,9 +286,13 @@ int server_store_save(struct server *s, char **path, struct err *e)
 {
     struct store *store;
     char dir[] = TEMP_DIR_TEMPLATE;
-    if (mkdtemp(dir) == NULL || asprintf(path, "%s/registry.db", dir) < 0) {
-        *path = NULL;
+    *path = NULL;
+    if (mkdtemp(dir) == NULL)
         return err_set(e, ERR_IO, "%s: %s", dir, strerror(errno));
+    if (asprintf(path, "%s/registry.db", dir) < 0) {
+        *path = NULL;
+        (void)rmdir(dir);
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
     int rc = store_sqlite.open(*path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {

@@ -1,6 +1,6 @@
 /* Encodes replies in RESP2 or RESP3. The functions append to a buffer, whose `failed` flag the caller checks once at
- * the end. In RESP2, a map becomes a flat array, a push becomes an array, a boolean becomes 1 or 0, and null becomes the
- * null bulk string. Objects are written through protocol/resp_backend.h. */
+ * the end. In RESP2, a map becomes a flat array, a push becomes an array, a boolean becomes 1 or 0, and null becomes
+ * the null bulk string. Objects are written through protocol/resp_backend.h. */
 #ifndef PROTOCOL_RESP_WRITE_H
 #define PROTOCOL_RESP_WRITE_H
 

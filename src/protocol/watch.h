@@ -1,5 +1,5 @@
-/* The state of one connection's WATCH or subscriptions. It frames what a cursor of `render` reads: changes for WATCH and
- * SUBSCRIBE, and events for WATCH ... EVENTS. The server disconnects a client that falls behind the change log.
+/* The state of one connection's WATCH or subscriptions. It frames what a cursor of `render` reads: changes for WATCH
+ * and SUBSCRIBE, and events for WATCH ... EVENTS. The server disconnects a client that falls behind the change log.
  * Performs no I/O; control thread only. */
 #ifndef PROTOCOL_WATCH_H
 #define PROTOCOL_WATCH_H

@@ -81,7 +81,10 @@ static int set_user(struct program *p, const char *user, const struct passwd *pw
     p->switches_user = true;
     p->uid = pw->pw_uid;
     p->gid = pw->pw_gid;
-    return lookup_groups(p, pw);
+    int rc = lookup_groups(p, pw);
+    if (rc != 0)
+        return err_set(e, rc, "%s", err_string(rc));
+    return 0;
 }
 
 /* Looks up `user` and records in `p` that the program runs as that user. Returns 0, ERR_NOMEM, or ERR_BADARG if the

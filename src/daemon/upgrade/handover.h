@@ -16,7 +16,8 @@
  * restarted instead of upgraded. */
 #define HANDOVER_VERSION 1
 
-/* A message is one of these words, followed by its arguments with a space before each. old_process.h shows the order. */
+/* A message is one of these words, followed by its arguments with a space before each. old_process.h shows the
+ * order. */
 #define HANDOVER_GREETING   "rollcalld"         /* HANDOVER_VERSION PACKAGE_VERSION; the same in all versions */
 #define HANDOVER_SUPERVISOR "supervisor"        /* the address of systemd's notification socket */
 #define HANDOVER_SOCKETS    "sockets"           /* one letter per attached descriptor: s if systemd opened it, else r */

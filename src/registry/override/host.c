@@ -1,4 +1,5 @@
-/* Decides which instances run on a host. An instance has several names for its host, and a drain of any one drains it. */
+/* Decides which instances run on a host. An instance has several names for its host, and a drain of any one drains
+ * it. */
 #include "registry/override/apply.h"
 
 #include <arpa/inet.h>

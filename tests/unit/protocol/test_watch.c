@@ -36,7 +36,8 @@ static int teardown(void **state)
     "*3\r\n$8\r\nsnapshot\r\n:" revision "\r\n*18\r\n" CHANGE_FIELDS(revision, PRESENT, service, id, NONE, PASSING)
 #define CHANGE(revision, kind, service, id, old, new)                                                                  \
     "*3\r\n$6\r\nchange\r\n:" revision "\r\n*24\r\n" CHANGE_FIELDS(revision, kind, service, id, old, new)
-#define COUNTS(n)                     "$10\r\nregistered\r\n:" n "\r\n$6\r\nserved\r\n:" n "\r\n$6\r\nstates\r\n*2\r\n" PASSING ":" n "\r\n"
+#define STATES(n)                     "$6\r\nstates\r\n*2\r\n" PASSING ":" n "\r\n"
+#define COUNTS(n)                     "$10\r\nregistered\r\n:" n "\r\n$6\r\nserved\r\n:" n "\r\n" STATES(n)
 #define NO_COUNTS                     "$10\r\nregistered\r\n:0\r\n$6\r\nserved\r\n:0\r\n$6\r\nstates\r\n*0\r\n"
 #define ADDED_TO_WEB(revision, id, n) CHANGE(revision, REGISTERED, WEB, id, NONE, PASSING) COUNTS(n)
 #define LIVE(revision)                "*2\r\n$4\r\nlive\r\n:" revision "\r\n"
