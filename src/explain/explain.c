@@ -34,7 +34,8 @@ struct explain_row {
 
 /* ── instances ── */
 
-/* Returns whether an adaptive check is failing, and only the lack of other instances delays its effect. */
+/* Returns true if an adaptive health check of the instance is failing, but may not remove it quickly, because too few
+ * other instances would remain. */
 static bool is_kept_despite_failures(const struct instance *i)
 {
     for (size_t k = 0; k < instance_n_checks(i); k++) {
@@ -117,8 +118,8 @@ static bool is_in_responses(const struct explanation *x, const struct instance *
     return instance_is_served(i);
 }
 
-/* The state dates from the instance's active alert, else from its latest change, else from its registration. If the
- * change log no longer has that change, its oldest entry stands in for it. */
+/* Writes the row of a registered instance. Its state dates from its active alert, else from its latest change, else
+ * from its registration. If the change log no longer has that change, its oldest entry stands in for it. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
     const struct loop_time *time = x->rq->time;
@@ -142,7 +143,8 @@ static void write_instance(struct explanation *x, const struct instance *i)
     write_row(x, &row);
 }
 
-/* Counts the registered instances of the name, and determines how they are served. Returns the healthy count. */
+/* Sets n_registered, n_served, lowest_priority and serves_all in `x` from the instances of the name. Returns the number
+ * of healthy instances. */
 static unsigned count_instances(struct explanation *x)
 {
     unsigned n_healthy = 0;
@@ -178,6 +180,7 @@ static void write_by_health(struct explanation *x, bool is_healthy, unsigned cou
     }
 }
 
+/* Says why an instance left the registry without deregistering, given its latest event. */
 static const char *vanishing_reason(const struct alert_event *event)
 {
     if (event->kind == ALERT_EXPIRED)
@@ -226,6 +229,7 @@ static void write_instances(struct explanation *x)
 /* ── sentences ── */
 
 static void add_sentence(struct explanation *x, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Appends a formatted sentence to the open array "explanation". */
 static void add_sentence(struct explanation *x, const char *fmt, ...)
 {
     char text[TEXT_MAX];
@@ -262,6 +266,7 @@ static void suggest(struct explanation *x)
         add_sentence(x, "Did you mean %s?", nearest_best(&near));
 }
 
+/* Returns true if the service or any of its instances has a check with tag=, which decides a tag instead of health. */
 static bool has_tag_check(const struct service *s)
 {
     if (s->policy.check != NULL && s->policy.check->has_tag)
@@ -273,6 +278,7 @@ static bool has_tag_check(const struct service *s)
     return false;
 }
 
+/* Explains a name whose service exists, but whose tag, instance ID or port name matches no instance. */
 static void describe_unknown_label(struct explanation *x)
 {
     const char *name = x->service->name;
@@ -334,7 +340,8 @@ static void describe_match(struct explanation *x, const char *name)
         add_sentence(x, "No registered instance or static record has this name.");
 }
 
-/* Describes any name except the reverse name of a registered address. */
+/* Adds the sentences for any name except the reverse name of a registered address: what it refers to, and then a
+ * similar name if it may be mistyped, or a note if the service is in protection mode. */
 static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
@@ -350,6 +357,7 @@ static void describe_name(struct explanation *x)
         add_sentence(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
 }
 
+/* Adds sentences that say why responses omit addresses, and that all.NAME has them all. */
 static void describe_balancing(struct explanation *x, const char *name)
 {
     enum answer_mode mode = service_answer_mode(x->service);
@@ -396,7 +404,8 @@ static bool is_relative(const struct explain_request *rq, const char *text)
     return service_name_check(last_label, NULL) == 0 && alert_latest(rq->alerts, last_label, NULL) != NULL;
 }
 
-/* Sets x->match for `name`, the parsed form of `text`. Appends the first domain to a relative name. */
+/* Sets x->match for `name`, the parsed form of `text`. If the name is relative and outside the local domains, appends
+ * the first domain to `name` and looks that up instead. Returns 0 or ERR_NOMEM. */
 static int look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
     int rc = publish_lookup(x->rq->publisher, name, &x->match);
@@ -422,7 +431,8 @@ static const struct service *find_service(const struct explanation *x, const cha
     return registry_service(x->rq->registry, x->match.owner);
 }
 
-/* Warns about different ports, unless the name has no address records of instances. */
+/* Writes the member "warnings". It has one entry if the name has address records of instances whose ports differ, and
+ * is otherwise empty. */
 static void write_warnings(struct explanation *x, const struct dns_name *name)
 {
     bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';

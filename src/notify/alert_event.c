@@ -89,6 +89,7 @@ static const struct alert_event *history_at(const struct alert_tracker *tracker,
     return &tracker->ring[((uint64_t)tracker->first + i) % tracker->cap]->event;
 }
 
+/* Appends a record to the history ring, which takes its own reference and drops its oldest event if it is full. */
 static void append_history(struct alert_tracker *tracker, struct alert_record *r)
 {
     if (tracker->n_events == tracker->cap) {
@@ -154,7 +155,9 @@ struct alert_update {
     bool is_cluster_wide;
 };
 
-/* Records the event and updates its alert, which is created if *in_out is NULL. Returns 0, ERR_NOMEM or ERR_LIMIT. */
+/* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless the update is
+ * quiet, also appends the event to the history, with a higher number if necessary. Returns 0, ERR_NOMEM or
+ * ERR_LIMIT. */
 static int record_event(struct alert_tracker *tracker, struct alert_update *update, struct alert **in_out)
 {
     struct alert *alert = *in_out;
@@ -210,12 +213,13 @@ static bool needs_record(const struct alert *alert, const struct alert_update *u
     return update->is_unregistered && update->has_vanished;
 }
 
-/* Copies the properties of the update that can change without an event. */
+/* Sets from the update whether the alert is cluster-wide, whether its subject has vanished (left the registry without
+ * deregistering) and whether it is evictable. These can change without an event. */
 static void update_flags(struct alert_table *table, struct alert *alert, const struct alert_update *update)
 {
     bool is_failure = alert_kind_is_failure(update->event.kind);
-    if (alert->is_cluster_wide &&
-        !update->is_cluster_wide) /* This node must now notify, so evaluate the alert again. */
+    /* If the alert becomes local, this node must send it. Updating it has it evaluated again. */
+    if (alert->is_cluster_wide && !update->is_cluster_wide)
         alerts_update(table, alert, alert_record_ref(alert->newest));
     alert->is_cluster_wide = update->is_cluster_wide;
     bool has_left_registry = update->event.service != NULL && update->is_unregistered;
@@ -223,7 +227,8 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
     alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
 }
 
-/* Raises, changes or resolves the alert of the subject. Repeating the current state only verifies the alert. */
+/* Raises, changes or resolves the alert of the subject. Repeating the current state only verifies the alert. If the
+ * event cannot be recorded, a new failure is counted as dropped, and an active alert is marked unverified. */
 static void update_alert(struct alert_tracker *tracker, struct alert_update *update)
 {
     struct alert_table *table = &tracker->alerts;
@@ -252,7 +257,8 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
 
 /* ── instances ── */
 
-/* Maps an instance state to an event kind. Returns false if the state is neither a failure nor a recovery. */
+/* Maps an instance state to an event kind. Draining and maintenance count as a removal, which resolves an alert.
+ * Returns false if the state, such as STATE_STARTING, is neither a failure nor a recovery. */
 static bool classify_state(enum instance_state s, enum alert_kind *out)
 {
     static const struct {
@@ -303,6 +309,8 @@ static uint64_t instance_event_number(uint64_t revision)
     return 2 * revision;
 }
 
+/* Builds an event of this kind for the changed instance, and raises or resolves the instance's alert with it. The
+ * reason of a health failure is the check's output. */
 static void update_instance_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                   uint64_t wall_us)
 {
@@ -334,7 +342,8 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
 
 /* ── services ── */
 
-/* Chooses the event for a service, if any. A service is down only if its instances failed, not if they were removed. */
+/* Chooses the event for the service of a change, and returns false if there is none. `has_expired` says that the change
+ * is a lease expiry. A service is down only if its instances failed or expired, not if they were deregistered. */
 static bool classify_service(const struct effect *x, bool has_expired, enum alert_kind *out)
 {
     const struct service *s = x->u.change.service;
@@ -350,6 +359,7 @@ static bool classify_service(const struct effect *x, bool has_expired, enum aler
     return true;
 }
 
+/* Builds an event of this kind for the service of a change, and raises or resolves the service's alert with it. */
 static void update_service_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                  uint64_t wall_us)
 {
@@ -412,7 +422,8 @@ static const struct instance *instance_of(const struct alert_tracker *tracker, c
     return registry_find(tracker->registry, event->service, event->subject);
 }
 
-/* Adds the alert for a saved event. Returns NULL if memory runs out or the table is full. */
+/* Adds the alert for a saved event, and marks it unverified if it is active. Returns NULL if memory runs out or the
+ * table is full. */
 static struct alert *add_saved_alert(struct alert_tracker *tracker, const struct alert_event *saved,
                                      enum alert_severity severity)
 {
@@ -452,7 +463,8 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
 }
 
 /* Returns the kind of event that describes an instance now. `i` is NULL if it is not registered, and `last` is the kind
- * of its latest event. */
+ * of its latest event. An unregistered instance counts as removed unless it expired, and one that is still starting
+ * keeps `last`. */
 static enum alert_kind current_kind(const struct instance *i, enum alert_kind last)
 {
     if (i == NULL)

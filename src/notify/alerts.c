@@ -76,6 +76,8 @@ void alert_record_unref(struct alert_record *r)
 
 /* ── alert table ── */
 
+/* Writes the table key "service/id", "service/" if `subject` is NULL, or "/component" if `service` is NULL. Returns its
+ * length. */
 static size_t make_key(const char *service, const char *subject, char out[KEY_MAX])
 {
     char folded[SERVICE_NAME_MAX + 1] = "", id[INSTANCE_ID_MAX + 1] = "";
@@ -139,6 +141,8 @@ static bool has_pending_notification(const struct alert *alert)
     return alert->due != 0 || (alert->notified != 0 && !alert_is_active(alert));
 }
 
+/* Frees the alert that has been evictable for longest; there must be one. Counts it as dropped if a notifier had yet to
+ * receive it. */
 static void evict_oldest(struct alert_table *table)
 {
     struct alert *alert = CONTAINER_OF(table->evictable.next, struct alert, evictable);

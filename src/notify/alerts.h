@@ -72,8 +72,11 @@ struct alert *alerts_next(const struct alert_table *table, const struct alert *a
 struct alert *alerts_since(const struct alert_table *table, uint64_t change);
 /* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
 void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r);
+/* Adds the alert to the list of those that may expire or make room in a full table, or removes it from that list. */
 void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
+/* Sets whether the alert must still be compared with the registry, and maintains table->n_unverified. */
 void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified);
+/* Removes the alert from the table and frees it. */
 void alerts_remove(struct alert_table *table, struct alert *alert);
 /* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
@@ -86,16 +89,18 @@ const struct service *alert_tracker_service(const struct alert_tracker *tracker,
  * unverified. Returns NULL if memory runs out or the table is full. */
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
-/* Rebuilds the alerts of vanished subjects from the restored history, because only notified alerts are saved. */
+/* Rebuilds the alerts of expired instances and of services that went down and are no longer registered. Uses the last
+ * day of the restored history, because only notified alerts are saved. Adds no events to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
-/* Iterates over the vanished instances of `service`, or over the services whose last instance vanished if it is NULL.
- * The name is normalised by label_fold, and `*at` starts as NULL. Skips what `c` may not read. Ends with NULL. */
+/* Iterates over the instances of `service` that vanished (left the registry without deregistering) or, if it is NULL,
+ * over the services whose last instance did. Returns the latest event of each, and NULL at the end. The name is
+ * normalised by label_fold, and `*at` starts as NULL. Skips what `c` may not read. */
 const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,
                                               const char *service, struct alert **at);
-/* Compares unverified alerts with the registry. Until the registry is fully loaded (`is_complete`), only registered
- * instances and services whose health is known are verified. */
+/* Compares unverified alerts with the registry, and confirms, changes or resolves them. Until the registry is fully
+ * loaded (`is_complete`), only registered instances and services whose health is known are verified. */
 void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us);
 
 #endif

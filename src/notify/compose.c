@@ -41,7 +41,8 @@ static void withdraw_if_obsolete(const struct notify_receiver *to, struct alert 
     }
 }
 
-/* Returns true if the alert belongs in the message. May withdraw an alert that was due. */
+/* Returns true if the alert belongs in the reminder or, for a regular message, if it is due. In the second case, an
+ * alert that need not be sent any more first loses its `due` bit. */
 static bool select_alert(const struct notify *n, const struct notify_receiver *to, struct alert *alert)
 {
     if (to->is_repeat)
@@ -77,6 +78,7 @@ static int count_services(const struct alert *const *selected, size_t n_selected
     return 0;
 }
 
+/* Counts an event by kind, and raises the message's ID and severity to the event's number and severity. */
 static void count_event(struct notify_message *m, const struct alert_event *event)
 {
     m->n_by_kind[event->kind]++;
@@ -84,7 +86,8 @@ static void count_event(struct notify_message *m, const struct alert_event *even
     m->severity = MAX(m->severity, event->severity);
 }
 
-/* Adds dropped alerts to the counts. Their services are unknown, so notifiers with service or tag filters omit them. */
+/* Adds to the message's counts the alerts that the table has dropped since the last delivery, and notes the totals in
+ * `to`. Their services are unknown, so notifiers with service or tag filters omit them. */
 static void count_dropped(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
     memcpy(to->dropped_in_flight, n->alerts->dropped, sizeof(to->dropped_in_flight));
@@ -94,13 +97,15 @@ static void count_dropped(const struct notify *n, struct notify_receiver *to, st
         m->n_by_kind[k] += to->dropped_in_flight[k] - to->dropped[k];
 }
 
-/* Alertmanager tracks and resolves each alert separately, so its messages cannot reduce alerts to a count. */
+/* Returns true for an Alertmanager webhook. It tracks and resolves each alert separately, so its messages cannot reduce
+ * alerts to a count. */
 static bool lists_all(const struct config_notify *c)
 {
     return c->type == CONFIG_NOTIFY_WEBHOOK && c->format == CONFIG_FORMAT_ALERTMANAGER;
 }
 
-/* Fills the message's event list, most severe first. Returns 0 or ERR_NOMEM. */
+/* Fills the message's event list, most severe first, with at most NOTIFY_LISTED events except for Alertmanager. The
+ * list is stored in n->listed and replaces that of the previous message. Returns 0 or ERR_NOMEM. */
 static int list_events(struct notify *n, const struct notify_receiver *to, const struct alert *const *all, size_t n_all,
                        struct notify_message *m)
 {
@@ -128,7 +133,8 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
 }
 
 /* Collects the alerts of the message in `out`, marks them as in flight, and sets the message's ID, severity and counts.
- * Returns their number. */
+ * Returns their number. An Alertmanager message takes at most NOTIFY_ALERTS; if it is full, cursor_in_flight records
+ * where it ends. */
 static size_t select_alerts(struct notify *n, struct notify_receiver *to, const struct alert **out,
                             struct notify_message *m)
 {
@@ -158,7 +164,8 @@ static size_t select_alerts(struct notify *n, struct notify_receiver *to, const 
     return n_selected;
 }
 
-/* Does the work of notify_compose. `selected` has room for all alerts. */
+/* Selects the alerts for the notifier, marks them as in flight, and fills in the message's events and counts.
+ * `selected` is scratch space for all alerts. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
 static int fill_message(struct notify *n, struct notify_receiver *to, const struct alert **selected,
                         struct notify_message *m)
 {

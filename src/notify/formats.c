@@ -106,6 +106,8 @@ static const char *escape(char c, bool is_slack)
     }
 }
 
+/* Appends the message's text with at most `max` events, escaped so that it cannot mention users or contain Markdown
+ * links. */
 static void write_chat(const struct notify_message *m, size_t max, bool is_slack, struct buf *out)
 {
     struct buf plain;
@@ -161,6 +163,7 @@ struct alert_labels {
     const char *name, *severity;
 };
 
+/* Returns the Alertmanager name and severity for an event about the server, a whole service or an instance. */
 static struct alert_labels labels_of(const struct alert_event *event)
 {
     if (event->service == NULL)
@@ -216,6 +219,8 @@ static void put_test_alert(const struct notify_message *m, struct json *j)
     json_close(j, '}');
 }
 
+/* Writes the JSON array for Alertmanager: one alert per event, or a single test alert. An active alert expires after
+ * REPEATS reminder intervals, or after LIFETIME_US if reminders are disabled. */
 static void put_alerts(const struct notify_message *m, const struct config_notify *to, struct json *j)
 {
     uint64_t lifetime_us = LIFETIME_US;

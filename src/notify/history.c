@@ -14,7 +14,7 @@ void history_init(struct history *h, struct alert_tracker *tracker, const struct
     *h = (struct history){.callbacks = *callbacks, .tracker = tracker};
 }
 
-/* Returns false if `key` is not that of a chunk. */
+/* Extracts the chunk number from a key such as "history/0000000007". Returns false for any other key. */
 static bool parse_key(const char *key, uint32_t *chunk)
 {
     int end = 0;

@@ -30,10 +30,11 @@ struct history {
 
 /* Borrows the tracker and copies the callbacks. */
 void history_init(struct history *h, struct alert_tracker *tracker, const struct history_callbacks *callbacks);
-/* Loads a saved chunk. Call at startup, in key order. Keys outside history/ are ignored. */
+/* Appends the events of a saved chunk to the tracker's history, and makes it the chunk to which new events are added.
+ * Call at startup, in key order. Ignores keys outside history/, empty or older chunks, and invalid lines. */
 void history_load(struct history *h, const char *key, const void *value, size_t len);
-/* Saves new events; the leader calls this after each event loop iteration. Returns the monotonic time at which to call
- * it again, or UINT64_MAX if all events are saved. */
+/* Saves new events, at most once per second; the leader calls this after each event loop iteration. Returns the
+ * monotonic time at which to call it again, or UINT64_MAX if all events are saved. */
 uint64_t history_tick(struct history *h, const struct loop_time *t);
 /* Saves all unsaved events immediately, for shutdown. */
 void history_flush(struct history *h);

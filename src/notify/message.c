@@ -14,6 +14,7 @@ char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN +
     return out;
 }
 
+/* Adds the instance's address, port, tags and metadata to an open JSON object. */
 static void write_spec(struct json *j, const struct instance_spec *spec)
 {
     char address[ADDRESS_TEXT_MAX];

@@ -78,7 +78,8 @@ static bool has_tag(const struct config_notify *c, const struct instance_spec *s
     return false;
 }
 
-/* For an alert about a whole service, returns true if any of its instances has a tag in the notifier's filter. */
+/* For an alert about a whole service, returns true if any of its instances has a tag in the notifier's filter. Returns
+ * false for any other alert, or if the service is not registered. */
 static bool has_service_tag(const struct notify *n, const struct config_notify *c, const struct alert_event *event)
 {
     if (event->subject != NULL)
@@ -92,7 +93,7 @@ static bool has_service_tag(const struct notify *n, const struct config_notify *
     return false;
 }
 
-/* Applies the notifier's options `events`, `severity`, `services` and `tags`. */
+/* Returns true if the alert passes the notifier's options `events`, `severity`, `services` and `tags`. */
 static bool matches_filters(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
 {
     const struct config_notify *c = to->config;
@@ -129,8 +130,9 @@ static void open_window(struct notify_receiver *to, const struct loop_time *t, u
         to->window_end_ms = t->mono_ms + ms;
 }
 
-/* Applies the notifier's filters and opens its grouping window if needed. Even unsent alerts are saved, because the
- * next process or leader could not rediscover an expired lease. */
+/* Records in the alert whether it matches the notifier's filters, and opens a grouping window if the notifier has yet
+ * to receive it. Marks the notifier's saved state as out of date if the alert belongs in it. That includes unsent
+ * alerts, because the next process or leader could not rediscover an expired lease. */
 static void evaluate_alert(struct notify *n, struct notify_receiver *to, struct alert *alert, const struct loop_time *t)
 {
     if (matches_filters(n, to, alert))
@@ -175,7 +177,8 @@ static void save_soon(struct notify_receiver *to)
     to->values.next_ms = 0;
 }
 
-/* Makes the notifier's unreported alerts due. Muted ones get another window. */
+/* Ends the grouping window: makes the notifier's unreported alerts due, and has that saved at once. Muted alerts get
+ * another window, and recoveries that the `events` option excludes are discarded. */
 static void close_window(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     bool has_muted = false;
@@ -203,7 +206,8 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
 
 /* ── sending ── */
 
-/* Schedules the next attempt after a failed one. */
+/* Schedules the next attempt after a failed one, with exponential backoff or the longer delay that the receiver asked
+ * for. After a permanent rejection (ERR_BADARG), later attempts omit check output and metadata. */
 static void back_off(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
 {
     if (to->backoff_ms == 0)
@@ -220,8 +224,8 @@ static void back_off(struct notify_receiver *to, const struct notify_outcome *o,
     to->retry_ms = t->mono_ms + MAX(requested_ms, to->backoff_ms);
 }
 
-/* Ends the current reminder, if any, and schedules the next one. */
-static void arm_repeat(struct notify_receiver *to, const struct loop_time *t)
+/* Ends the current reminder, if any, and schedules the next one unless repeat_interval is 0. */
+static void schedule_reminder(struct notify_receiver *to, const struct loop_time *t)
 {
     to->repeat_id = 0;
     to->repeat_cursor = 0;
@@ -230,7 +234,8 @@ static void arm_repeat(struct notify_receiver *to, const struct loop_time *t)
         to->repeat_ms = t->mono_ms + to->config->repeat_ms;
 }
 
-/* Sends the due alerts or, if there are none, the reminder. */
+/* Starts sending the due alerts or, if there are none, the reminder. If the message would be empty, clears has_due or
+ * schedules the next reminder instead. If composing it fails, schedules a retry. */
 static void send_message(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
@@ -242,13 +247,14 @@ static void send_message(struct notify *n, struct notify_receiver *to, const str
     } else if (rc != ERR_NOTFOUND) {
         back_off(to, &(struct notify_outcome){.code = rc}, t);
     } else if (to->is_repeat) {
-        arm_repeat(to, t); /* nothing to repeat: all alerts are muted or resolved */
+        schedule_reminder(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {
         to->has_due = false;
     }
 }
 
-/* Records that the notifier now knows the alerts of the delivered message, in the state that the message showed. */
+/* Records that the notifier now knows the alerts of the delivered message, in the state that the message showed. Also
+ * starts the reminder timer after the first alert, opens a new grouping window and has the state saved. */
 static void mark_notified(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     bool had_notified = false;
@@ -264,11 +270,13 @@ static void mark_notified(struct notify *n, struct notify_receiver *to, const st
             to->has_due = true;
     }
     if (!had_notified) /* Otherwise the reminder timer of the oldest alert keeps running. */
-        arm_repeat(to, t);
+        schedule_reminder(to, t);
     open_window(to, t, to->config->group_ms); /* Pick up changes made during the delivery. */
     save_soon(to);
 }
 
+/* Counts a successful delivery and resets the retry state. Then marks the alerts of a regular message as notified, or
+ * continues a reminder that has further messages, or schedules the next reminder. */
 static void handle_delivered(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     to->sent++;
@@ -283,7 +291,7 @@ static void handle_delivered(struct notify *n, struct notify_receiver *to, const
         to->repeat_cursor = to->cursor_in_flight;
         to->repeat_id = t->wall_us;
     } else {
-        arm_repeat(to, t);
+        schedule_reminder(to, t);
     }
 }
 
@@ -316,7 +324,8 @@ static bool has_message(const struct notify_receiver *to)
     return to->has_due || to->repeat_id != 0;
 }
 
-/* Runs one notifier's timers. Returns true after a scan of all alerts, which uses up this event loop iteration. */
+/* Runs one notifier's timers: closes its grouping window, or sends its due alerts or reminder. Returns true if it did
+ * either, because both scan all alerts and so use up this event loop iteration. Does nothing during a delivery. */
 static bool tick_receiver(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     if (to->config == NULL || to->in_flight != 0)
@@ -413,7 +422,7 @@ void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time 
         struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL)
             continue;
-        arm_repeat(to, t);
+        schedule_reminder(to, t);
         memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another leader may rewrite the saved state */
     }
 }
@@ -426,6 +435,8 @@ static const struct config_notify *section_of(const char *name, const struct con
     return NULL;
 }
 
+/* Sets up a free slot for a new notifier, and schedules its first reminder. Its messages will not count the alerts that
+ * were dropped before now. */
 static void add_receiver(struct notify *n, const struct config_notify *c, const struct loop_time *t)
 {
     size_t slot = 0;
@@ -436,9 +447,10 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
         .config = c, .bit = UINT64_C(1) << slot, .window_end_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
     memcpy(to->dropped, n->alerts->dropped, sizeof(to->dropped));
-    arm_repeat(to, t);
+    schedule_reminder(to, t);
 }
 
+/* Frees the notifier's slot, and deletes its delivery state from the alerts and from the store. */
 static void remove_receiver(struct notify *n, struct notify_receiver *to)
 {
     clear_delivery_state(n, to->bit, false);
@@ -446,12 +458,14 @@ static void remove_receiver(struct notify *n, struct notify_receiver *to)
     *to = (struct notify_receiver){.config = NULL};
 }
 
+/* Switches a notifier to its reloaded section and resets its retry state. A new repeat_interval restarts the reminder
+ * timer. */
 static void reconfigure_receiver(struct notify_receiver *to, const struct config_notify *c, const struct loop_time *t)
 {
     bool has_new_interval = c->repeat_ms != to->config->repeat_ms;
     to->config = c;
     if (has_new_interval)
-        arm_repeat(to, t);
+        schedule_reminder(to, t);
     /* Retry immediately and in full, because the reload may have fixed the failure. */
     to->retry_ms = 0;
     to->backoff_ms = 0;

@@ -41,7 +41,8 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
                struct notify **out) MUST_CHECK;
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
- * any message in flight. A new notifier receives the currently active alerts. */
+ * any message in flight. A new notifier receives the currently active alerts. A removed notifier's saved state is
+ * deleted. */
 void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t);
 /* Loads a saved value, ignoring unrelated keys. Call for all values just before this node becomes the leader, and for a
  * silence whenever it changes. */
@@ -49,7 +50,8 @@ void notify_load(struct notify *n, const char *key, const void *value, size_t le
 /* Saves all unsaved delivery state immediately, for shutdown. */
 void notify_flush(struct notify *n, const struct loop_time *t);
 /* Sets whether this node sends cluster-wide alerts (initially false). A standalone server acts as the leader. Every
- * node sends its node-local alerts regardless. */
+ * node sends its node-local alerts regardless. A change restarts the reminder timers, and a former leader forgets the
+ * delivery state of cluster-wide alerts. */
 void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time *t);
 
 struct notify_outcome {
@@ -57,12 +59,15 @@ struct notify_outcome {
     const char *reason;     /* error message, if `code` is not 0 */
     uint32_t retry_after_s; /* minimum delay before the next attempt */
 };
-/* Reports the result of a delivery. Returns true if it should be logged: a success, or the first failure in a row. */
+/* Reports the result of a delivery. A success marks the message's alerts as notified, and a failure schedules a retry.
+ * Returns true if the result should be logged: a success, or the first failure in a row. Ignores a message that is not
+ * in flight, and returns false for it. */
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
                  const struct loop_time *t);
-/* Call notify_tick after each event loop iteration, and by the monotonic time that notify_next_ms returns (UINT64_MAX
- * if no work is scheduled). */
+/* Expires alerts and silences, sends due messages and saves the delivery state, a bounded amount per call. Call it
+ * after each event loop iteration, and by the time that notify_next_ms returns. */
 void notify_tick(struct notify *n, const struct loop_time *t);
+/* Returns the monotonic time at which notify_tick next has work, or UINT64_MAX if none is scheduled. */
 uint64_t notify_next_ms(const struct notify *n);
 
 #define SILENCE_NOTE_MAX 100
@@ -72,8 +77,9 @@ struct notify_silence {
     uint64_t until_us;
     const char *note; /* operator's comment, at most SILENCE_NOTE_MAX bytes */
 };
-/* Suppresses a service's notifications until `until_us` (wall clock); 0 ends the silence. Alerts that are still active
- * then are sent. Returns 0, ERR_BADARG (invalid name or overlong note), ERR_LIMIT or ERR_NOMEM. */
+/* Suppresses a service's notifications until `until_us` (wall clock), and saves the silence. A past time or 0 ends it.
+ * Alerts that are still active when it ends are sent. Returns 0, ERR_BADARG (invalid name or overlong note), ERR_LIMIT
+ * or ERR_NOMEM. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */

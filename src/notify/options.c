@@ -17,6 +17,8 @@ const char *const config_severity_words[] = {"info", "warning", "critical", NULL
 
 /* ── keyword lists, stored as bitmasks; an empty list selects all ── */
 
+/* Called for each element of a keyword list. Sets the keyword's bit in the option's mask, or returns an error if the
+ * keyword is unknown. */
 static int word_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     uint32_t *field = option_field(row, base);
@@ -27,6 +29,7 @@ static int word_each(const struct option *row, const char *element, size_t i, vo
     return rc;
 }
 
+/* Parses a comma-separated list of keywords into the option's bitmask. An empty list sets all bits. */
 static int words_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
@@ -39,7 +42,7 @@ static int words_set(const struct option *row, const char *value, void *base, st
 
 /* ── time ranges ── */
 
-/* Parses HH:MM into minutes since midnight. */
+/* Parses HH:MM into minutes since midnight. Returns false if the text does not start with a valid time. */
 static bool minute_parse(const char *text, uint16_t *out)
 {
     if (strspn(text, "0123456789") != 2 || text[2] != ':' || strspn(text + 3, "0123456789") != 2)
@@ -63,6 +66,7 @@ static bool range_parse(const char *text, struct config_hours *out)
     return out->from != out->to;
 }
 
+/* Parses a time range into the option's struct config_hours. An empty value leaves the field unchanged. */
 static int hours_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] == '\0')
@@ -89,7 +93,8 @@ static bool is_host_and_port(const char *text)
     return option_host(text, &host_len, &port) == 0;
 }
 
-/* Credentials in the URL are rejected, because messages show its host part. Use user and password_file. */
+/* Validates and stores an HTTP or HTTPS URL, or an empty value. Credentials in the URL are rejected, because messages
+ * show its host part. Returns 0 or an error. */
 static int url_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] == '\0')
@@ -110,7 +115,8 @@ static int url_set(const struct option *row, const char *value, void *base, stru
     return option_text.set(row, value, base, e);
 }
 
-/* Accepts values such as "smtp.example.com:587", "smtps://smtp.example.com" and "/dev/log". */
+/* Validates and stores a mail server or syslog socket, such as "smtp.example.com:587", "smtps://smtp.example.com" or
+ * "/dev/log". Accepts an empty value. Returns 0 or an error. */
 static int server_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     const char *host = after_prefix(value, "smtp://");
@@ -148,6 +154,7 @@ static int mail_set(const struct option *row, const char *value, void *base, str
     return option_text.set(row, value, base, e);
 }
 
+/* Stores a list of mail addresses and then validates each. After an error, the list remains stored. */
 static int mails_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     int rc = option_texts.set(row, value, base, e);
@@ -203,6 +210,8 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
     return 0;
 }
 
+/* Validates a parsed [notify] section: it must have the options that its type requires, and none that conflict. Returns
+ * 0 or the first error. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_notify *n = s->values;
@@ -232,6 +241,7 @@ static int check_name(const char *name, struct err *e)
     return option_name_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier", e);
 }
 
+/* Copies the name of a new [notify NAME] section into its values. Fails if there are too many such sections. */
 static int init(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_notify *n = s->values;

@@ -67,7 +67,8 @@ struct notify {
     struct alert_event *listed; /* storage for the events of the most recently composed message */
 };
 
-/* The leader sends cluster-wide alerts, and every node sends its own local alerts. */
+/* Returns true if this node sends the alert. The leader sends cluster-wide alerts, and every node its own local
+ * ones. */
 static inline bool notify_is_responsible(const struct notify *n, const struct alert *alert)
 {
     return n->is_leader || !alert->is_cluster_wide;
@@ -88,7 +89,8 @@ static inline bool notify_wants_kind(const struct notify_receiver *to, enum aler
     return (to->config->events & (UINT32_C(1) << kind)) != 0;
 }
 
-/* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due. */
+/* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due.
+ * Returns 0 if another node sends the alert. */
 static inline uint64_t notify_unreported(const struct notify *n, const struct alert *alert)
 {
     if (!notify_is_responsible(n, alert))
@@ -98,7 +100,7 @@ static inline uint64_t notify_unreported(const struct notify *n, const struct al
     return alert->notified & ~alert->due; /* A recovery goes to the notifiers that received the alert. */
 }
 
-/* Returns true if a silence or quiet hours delay the alert. */
+/* Returns true if a silence or quiet hours delay the alert. Quiet hours do not delay a critical alert. */
 static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *alert)
 {
     return alert->is_silenced || (to->is_quiet && alert->severity < SEVERITY_CRITICAL);
@@ -117,15 +119,17 @@ int notify_compose(struct notify *n, struct notify_receiver *to, const struct lo
 
 /* Saves the next piece of delivery state to the store. Returns false if no save is due. */
 bool notify_save(struct notify *n, const struct loop_time *t);
-uint64_t notify_save_ms(const struct notify_receiver *from); /* time of the next save, or NEVER_MS */
+uint64_t notify_save_ms(const struct notify_receiver *from); /* next save: 0 during one, NEVER_MS if none */
 /* Deletes a removed notifier's delivery state from the store. */
 void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
+
+/* Returns true if any silence matches the alert's service. */
 bool silence_covers(const struct notify *n, const struct alert *alert);
 /* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
 bool notify_matches(const char *pattern, const char *name);
-/* Removes expired silences. */
+/* Removes expired silences, and then has all alerts evaluated again. The leader also deletes them from the store. */
 void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
 void silence_restore(struct notify *n, const char *service, const char *value, size_t len);

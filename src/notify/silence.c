@@ -28,6 +28,7 @@ static struct silence *find(const struct notify *n, const char *folded)
     return NULL;
 }
 
+/* Unlinks and frees a silence. Does not change the store. */
 static void drop(struct notify *n, struct silence *s)
 {
     list_remove(&s->link);
@@ -41,7 +42,8 @@ void silences_free(struct notify *n)
         drop(n, CONTAINER_OF(n->silences.next, struct silence, link));
 }
 
-/* Adds, replaces or, if until_us is 0, removes a silence in memory. The service name must be valid and normalised. */
+/* Adds, replaces or, if until_us is 0, removes a silence in memory, and has all alerts evaluated again. The service
+ * name must be valid and normalised. Returns 0, ERR_LIMIT or ERR_NOMEM. */
 static int apply(struct notify *n, const struct notify_silence *silence, struct err *e)
 {
     struct silence *s = find(n, silence->service);
@@ -77,6 +79,7 @@ static void save(struct notify *n, const struct notify_silence *silence)
     n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
 }
 
+/* Returns 0 for a valid service name or a pattern with '*', and otherwise an error with a message in `e`. */
 static int check_pattern(const char *service, struct err *e)
 {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_*";

@@ -23,6 +23,7 @@
 #define WRITE_MS 1000 /* minimum interval between saves, except when a window closes or a message is delivered */
 enum { FLAG_NOTIFIED = 1, FLAG_DUE = 2 };
 
+/* Stores part `index` of the notifier's delivery state. A `len` of 0 deletes that part. */
 static void save_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
                        size_t len)
 {
@@ -31,7 +32,8 @@ static void save_value(struct notify *n, const struct notify_receiver *from, uin
     n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
-/* Appends the alert's line, unless the notifier has nothing to do with the alert. */
+/* Appends the alert's line of the notifier's saved state. Appends nothing if another node sends the alert, or if the
+ * notifier has neither received it nor has yet to receive it. */
 static void write_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
                        struct buf *out)
 {
@@ -53,7 +55,8 @@ static void write_line(const struct notify *n, const struct notify_receiver *fro
     alert_line_write(&event, out);
 }
 
-/* Saves `value` as the next value of the notifier's state, unless the store already has it. */
+/* Saves `value` as the next part of the notifier's state, and advances to the following part. Skips the write if the
+ * hash shows that the store already has the value, or if the buffer ran out of memory. */
 static void save_next_value(struct notify *n, struct notify_receiver *from, struct buf *value)
 {
     struct notifier_values *v = &from->values;
@@ -64,7 +67,8 @@ static void save_next_value(struct notify *n, struct notify_receiver *from, stru
     v->next++;
 }
 
-/* Writes the next store value of the notifier's state. After the last one, deletes values that are no longer used. */
+/* Performs one step of saving the notifier's state: writes as many of the remaining alerts as fit into one store value.
+ * After the last step, clears is_writing and deletes the stored values that are no longer used. */
 static void write_value(struct notify *n, struct notify_receiver *from)
 {
     struct notifier_values *v = &from->values;
@@ -139,6 +143,8 @@ void notify_delete_state(struct notify *n, struct notify_receiver *from)
 
 /* ── loading ── */
 
+/* Restores an alert from a saved line, together with whether the notifier has received it and whether it is due.
+ * Ignores an invalid line. Modifies `line`. */
 static void restore_line(struct notify *n, struct notify_receiver *to, char *line)
 {
     int flags;
@@ -165,6 +171,7 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
         to->has_due = true;
 }
 
+/* Restores the alerts in part `index` of a notifier's saved state, and records that the store has this part. */
 static void restore_value(struct notify *n, struct notify_receiver *to, unsigned index, const char *value, size_t len)
 {
     const char *at = value;
@@ -174,7 +181,8 @@ static void restore_value(struct notify *n, struct notify_receiver *to, unsigned
         restore_line(n, to, line);
 }
 
-/* Returns false if `key` is not that of a notifier's value. */
+/* Extracts the notifier's name and the part number from a key such as "notify/ops/00". Returns false for any other
+ * key. */
 static bool parse_key(const char *key, char name[CONFIG_NOTIFY_NAME_MAX + 1], unsigned *index)
 {
     int end = 0;

@@ -44,6 +44,7 @@ struct line {
 };
 
 static void add(struct line *l, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Appends formatted text to the line, and truncates what does not fit. */
 static void add(struct line *l, const char *fmt, ...)
 {
     va_list args;
@@ -64,7 +65,7 @@ static const struct alert_event *first_of(const struct notify_message *m, enum a
 
 /* Returns true if `event` is the message's latest event for its service, and so has the current instance counts. Among
  * events with the same number, the last one in the message counts as the latest. */
-static bool is_newest(const struct notify_message *m, const struct alert_event *event)
+static bool is_latest_of_service(const struct notify_message *m, const struct alert_event *event)
 {
     for (size_t i = 0; i < m->n_events; i++) {
         const struct alert_event *other = &m->events[i];
@@ -82,20 +83,20 @@ static bool is_newest(const struct notify_message *m, const struct alert_event *
 static uint32_t n_registered(const struct notify_message *m)
 {
     for (size_t i = 0; i < m->n_events; i++)
-        if (m->events[i].service != NULL && is_newest(m, &m->events[i]))
+        if (m->events[i].service != NULL && is_latest_of_service(m, &m->events[i]))
             return m->events[i].n_registered;
     return 0;
 }
 
-/* When a service is down, the summary omits its critical instances. Some may have been reported earlier, so "3 of 5
- * instances critical" would be misleading. */
+/* Returns true if the summary omits this kind: critical instances, when the message's only service is down and has
+ * several instances. Some may have been reported earlier, so "3 of 5 instances critical" would be misleading. */
 static bool is_redundant(const struct notify_message *m, enum alert_kind kind)
 {
     bool is_only_service_down = m->n_services == 1 && m->n_by_kind[ALERT_SERVICE_DOWN] > 0;
     return kind == ALERT_CRITICAL && is_only_service_down && n_registered(m) > 1;
 }
 
-/* Appends the summary of all events of one kind. */
+/* Appends the summary of all events of one kind, such as "web-1 critical" or "3 of 5 instances critical". */
 static void add_phrase(struct line *l, const struct notify_message *m, const struct phrase *p)
 {
     const struct alert_event *first = first_of(m, p->kind);
@@ -119,7 +120,8 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
         add(l, "%" PRIu32 " %s", n, p->many);
 }
 
-/* Returns true if the event at index `at` is the first one for its service in the message. */
+/* Returns true if the event at index `at` is the first one for its service in the message. Returns false for an event
+ * about the server, which has no service. */
 static bool is_first(const struct notify_message *m, size_t at)
 {
     const char *service = m->events[at].service;
@@ -154,6 +156,7 @@ static void add_services(struct line *l, const struct notify_message *m)
         add(l, ": ");
 }
 
+/* Appends a comma-separated phrase for each kind of event in the message. A reminder starts with "still". */
 static void add_phrases(struct line *l, const struct notify_message *m)
 {
     const char *before = m->is_repeat ? "still " : "";
@@ -255,6 +258,8 @@ static void put_reason(struct buf *out, const struct alert_event *event)
     }
 }
 
+/* Appends one line for the event: its time, its subject, what happened and why. A recovery also shows how long the
+ * alert lasted, and a failure shows its age once that reaches AGE_MS. */
 static void put_event(struct buf *out, const struct alert_event *event, uint64_t now_us)
 {
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
@@ -279,7 +284,7 @@ static void put_services(struct buf *out, const struct notify_message *m, size_t
     size_t n_lines = 0;
     for (size_t i = 0; i < m->n_events && n_lines < max; i++) {
         const struct alert_event *event = &m->events[i];
-        if (event->service == NULL || event->n_registered == 0 || !is_newest(m, event))
+        if (event->service == NULL || event->n_registered == 0 || !is_latest_of_service(m, event))
             continue;
         if (n_lines == 0)
             buf_putc(out, '\n');
@@ -290,7 +295,8 @@ static void put_services(struct buf *out, const struct notify_message *m, size_t
     }
 }
 
-/* Suggests commands with which the operator can investigate or silence the alert. */
+/* Suggests commands with which the operator can investigate or silence the alert. Appends nothing for a message without
+ * failures. */
 static void put_advice(struct buf *out, const struct notify_message *m)
 {
     if (m->severity == SEVERITY_INFO || m->n_events == 0)

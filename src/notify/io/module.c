@@ -49,7 +49,8 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
 }
 
-/* Stores a value after the version line, or deletes the key if `len` is 0. */
+/* Queues a value for the store, with the version line in front, or the deletion of the key if `len` is 0. Saves only
+ * silences while the store has alert state of an unknown format version. */
 static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
@@ -70,6 +71,7 @@ static void on_save(void *arg, const char *key, const void *value, size_t len)
         main_loop_wake(n->deps.main_loop); /* the store writes queued values only when the event loop polls it */
 }
 
+/* Converts a wall clock time to minutes since local midnight, for quiet hours. */
 static unsigned on_minute(void *arg, uint64_t wall_us)
 {
     time_t now = (time_t)(wall_us / 1000000);
@@ -78,6 +80,8 @@ static unsigned on_minute(void *arg, uint64_t wall_us)
     return (unsigned)(local.tm_hour * 60 + local.tm_min);
 }
 
+/* Called with the result of a delivery. Passes it to the scheduler, logs a success or the first failure in a row, and
+ * wakes the main loop so that the next message or retry is scheduled. */
 static void on_sent(void *arg, const struct notifier_result *r)
 {
     struct alerting *n = arg;
@@ -124,7 +128,8 @@ void alerting_load_silence(struct alerting *n, const char *key, const void *valu
     notify_load(n->notify, key, "", 0); /* Forget the previous silence, whose expiry would delete the key. */
 }
 
-/* Loads a value of the history or, on the leader, of a notifier's delivery state. Ignores other keys. */
+/* Loads a value of the history or, on the leader, of a notifier's delivery state. Ignores other keys. A value of an
+ * unknown format version is logged instead, and stops this node from saving alert state. */
 static void load_alert_state(struct alerting *n, const struct kv_entry *entry, bool is_leader)
 {
     bool is_history = has_prefix(entry->key, HISTORY_KEY);
@@ -148,6 +153,7 @@ static void load_alert_state(struct alerting *n, const struct kv_entry *entry, b
         notify_load(n->notify, entry->key, body, len);
 }
 
+/* Called for each stored value. Copies it into the struct kv `arg`. */
 static int gather(void *arg, const char *key, const void *value, size_t len)
 {
     return kv_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
@@ -158,7 +164,8 @@ static int by_key(const void *a, const void *b)
     return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
 }
 
-/* Loads the values in the order of their keys, which the history needs. */
+/* Loads the silences, the history and, on the leader, the delivery state from `all`. Works in the order of the keys,
+ * which the history needs, and recomputes has_unknown_state. Loads nothing if memory runs out. */
 static void apply_state(struct alerting *n, const struct kv *all, bool is_leader)
 {
     const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
@@ -179,6 +186,8 @@ static void apply_state(struct alerting *n, const struct kv *all, bool is_leader
     free(sorted);
 }
 
+/* Reads the silences, the history and, on the leader, the delivery state from the store. If reading fails, logs a
+ * warning and applies what has been read. */
 static void restore_state(struct alerting *n, bool is_leader)
 {
     struct store *store = current_store(n);
@@ -198,7 +207,9 @@ static void restore_state(struct alerting *n, bool is_leader)
     kv_fini(&all);
 }
 
-/* Loads the saved state at the first call, and again whenever this node becomes the leader. */
+/* Tells the scheduler whether this node is the leader, if that has changed. Loads the saved state at the first call and
+ * whenever the node becomes the leader. The first call also rebuilds the alerts of expired instances and services from
+ * the history. */
 static void set_leader(struct alerting *n, bool is_leader)
 {
     if (n->has_begun && is_leader == n->is_leader)
@@ -231,7 +242,8 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
     alerting_report(n, &c);
 }
 
-/* Raises an alert while the local store is failing. A shared store is checked by the cluster module instead. */
+/* Raises an alert while the local store is failing, and resolves it afterwards. Does nothing for a shared store, which
+ * the cluster module checks. */
 static void check_local_store(struct alerting *n)
 {
     struct store *store = current_store(n);
@@ -243,7 +255,9 @@ static void check_local_store(struct alerting *n)
     alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .reason = reason});
 }
 
-/* Every state change wakes the event loop, so an idle server needs no periodic check. */
+/* Checks the store, and has the other modules check themselves and, when due, their certificates. A call within
+ * SELF_CHECK_MS of the last check only sets is_check_pending. Every state change wakes the event loop, so an idle
+ * server needs no periodic check. */
 static void run_self_checks(struct alerting *n)
 {
     uint64_t now_ms = n->deps.time->mono_ms;
@@ -277,6 +291,7 @@ static int load(struct config *c, void **files, struct err *e)
     return 0;
 }
 
+/* Frees the passwords and secrets that `load` has read into the configuration, which may be NULL. */
 static void unload(void *config)
 {
     const struct config *c = config;
@@ -305,6 +320,7 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     return 0;
 }
 
+/* Applies the [notify] sections to the transports and then to the scheduler. After an error, neither has changed. */
 static int configure(void *self, const struct module_settings *settings, struct err *e)
 {
     struct alerting *n = self;
@@ -315,11 +331,15 @@ static int configure(void *self, const struct module_settings *settings, struct 
     return rc;
 }
 
+/* Returns false while this node is still joining its cluster, and once an upgrade has handed the registry to a new
+ * process. Alerts are not processed then. */
 static bool is_active(const struct alerting *n)
 {
     return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && !n->deps.role->is_joining;
 }
 
+/* Does the work of one event loop iteration: follows the leadership, runs the self-checks, sends due notifications and,
+ * on the leader, saves the history. Announces new alert events to the other modules. */
 static void process_alerts(struct alerting *n)
 {
     set_leader(n, n->deps.role->is_leader);
@@ -335,6 +355,7 @@ static void process_alerts(struct alerting *n)
     }
 }
 
+/* On the leader, saves the delivery state and the history at once. Other nodes save nothing. */
 static void save_state(struct alerting *n)
 {
     if (n->is_leader) {
@@ -343,6 +364,8 @@ static void save_state(struct alerting *n)
     }
 }
 
+/* Processes alerts after each round of registry changes, loads the saved state once the registry is restored, and saves
+ * the state before the store is released. */
 static void on_event(void *self, enum module_event event)
 {
     struct alerting *n = self;
@@ -354,12 +377,15 @@ static void on_event(void *self, enum module_event event)
         save_state(n);
 }
 
+/* Called for every registry change. Raises or resolves the alerts of its instance and its service. */
 static void on_change(void *self, const struct effect *change)
 {
     struct alerting *n = self;
     alert_tracker_change(n->tracker, change, n->deps.time->wall_us);
 }
 
+/* Returns the monotonic time of the next notification work, history write or self-check, or UINT64_MAX while alerts are
+ * not processed. */
 static uint64_t next_ms(const void *self)
 {
     const struct alerting *n = self;
@@ -375,6 +401,7 @@ static void collect(const void *self, struct metric_sink *sink)
     notify_collect(n->notify, n->is_leader, sink);
 }
 
+/* Frees the notifiers, which cancels their deliveries, and saves the state if the store is local. */
 static void stop(void *self)
 {
     struct alerting *n = self;

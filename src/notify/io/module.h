@@ -27,6 +27,8 @@ struct notify_module_deps {
 };
 
 extern const struct module notify_module;
+/* Creates the alert tracker, the scheduler and an empty set of notifiers in `n`. The configuration and the saved state
+ * are applied later. Returns 0 or ERR_NOMEM. */
 int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
                         const struct module_settings *settings, struct err *e) MUST_CHECK;
 
@@ -47,7 +49,8 @@ struct alerting {
     uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
 };
 
-/* Applies a silence as it is in the store, where an empty value is a deletion. Ignores the keys of other values. */
+/* Applies a silence as it is in the store, where an empty value is a deletion. Ignores the keys of other values. A
+ * value of an unknown format version is logged and ends the silence on this node. */
 void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);

@@ -41,6 +41,8 @@ bool notifier_runs_programs(const struct config_notify *c)
 
 /* ── deliveries ── */
 
+/* Passes the recorded result to the delivery's `done` callback, and then frees its resources, so that it can be
+ * reused. */
 static void report_result(struct delivery *d)
 {
     const struct notifier_result r = {.notifier = d->owner->config->name,
@@ -83,6 +85,8 @@ static bool is_rejected(const struct program_result *end)
     return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;
 }
 
+/* Called when an exec or sendmail program has ended. Keeps its output as the transcript, and ends the delivery: with
+ * success for exit status 0, ERR_BADARG if sendmail reports a permanent rejection, and otherwise ERR_IO. */
 static void on_program_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct delivery *d = arg;
@@ -151,7 +155,8 @@ static int run_program(struct delivery *d, const struct notify_message *m)
     return 0;
 }
 
-/* Prepares the exec or sendmail command. sendmail's -i keeps a line with a single dot from ending the input. */
+/* Prepares the exec or sendmail command, and creates the runner for it. sendmail also gets the sender, the recipients
+ * and -i, which keeps a line with a single dot from ending the input. Returns 0 or an error. */
 static int make_program(struct notifier *n, struct err *e)
 {
     const struct config_notify *c = n->config;
@@ -209,6 +214,7 @@ static int send_datagram(const char *path, const struct buf *data)
     return error;
 }
 
+/* Sends the formatted message to the syslog socket, and ends the delivery with the result. */
 static void send_syslog(struct delivery *d)
 {
     const char *path = d->owner->config->server;
@@ -225,7 +231,7 @@ static void send_syslog(struct delivery *d)
 
 /* ── sending ── */
 
-/* Converts CRLF to LF, because sendmail programs expect local line endings. */
+/* Converts CRLF to LF by removing every CR, because sendmail programs expect local line endings. */
 static void crlf_to_lf(struct buf *mail)
 {
     size_t len = 0;
@@ -235,6 +241,7 @@ static void crlf_to_lf(struct buf *mail)
     mail->len = len;
 }
 
+/* Formats the message into d->body as the notifier's type requires. */
 static void write_body(struct delivery *d, const struct notify_message *m)
 {
     const struct config_notify *c = d->owner->config;
@@ -293,8 +300,8 @@ bool notifier_is_testing(const struct notifier *n)
 
 /* ── lifecycle ── */
 
-/* The default sender is rollcall@ the first recipient's domain. Mail servers verify that the sender's domain exists,
- * and the domain must be the same on all nodes because it is part of the Message-ID. */
+/* Sets n->from to the `from` option, or else to rollcall@ the first recipient's domain, if it has one. Mail servers
+ * verify that the sender's domain exists, and it must be the same on all nodes because it is part of the Message-ID. */
 static void choose_from(struct notifier *n)
 {
     const struct config_notify *c = n->config;
@@ -374,7 +381,8 @@ int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls
     return 0;
 }
 
-/* Reports the result of a delivery that is in progress: its real result if that is known, and otherwise a failure. */
+/* Ends a delivery that is in progress, calls its `done` callback at once and frees its resources. The callback gets the
+ * real result if that is known, and otherwise a failure. Does nothing for an idle delivery. */
 static void cancel_delivery(struct delivery *d)
 {
     if (d->done == NULL)

@@ -36,6 +36,7 @@ typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
  * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable ca_file. */
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e) MUST_CHECK;
+/* Returns true if the notifier has no ca_file, and is an HTTPS webhook or sends mail by SMTP with tls = yes. */
 bool notifier_needs_system_ca(const struct config_notify *c);
 const struct config_notify *notifier_config(const struct notifier *n);
 /* Returns true if both sections have the same destination, transport and credentials. */
@@ -44,7 +45,8 @@ bool notifier_is_same(const struct config_notify *a, const struct config_notify 
 void notifier_reconfigure(struct notifier *n, const struct config_notify *c);
 /* Cancels deliveries in progress, calling their `done` callback with ERR_IO. Accepts NULL. */
 void notifier_free(struct notifier *n);
-/* Starts a delivery. At most one regular and one test message may be in flight. Does not retain `m`. */
+/* Starts a delivery, whose result is later passed to `done`, even if it fails at once. At most one regular and one test
+ * message may be in flight. Does not retain `m`. */
 void notifier_send(struct notifier *n, const struct notify_message *m, notifier_done_fn *done, void *arg);
 bool notifier_is_testing(const struct notifier *n); /* true while a test message is in flight */
 

@@ -54,6 +54,7 @@ static void free_all(struct notifier **all, size_t n)
     free(all);
 }
 
+/* Creates the notifier for a section. The first one that needs the system trust store also loads it into n->system. */
 static int create_notifier(struct notifiers *n, const struct config_notify *c, struct notifier **out, struct err *e)
 {
     if (n->system == NULL && notifier_needs_system_ca(c)) {

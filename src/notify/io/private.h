@@ -38,7 +38,8 @@ struct notifier {
     struct delivery regular, test; /* A test message does not wait for a regular one. */
 };
 
-/* Records the result of a delivery. The event loop later reports it and frees the delivery's resources. */
+/* Records the result of a delivery: `code` as in struct notifier_result, a suggested fix or "", and the formatted
+ * reason. The event loop later reports it and frees the delivery's resources. */
 void delivery_end(struct delivery *d, int code, const char *remedy, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
 /* Starts an SMTP or webhook delivery. Returns 0 or ERR_NOMEM. */

@@ -22,6 +22,7 @@ static void end_transaction(struct transfer *t, CURLcode code);
 
 /* ── sending commands ── */
 
+/* Changes the libev events for which the connection is watched. */
 static void watch(struct transfer *t, int events)
 {
     struct ev_loop *loop = t->delivery->owner->loop;
@@ -30,7 +31,8 @@ static void watch(struct transfer *t, int events)
     ev_io_start(loop, &t->smtp.io);
 }
 
-/* Sends as much of the pending output as the socket takes, and waits for the reply or for room to send more. */
+/* Sends as much of the pending output as the socket takes, and then watches for the reply or for room to send more. An
+ * error ends the transaction and the delivery. */
 static void send_rest(struct transfer *t)
 {
     struct smtp *s = &t->smtp;
@@ -52,6 +54,8 @@ static void send_rest(struct transfer *t)
         end_transaction(t, code);
 }
 
+/* Starts sending "COMMAND:<address>", or only the command if `address` is NULL, and records it in the transcript. An
+ * error ends the transaction. */
 static void send_command(struct transfer *t, const char *command, const char *address)
 {
     struct smtp *s = &t->smtp;
@@ -66,7 +70,8 @@ static void send_command(struct transfer *t, const char *command, const char *ad
     send_rest(t);
 }
 
-/* Sends the message body with dot-stuffing (RFC 5321 section 4.5.2). */
+/* Starts sending the message with dot-stuffing and the final dot (RFC 5321 section 4.5.2). The transcript gets only its
+ * size. An error ends the transaction. */
 static void send_message(struct transfer *t)
 {
     const struct buf *body = &t->delivery->body;
@@ -86,7 +91,8 @@ static void send_message(struct transfer *t)
 
 /* ── handling replies ── */
 
-/* Sends the next RCPT, or DATA after the last one. Rejected recipients, recorded by transfer_on_debug, are skipped. */
+/* Sends RCPT for the next recipient, or DATA after the last one. If the server has accepted no recipient by then, ends
+ * the transaction as failed instead. */
 static void next_recipient(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -103,7 +109,8 @@ static void next_recipient(struct transfer *t)
     }
 }
 
-/* Advances the transaction after a reply. `kind` is the first digit of the reply code. */
+/* Sends the next command after a reply, or ends the transaction: successfully once the message is accepted, and as
+ * failed after an unexpected reply. `kind` is the first digit of the reply code. */
 static void handle_reply(struct transfer *t, char kind)
 {
     struct smtp *s = &t->smtp;
@@ -130,7 +137,8 @@ static bool is_running(struct transfer *t)
     return ev_is_active(&t->smtp.io);
 }
 
-/* Processes the complete lines received. The last line of a multiline reply has no hyphen after the code. */
+/* Consumes the complete lines received, adds them to the transcript, and advances the transaction after the last line
+ * of each reply, which has no hyphen after the code. Stops if the transaction ends. */
 static void process_lines(struct transfer *t)
 {
     struct buf *in = &t->smtp.in;
@@ -154,6 +162,8 @@ static void fail_receiving(struct transfer *t, const char *reason)
     end_transaction(t, CURLE_RECV_ERROR);
 }
 
+/* Called when the connection is readable or writable. Sends pending output and processes replies until reading would
+ * block or the transaction ends. A closed connection or too much input fails the delivery. */
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct transfer *t = io->data;
@@ -194,6 +204,8 @@ void smtp_stop(struct transfer *t)
     ev_timer_stop(loop, &t->smtp.timeout);
 }
 
+/* Stops the watchers, sends QUIT without waiting for its reply, and ends the delivery. `code` is CURLE_OK if the server
+ * has accepted the mail. */
 static void end_transaction(struct transfer *t, CURLcode code)
 {
     static const char quit[] = "QUIT\r\n";

@@ -39,7 +39,8 @@ static const char *find_auth_header(const char *line, size_t len)
     return NULL;
 }
 
-/* Appends a line to the transcript. `mark` is '>' for sent data, '<' for received data and '*' for information. */
+/* Appends a line to the transcript. `mark` is '>' for sent data, '<' for received data and '*' for information. The
+ * value of an Authorization header is hidden, and a line that would exceed TRANSCRIPT_MAX is dropped. */
 static void append_line(struct transfer *t, char mark, const char *line, size_t len)
 {
     struct buf *out = &t->delivery->transcript;
@@ -68,7 +69,8 @@ static bool line_starts_with(const char *line, size_t len, const char *prefix)
     return len >= strlen(prefix) && strncasecmp(line, prefix, strlen(prefix)) == 0;
 }
 
-/* Records a rejected RCPT, such as "550 5.1.1 no such user". Only the first line of a multiline reply is kept. */
+/* Marks the recipient of the last RCPT command as rejected, and lists it in t->rejections with the server's reply, such
+ * as "550 5.1.1 no such user". Does so once per recipient, so only the first line of a multiline reply is kept. */
 static void record_rejected_recipient(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -83,7 +85,8 @@ static void record_rejected_recipient(struct transfer *t)
     }
 }
 
-/* Examines an SMTP reply to detect the end of authentication and to record errors. */
+/* Examines a line of an SMTP reply. Anything but a challenge ends the authentication. A 4xx or 5xx line becomes
+ * t->error_reply and, if it follows RCPT, marks that recipient as rejected. */
 static void inspect_reply(struct transfer *t, const char *line, size_t len)
 {
     if (!line_starts_with(line, len, "334")) /* Only a challenge continues the authentication (RFC 4954). */
@@ -96,8 +99,10 @@ static void inspect_reply(struct transfer *t, const char *line, size_t len)
         record_rejected_recipient(t);
 }
 
-/* Records an SMTP command, or hides it if it is part of the authentication. */
-static void handle_command(struct transfer *t, const char *line, size_t len)
+/* Appends a sent SMTP command to the transcript; lines of the authentication are replaced by a placeholder. After QUIT,
+ * shuts the sockets down for reading, so that libcurl does not wait for the reply. Any other command outside the
+ * authentication becomes t->last_command. */
+static void track_smtp_command(struct transfer *t, const char *line, size_t len)
 {
     if (t->is_logging_in || line_starts_with(line, len, "AUTH ")) {
         t->is_logging_in = true;
@@ -111,6 +116,9 @@ static void handle_command(struct transfer *t, const char *line, size_t len)
         copy_line(t->last_command, line, len);
 }
 
+/* Appends one line of libcurl's trace to the transcript, marked as information, sent or received. For mail, it also
+ * tracks the dialogue: the authentication, the last command, error replies and rejected recipients. A sent QUIT shuts
+ * the sockets down for reading. */
 static void handle_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
 {
     bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
@@ -120,7 +128,7 @@ static void handle_line(struct transfer *t, curl_infotype type, const char *line
         break;
     case CURLINFO_HEADER_OUT:
         if (is_mail)
-            handle_command(t, line, len);
+            track_smtp_command(t, line, len);
         else
             append_line(t, '>', line, len);
         break;
@@ -132,7 +140,8 @@ static void handle_line(struct transfer *t, curl_infotype type, const char *line
     }
 }
 
-/* Calls handle_line for each line that is not empty, without its line ending. */
+/* Splits libcurl's trace data into lines, and passes each nonempty one to handle_line without its line ending. That
+ * adds it to the transcript and, for mail, updates the state of the SMTP dialogue. */
 static void handle_lines(struct transfer *t, curl_infotype type, const char *data, size_t len)
 {
     const char *end = data + len;
@@ -197,6 +206,8 @@ static void redact_in(char *text, size_t text_len, const char *secret, size_t le
     }
 }
 
+/* Overwrites a secret with asterisks in the transcript, the response body and both error texts. Leaves a secret that is
+ * shorter than SECRET_MIN. */
 static void redact(struct transfer *t, const char *secret, size_t len)
 {
     struct buf *transcript = &t->delivery->transcript;

@@ -105,7 +105,8 @@ static const char *reason_of(const struct transfer *t, CURLcode code)
     return curl_easy_strerror(code);
 }
 
-/* Reports a failure. Only an SMTP 5xx rejection of the recipients or the message counts as permanent. */
+/* Ends the delivery as failed, with the reason and a suggested fix. The result is ERR_BADARG (permanent) for an SMTP
+ * 5xx rejection of the recipients or the message, unless the server only asks for a login, and otherwise ERR_IO. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -122,7 +123,8 @@ static void end_failed(struct transfer *t, CURLcode code)
         delivery_end(t->delivery, result, remedy_of(t, code), "%s: %s", host, reason_of(t, code));
 }
 
-/* Reports a mail that the server has accepted for at least one recipient. */
+/* Ends the delivery of a mail as successful, because at least one recipient was accepted. The result lists the accepted
+ * and any rejected recipients. */
 static void end_delivered(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -145,6 +147,7 @@ static bool rejects_content(long status)
     return status == 400 || status == 413 || status == 415 || status == 422;
 }
 
+/* Returns a suggested fix for an HTTP error status, or "". */
 static const char *remedy_of_status(long status)
 {
     if (rejects_content(status))
@@ -158,7 +161,8 @@ static const char *remedy_of_status(long status)
     return "";
 }
 
-/* Reports the result of a webhook request that has received a response. */
+/* Ends a webhook delivery according to the HTTP status: success for 2xx, ERR_BADARG (permanent) if the content was
+ * rejected, and otherwise ERR_IO. Also records the delay that a Retry-After header asks for. */
 static void end_webhook(struct transfer *t)
 {
     struct delivery *d = t->delivery;
@@ -180,6 +184,7 @@ static void end_webhook(struct transfer *t)
     delivery_end(d, result, remedy_of_status(status), "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
 }
 
+/* Called when libcurl has finished a webhook request. Redacts the transcript and ends the delivery with its result. */
 static void on_webhook_done(void *arg, CURL *easy, CURLcode code)
 {
     struct transfer *t = arg;
@@ -201,6 +206,8 @@ void transfer_end_mail(struct transfer *t, CURLcode code)
         end_delivered(t);
 }
 
+/* Called when libcurl has connected and logged in to the mail server, or has failed to. Starts the mail transaction, or
+ * ends the delivery with the failure. */
 static void on_connected(void *arg, CURL *easy, CURLcode code)
 {
     if (code != CURLE_OK)
@@ -229,6 +236,8 @@ void transfer_free(struct transfer *t)
 
 /* ── setup ── */
 
+/* Creates a socket for libcurl, and records it for transfer_stop_reading. Returns CURL_SOCKET_BAD (-1) on failure or if
+ * all slots are in use. */
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
     struct transfer *t = arg;
@@ -250,6 +259,8 @@ static int close_socket(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
+/* Receives part of an HTTP response body from libcurl, and keeps its beginning for error messages. Returns the number
+ * of bytes, or 0 to abort the transfer once the body exceeds BODY_MAX. */
 static size_t on_body(char *data, size_t size, size_t n, void *arg)
 {
     struct transfer *t = arg;
@@ -260,13 +271,14 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
     return size * n;
 }
 
+/* Called by libcurl before a TLS handshake. Makes the SSL_CTX `ctx` use the CA certificates of the struct tls `arg`. */
 static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
 {
     tls_share_ca_store(arg, ctx);
     return CURLE_OK;
 }
 
-/* This function and the following ones that set options return false if memory runs out. */
+/* Sets the libcurl options that mail and webhooks share. Returns false if memory runs out. */
 static bool set_common(struct transfer *t)
 {
     CURL *e = t->easy;
@@ -294,7 +306,8 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }
 
-/* Loopback servers skip certificate checks: traffic stays on the host, and certificates rarely name "localhost". */
+/* Returns true if `host`, which may have a port, is localhost, in 127.0.0.0/8 or [::1]. Such servers skip certificate
+ * checks: traffic stays on the host, and certificates rarely name "localhost". */
 static bool is_loopback(const char *host)
 {
     char name[CONFIG_HOST_MAX + 1];
@@ -316,6 +329,8 @@ static bool uses_implicit_tls(const char *server, const char *host)
     return port != NULL && strcmp(port, SECURE_PORT) == 0;
 }
 
+/* Sets the libcurl options that connect and log in to the mail server, without sending the mail. For a loopback server,
+ * STARTTLS is optional and the certificate is not verified. Returns false if memory runs out. */
 static bool set_mail(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -343,6 +358,7 @@ static bool set_mail(struct transfer *t)
            curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
 }
 
+/* Adds a header line to the webhook request. Returns false if memory runs out. */
 static bool add_header(struct transfer *t, const char *text)
 {
     struct curl_slist *list = curl_slist_append(t->headers, text);
@@ -352,7 +368,7 @@ static bool add_header(struct transfer *t, const char *text)
     return true;
 }
 
-/* Adds an HMAC-SHA256 signature of the body, in the format of GitHub's webhooks. */
+/* Adds a header with an HMAC-SHA256 signature of the body, as GitHub's webhooks do. Returns false on failure. */
 static bool add_signature(struct transfer *t, const char *secret)
 {
     const struct buf *body = &t->delivery->body;
@@ -366,7 +382,7 @@ static bool add_signature(struct transfer *t, const char *secret)
     return add_header(t, header);
 }
 
-/* A password configured without a user is sent as a bearer token. */
+/* Adds an Authorization header with a bearer token. Returns false if memory runs out. */
 static bool add_token(struct transfer *t, const char *token)
 {
     struct buf header;
@@ -379,7 +395,8 @@ static bool add_token(struct transfer *t, const char *token)
     return is_added;
 }
 
-/* Matrix expects a transaction ID at the end of the path and uses it to drop duplicates, so append the message ID. */
+/* Sets the URL of a webhook request. For Matrix, appends the message ID as the transaction ID, which the server uses to
+ * drop duplicates. Returns false if memory runs out. */
 static bool set_url(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -398,7 +415,8 @@ static bool set_url(struct transfer *t)
     return code == CURLE_OK;
 }
 
-/* Adds the headers of a webhook request, except for the authorization. */
+/* Adds the headers of a webhook request, except for the authorization. They include a signature if a secret is
+ * configured. Returns false on failure. */
 static bool add_headers(struct transfer *t)
 {
     char id[64];
@@ -413,6 +431,8 @@ static bool add_headers(struct transfer *t)
     return add_signature(t, secret);
 }
 
+/* Sets up HTTP Basic authentication if a user is configured, or a bearer token if only a password is. Returns false if
+ * memory runs out. */
 static bool set_webhook_login(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -424,6 +444,8 @@ static bool set_webhook_login(struct transfer *t)
     return true;
 }
 
+/* Sets the URL, headers, credentials and body of a webhook request, which is a POST, or a PUT for Matrix. Returns false
+ * if memory runs out. */
 static bool set_webhook(struct transfer *t)
 {
     if (!set_url(t))
@@ -447,7 +469,7 @@ static bool set_webhook(struct transfer *t)
            curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, method) == CURLE_OK;
 }
 
-/* Creates the libcurl handles of a transfer, and sets their options. */
+/* Creates the libcurl handles of a transfer, and sets their options. Returns false if memory runs out. */
 static bool set_up(struct transfer *t)
 {
     const struct notifier *n = t->delivery->owner;

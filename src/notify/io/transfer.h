@@ -42,11 +42,14 @@ static inline bool transfer_is_rejected(const struct transfer *t, size_t recipie
     return (t->rejected & (UINT32_C(1) << recipient)) != 0;
 }
 
-/* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript. */
+/* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript; smtp.c calls it too. For mail, it also
+ * records the last command, error replies and rejected recipients, and shuts the sockets down for reading after QUIT.
+ * Always returns 0. */
 int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
 /* Saves the beginning of an HTTP response body for error messages. */
 void transfer_on_response(struct transfer *t, const char *data, size_t len);
-/* Redacts secrets from the transcript and the error texts. Call once, when the transfer has ended. */
+/* Redacts secrets from the transcript and the error texts, and then takes t->error_reply from the HTTP response body,
+ * if there is a suitable one. Call once, when the transfer has ended. */
 void transfer_redact(struct transfer *t);
 /* Shuts down the sockets for reading, so that libcurl cannot block waiting for a reply. */
 void transfer_stop_reading(const struct transfer *t);
@@ -55,7 +58,8 @@ void transfer_stop_reading(const struct transfer *t);
 void smtp_begin(struct transfer *t);
 /* Stops the transaction's I/O watcher and timer without reporting a result. */
 void smtp_stop(struct transfer *t);
-/* Completes a mail delivery. `code` is CURLE_OK or the failure, for which t->error may hold details. */
+/* Redacts the transcript and records the result of a mail delivery with delivery_end. `code` is CURLE_OK or the
+ * failure, for which t->error may hold details. */
 void transfer_end_mail(struct transfer *t, CURLcode code);
 
 #endif
