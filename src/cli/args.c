@@ -42,7 +42,7 @@ struct getopt_table {
     int n;
 };
 
-/* Adds an option table, which may be NULL. */
+/* Appends the rows of an option table, which may be NULL, to the long and short options for getopt_long. */
 static void add_rows(struct getopt_table *t, const struct arg_row *rows)
 {
     for (const struct arg_row *row = rows; row != NULL && row->key != 0; row++) {
@@ -60,6 +60,7 @@ static void add_rows(struct getopt_table *t, const struct arg_row *rows)
     }
 }
 
+/* Prints that `word` is an unknown option, with any similar one. Sets a->failed and returns NULL. */
 static const struct arg_row *fail_unknown(struct args *a, const char *word)
 {
     struct nearest near;
@@ -76,6 +77,7 @@ static const struct arg_row *fail_unknown(struct args *a, const char *word)
     return NULL;
 }
 
+/* Prints that the option lacks its value, or was given one although it takes none. Sets a->failed and returns NULL. */
 static const struct arg_row *fail_value(struct args *a, const struct arg_row *row)
 {
     if (row->value != NULL)
@@ -86,8 +88,8 @@ static const struct arg_row *fail_value(struct args *a, const struct arg_row *ro
     return NULL;
 }
 
-/* getopt_long also accepts abbreviated names and grouped letters. They are rejected so that adding an option cannot
- * change the meaning of an existing command line. */
+/* Returns true if `word`, which getopt_long matched to the row, is neither an abbreviated name nor a group of letters.
+ * Those are rejected so that adding an option cannot change the meaning of an existing command line. */
 static bool is_exact(const struct arg_row *row, const char *word)
 {
     bool is_long = word[1] == '-';
@@ -96,7 +98,7 @@ static bool is_exact(const struct arg_row *row, const char *word)
     return row->value != NULL || word[2] == '\0'; /* Only a value may follow the letter. */
 }
 
-/* `code` is the result of getopt_long for `word`. */
+/* Returns the row for which getopt_long returns `code`, or NULL. */
 static const struct arg_row *find_row(const struct getopt_table *t, int code)
 {
     for (int i = 0; i < t->n; i++)
@@ -105,7 +107,8 @@ static const struct arg_row *find_row(const struct getopt_table *t, int code)
     return NULL;
 }
 
-/* Returns the option for `code`, the result of getopt_long for `word`, or NULL after printing an error. */
+/* Returns the option for `code`, the result of getopt_long for `word`, and stores its value in a->value. For an unknown
+ * option or a missing or unwanted value, prints an error, sets a->failed and returns NULL. */
 static const struct arg_row *check_option(struct args *a, const struct getopt_table *t, int code, const char *word)
 {
     bool is_error = code == '?' || code == ':';

@@ -23,6 +23,8 @@
 #define STATUS_NOT_RUN   126
 #define STATUS_SIGNALLED 128
 
+/* Runs in the forked child: enters its own process group, asks for SIGTERM when the parent dies, restores the signal
+ * mask and executes the program. If exec fails, writes errno to `report_fd` and exits. */
 static _Noreturn void exec_child(char **argv, int report_fd, pid_t parent)
 {
     setpgid(0, 0);
@@ -47,6 +49,7 @@ static int read_exec_error(int report_fd)
     return n > 0 ? error : 0;
 }
 
+/* Prints why the program could not start. Returns the shell's exit status for that: 127 if not found, and else 126. */
 static int fail_start(const char *program, int error)
 {
     int status = error == ENOENT ? STATUS_NOT_FOUND : STATUS_NOT_RUN;

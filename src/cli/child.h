@@ -15,7 +15,8 @@ struct child {
  * prints an error and returns 127 (not found) or 126 (cannot be executed). */
 int child_start(struct child *c, char **argv);
 void child_signal(const struct child *c, int signo); /* sends a signal unless the child has exited */
-/* Reaps the child if it has exited, and sets has_exited and status. Does not block. */
+/* Reaps the child if it has exited, and sets has_exited and status. Also reaps any other exited child process. Does not
+ * block. */
 void child_poll(struct child *c);
 
 #endif

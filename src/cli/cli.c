@@ -106,6 +106,7 @@ const struct cli_command *cli_find_command(const char *name)
 
 /* ── global options ── */
 
+/* Applies the value of --timeout. Prints an error and returns false if it is invalid. */
 static bool timeout_set(struct cli *cli, const char *value)
 {
     uint64_t ms;
@@ -257,8 +258,8 @@ int cli_unexpected_reply(struct reply *r)
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
-/* Sends a request, and fails over after an I/O error or an UNAVAILABLE reply, since other cluster nodes may work.
- * Returns 0 or an error of the client. */
+/* Connects and sends a request. After an I/O error or an UNAVAILABLE reply, repeats it at the next server, with at most
+ * one attempt per configured server. Returns 0 with a reply, which may be an error reply, or an error of the client. */
 static int call_with_failover(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
 {
     for (size_t servers_left = client_server_count(c);; servers_left--) {

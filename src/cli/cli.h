@@ -43,7 +43,8 @@ extern const struct cli_command cli_commands[]; /* terminated by an entry with a
 
 /* Like args_next, but handles the global options itself. --help and --version print and exit. */
 const struct arg_row *cli_next_option(struct cli *cli, struct args *a);
-/* Parses any remaining global options and checks the number of operands. Returns CLI_OK or CLI_USAGE. */
+/* Parses any remaining global options and checks the number of operands. Returns CLI_OK, or prints an error and returns
+ * CLI_USAGE. */
 int cli_check_operands(struct cli *cli, struct args *a, int min, int max);
 /* Prints "rollcall COMMAND: message" and the command's usage to stderr. Returns CLI_USAGE. */
 int cli_usage(const struct cli *cli, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -52,9 +53,11 @@ int cli_fail(int status, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Prints an error from client_open or client_call and returns the corresponding exit status. */
 int cli_fail_err(const struct err *e);
 
-/* Connects, sends one request and disconnects. On CLI_OK, `out` has the given type, and the caller must free it. */
+/* Connects, sends one request and disconnects. After an I/O error or an UNAVAILABLE reply, tries the other servers. On
+ * CLI_OK, `out` has the given type, and the caller must free it. Any other status has been printed. */
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
-/* Fetches details that the command can do without: `out` is REPLY_NULL if the request fails. `service` may be NULL. */
+/* Sends `command`, with `service` unless that is NULL, on a new connection, for details that the caller can do without.
+ * Prints no error: `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);
 /* Sends a request on an open connection. An error reply is printed and yields CLI_REFUSED; the caller frees others. */
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out);

@@ -30,11 +30,13 @@
 
 /* ── waiting ── */
 
+/* Returns the time limit for a request that starts now. */
 static struct client_wait wait_begin(const struct client_options *o)
 {
     return (struct client_wait){.deadline_ms = clock_mono_ms() + o->timeout_ms, .interrupt_fd = o->interrupt_fd};
 }
 
+/* Reacts to an interrupt: stops watching for it, and leaves the request at most CLIENT_INTERRUPT_MS. */
 static void wait_interrupt(struct client_wait *w)
 {
     uint64_t soon = clock_mono_ms() + CLIENT_INTERRUPT_MS;
@@ -52,7 +54,8 @@ static int poll_timeout_ms(const struct client_wait *w)
     return left_ms > INT32_MAX ? -1 : (int)left_ms;
 }
 
-/* Waits until `fd` is ready. Returns 0, or ERR_IO at the deadline. */
+/* Waits until `fd` is ready. An interrupt shortens the deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll
+ * fails. */
 static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
 {
     for (;;) {
@@ -100,6 +103,7 @@ static ssize_t transfer(struct client *c, enum transfer what, void *data, size_t
     return what == TRANSFER_READ ? 0 : ERR_IO;
 }
 
+/* Reads for the reply parser from the client `arg`. Returns the number of bytes, 0 at EOF, or a negative error code. */
 static int source_read(void *arg, void *to, size_t cap, struct err *e)
 {
     return (int)transfer(arg, TRANSFER_READ, to, cap, e);
@@ -118,6 +122,7 @@ static int send_all(struct client *c, const struct buf *b, struct err *e)
 
 /* ── connecting ── */
 
+/* Connects a non-blocking socket, and waits for the result until the deadline. Returns 0 or ERR_IO. */
 static int connect_socket(int fd, const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
 {
     int failure = 0;
@@ -135,7 +140,7 @@ static int connect_socket(int fd, const struct sockaddr *address, socklen_t len,
     return 0;
 }
 
-/* This and the following connect_ functions return a connected descriptor, or a negative error code. */
+/* Returns a non-blocking stream socket that is connected to the address, or ERR_IO. */
 static int connect_to(const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
 {
     int fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -148,6 +153,8 @@ static int connect_to(const struct sockaddr *address, socklen_t len, struct clie
     return rc;
 }
 
+/* Resolves the host and tries its addresses in order. Returns a connected descriptor with TCP_NODELAY, ERR_BADARG for
+ * an invalid port, or ERR_IO. */
 static int connect_host(const char *host, const char *port, struct client_wait *w, struct err *e)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
@@ -173,6 +180,7 @@ int client_connect(const char *host, const char *port, uint32_t timeout_ms, stru
     return connect_host(host, port, &w, e);
 }
 
+/* Returns a descriptor that is connected to the Unix socket, ERR_BADARG for an invalid path, or ERR_IO. */
 static int connect_unix(const char *path, struct client_wait *w, struct err *e)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -231,7 +239,8 @@ static const char *split_server(const char *server, char host[NI_MAXHOST])
     return port;
 }
 
-/* Accepts "unix:/path", "/path", or a TCP address. Sets `host` unless the server is a Unix socket. */
+/* Connects to "unix:/path", "/path" or a TCP address, and returns the descriptor or a negative error code. Sets `host`
+ * unless the server is a Unix socket. */
 static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
 {
     static const char unix_prefix[] = "unix:";
@@ -278,6 +287,7 @@ void client_failover(struct client *c)
     c->server_index = (c->server_index + 1) % client_server_count(c);
 }
 
+/* Reads the first line of a file, without its line ending. Returns 0, or ERR_BADARG if it is unreadable or empty. */
 static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e)
 {
     FILE *file = fopen(path, "re");
@@ -291,6 +301,8 @@ static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e
     return 0;
 }
 
+/* Sends AUTH with the password from the password file. Returns 0, ERR_NOAUTH for any error reply, or the error of
+ * reading the file or of the request. */
 static int authenticate(struct client *c, struct err *e)
 {
     char password[PASSWORD_MAX];
@@ -306,6 +318,8 @@ static int authenticate(struct client *c, struct err *e)
     return rc;
 }
 
+/* Sets up TLS on the connected socket and completes the handshake. Returns 0 or an error; the caller then closes the
+ * connection. */
 static int start_tls(struct client *c, struct tls *tls, const char *host, struct err *e)
 {
     if (tls_open(tls, c->fd, host, &c->tls) != 0)
@@ -330,7 +344,8 @@ static int open_one(struct client *c, const char *server, struct tls *tls, struc
     return rc;
 }
 
-/* Tries the servers in order, dividing the timeout equally among them. */
+/* Tries each server once, starting with the current one, and divides the timeout equally among them. Stops at a
+ * connection or an invalid address, and leaves c->server_index at that server. Returns 0 or the last error. */
 static int open_any(struct client *c, struct tls *tls, struct err *e)
 {
     char server[SERVER_MAX];
@@ -349,7 +364,8 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     return rc;
 }
 
-/* Interprets the reply to HELLO. A server that refuses the connection sends its reason in place of that reply. */
+/* Interprets the reply to HELLO. Returns 0 if the protocol version matches or a password is missing, ERR_UNAVAILABLE if
+ * the server refuses the connection, and ERR_FORMAT for another program or version. */
 static int check_hello(const struct client *c, const struct reply *hello, struct err *e)
 {
     char server[SERVER_MAX];
@@ -427,7 +443,8 @@ int client_open(struct client *c, struct err *e)
     return rc;
 }
 
-/* Returns a hint if the user may have given the server's DNS or HTTP port, which accept connections too. */
+/* Returns a hint if the user may have given the server's DNS or HTTP port, which accept connections too: nothing has
+ * been received, and the TCP port is not the default. Otherwise returns "". */
 static const char *port_hint(const struct client *c, const char *server)
 {
     char host[NI_MAXHOST];
@@ -441,7 +458,8 @@ static const char *port_hint(const struct client *c, const char *server)
     return "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
 }
 
-/* Returns `rc`. If it is an error, moves to the next server and sets `e` to the cause with the server's address. */
+/* Returns `rc`. If it is an error, closes the connection, selects the next server, and sets `e` to the cause with the
+ * failed server's address. */
 static int finish_io(struct client *c, int rc, const struct err *cause, struct err *e)
 {
     char server[SERVER_MAX];
@@ -507,6 +525,8 @@ int client_next(struct client *c, struct reply *out, struct err *e)
     return finish_io(c, rc, &cause, e);
 }
 
+/* Formats the IP address that `get`, which is getsockname or getpeername, returns for the connection. Yields
+ * "127.0.0.1" if there is none. */
 static void address_of(const struct client *c, int (*get)(int fd, struct sockaddr *to, socklen_t *len),
                        char out[CLIENT_ADDRESS_MAX])
 {

@@ -46,14 +46,16 @@ void client_init(struct client *c, const struct client_options *options);
  * Returns 0, ERR_IO if no server is reachable, ERR_UNAVAILABLE if it refuses connections, ERR_BADARG for invalid
  * options, ERR_NOAUTH if the password is rejected, or ERR_FORMAT if the server speaks another protocol or version. */
 int client_open(struct client *c, struct err *e) MUST_CHECK;
-/* The first step of client_open, for a caller that needs only the connection's addresses. Sends no request. */
+/* The first step of client_open, for a caller that needs only the connection's addresses: connects to the first
+ * reachable server, with TLS if configured, and sends no request. Returns 0, ERR_BADARG, ERR_IO or another error. */
 int client_open_transport(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);
+/* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
 /* Sends one request and reads its reply, which may be an error reply; the caller frees it. On failure, closes the
- * connection and returns ERR_IO or an error from reply_read. */
+ * connection, selects the next server, and returns ERR_IO, ERR_NOMEM or an error from reply_read. */
 int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e) MUST_CHECK;
 /* Pipelining: encode requests with client_encode, send them with client_send, then call client_receive once for each,
  * with a fresh timeout per reply. Send at most CLIENT_PIPELINE at a time, which the server reads without having to
@@ -62,11 +64,15 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
 void client_encode(struct buf *requests, const char *const *argv, size_t n);
 /* Fills `argv` with the LIST request for a service, or for all services if NULL. Returns the number of arguments. */
 size_t client_list_request(const char *service, const char *argv[3]);
+/* Sends the encoded requests within the timeout. Errors are those of client_call, and close the connection. */
 int client_send(struct client *c, const struct buf *requests, struct err *e) MUST_CHECK;
+/* Reads the next reply within a fresh timeout; the caller frees it. Errors are those of client_call, and close the
+ * connection. */
 int client_receive(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
-/* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. */
+/* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. An error closes the
+ * connection. */
 int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
-/* Reads the next frame of a WATCH stream, without a timeout. */
+/* Reads the next frame of a WATCH stream, without a timeout. An error closes the connection. */
 int client_next(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Formats the connection's local IP address. Yields "127.0.0.1" for a Unix socket or if not connected. */
 #define CLIENT_ADDRESS_MAX 64

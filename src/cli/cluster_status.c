@@ -34,7 +34,8 @@ void cluster_summary_fini(struct cluster_summary *f)
     items_fini(&f->members);
 }
 
-/* Inserts a copy of `value`, keeping the list sorted by its first field, the name. */
+/* Inserts a copy of `value`, keeping the list sorted by its first field, the name. Sets f->failed if memory runs
+ * out. */
 static void items_push(struct cluster_summary *f, struct info_item_list *list, const char *value)
 {
     char **items = reallocarray(list->items, list->n + 1, sizeof(*items));
@@ -120,6 +121,8 @@ long long info_item_number(const char *item, const char *key)
 
 /* ── warnings ── */
 
+/* Calls `callback` with at most one warning about an etcd member: it is not responding, has exceeded its quota, or is
+ * close to it. */
 static void warn_member(const struct cluster_summary *f, const char *member,
                         void (*callback)(void *arg, const char *text), void *arg)
 {
@@ -186,7 +189,7 @@ static void write_nodes(const struct reply *nodes, struct buf *out)
     screen_table_end(&t, out);
 }
 
-static void megabytes(struct screen_table *t, long long bytes)
+static void cell_megabytes(struct screen_table *t, long long bytes)
 {
     char text[32];
     snprintf(text, sizeof(text), "%.1f MB", (double)bytes / MEGABYTE);
@@ -213,8 +216,8 @@ static void write_members(const struct cluster_summary *f, struct buf *out)
         screen_cell(&t, info_item_text(member, "endpoint", text));
         screen_cell(&t, info_item_text(member, "version", text));
         screen_cell(&t, member_state(member));
-        megabytes(&t, size);
-        megabytes(&t, info_item_number(member, "db_in_use_bytes"));
+        cell_megabytes(&t, size);
+        cell_megabytes(&t, info_item_number(member, "db_in_use_bytes"));
         snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);
         screen_cell(&t, text);
     }
@@ -243,6 +246,7 @@ void cluster_summary_write(const struct cluster_summary *f, const struct reply *
 
 /* ── JSON output ── */
 
+/* Returns true for 1 to 17 digits, which always fit into a long long. */
 static bool is_number(const char *text)
 {
     size_t len = strlen(text);

@@ -24,7 +24,8 @@ struct cluster_summary {
 
 void cluster_summary_init(struct cluster_summary *f);
 void cluster_summary_fini(struct cluster_summary *f);
-/* Parses one field of INFO cluster. Returns true if it belongs to the node list or the member list. */
+/* Records one field of INFO cluster: a node, an etcd member, the quota or the compaction interval. Returns true if it
+ * is an item or the length of the node or member list, which the caller then need not print. */
 bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value);
 /* Parses a complete INFO reply. Modifies `text`. */
 void cluster_summary_parse(struct cluster_summary *f, char *text);

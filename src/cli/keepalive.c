@@ -32,7 +32,8 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
     client_init(&k->client, &k->options);
 }
 
-/* Schedules a retry with backoff, early enough to save the lease. A repeated failure is printed once. */
+/* Marks the instance as not registered, and schedules a retry with backoff, early enough to save the lease. Prints the
+ * reason unless it repeats the previous one. Always returns CLI_OK. */
 static int schedule_retry(struct keepalive *k, const char *reason)
 {
     if (k->backoff.ms == 0 || strcmp(k->reason, reason) != 0)
@@ -46,6 +47,8 @@ static int schedule_retry(struct keepalive *k, const char *reason)
     return CLI_OK;
 }
 
+/* Handles an error of the client. Schedules a retry and returns CLI_OK if the error is transient or if all errors are
+ * retried (never_fails). Otherwise prints it and returns its exit status. */
 static int handle_failure(struct keepalive *k, const struct err *e)
 {
     bool is_transient = e->code == ERR_IO || e->code == ERR_UNAVAILABLE;
@@ -54,8 +57,10 @@ static int handle_failure(struct keepalive *k, const struct err *e)
     return cli_fail_err(e);
 }
 
-/* Handles and frees an error reply to REGISTER. Returns CLI_OK if the registration will be retried. */
-static int handle_error(struct keepalive *k, struct reply *r)
+/* Handles and frees an error reply to REGISTER. Schedules a retry and returns CLI_OK, or prints the error and returns
+ * CLI_REFUSED. Also disconnects and moves to the next server, unless the error is LIMIT, or UNAVAILABLE from the only
+ * server. */
+static int handle_error_reply(struct keepalive *k, struct reply *r)
 {
     bool is_unavailable = reply_is_unavailable(r);
     bool is_transient = is_unavailable || reply_is_error(r, "LIMIT");
@@ -95,6 +100,8 @@ static void print_registered(const struct keepalive *k, int64_t lease_s, int64_t
     buf_fini(&out);
 }
 
+/* Returns a third of the lease, but at most a quarter of any renew timeout. A permanent instance (`lease_s` 0) is
+ * registered again every PERMANENT_RENEW_MS. */
 static uint64_t renew_interval_ms(const struct registration *r, uint64_t lease_s)
 {
     if (lease_s == 0)
@@ -108,7 +115,8 @@ static uint64_t renew_interval_ms(const struct registration *r, uint64_t lease_s
     return clock_earlier(interval_ms, timeout_s * 1000 / 4);
 }
 
-/* Applies the reply to REGISTER: the instance ID, the lease in seconds and the revision. */
+/* Applies the reply to REGISTER: the instance ID, the lease in seconds and the revision. Schedules the renewal, and
+ * prints a message unless the instance was registered already. From now on, all errors are retried. */
 static void on_registered(struct keepalive *k, struct reply *r)
 {
     bool is_new = !k->is_registered;
@@ -126,6 +134,8 @@ static void on_registered(struct keepalive *k, struct reply *r)
     k->never_fails = true;
 }
 
+/* Connects if necessary, and sends REGISTER. Returns CLI_OK after a success or when a retry is scheduled, and otherwise
+ * the exit status of an error that has been printed. */
 static int call_register(struct keepalive *k)
 {
     const char *argv[CLIENT_ARGS_MAX + 4];
@@ -140,7 +150,7 @@ static int call_register(struct keepalive *k)
     if (client_call(&k->client, argv, registration_argv(k->registration, argv), &r, &e) != 0)
         return handle_failure(k, &e);
     if (r.type == REPLY_ERROR)
-        return handle_error(k, &r);
+        return handle_error_reply(k, &r);
     if (r.type != REPLY_LIST || r.n < 3 || r.items[0].type != REPLY_TEXT) {
         reply_fini(&r);
         client_failover(&k->client);
@@ -152,6 +162,8 @@ static int call_register(struct keepalive *k)
     return CLI_OK;
 }
 
+/* Sends RENEW and schedules the next renewal. If that fails for any reason, registers again at once. Returns CLI_OK
+ * unless that registration fails permanently. */
 static int call_renew(struct keepalive *k)
 {
     struct reply r;
@@ -182,7 +194,8 @@ int keepalive_step(struct keepalive *k)
 }
 
 /* Sends DRAIN or DEREGISTER. The token may have been revoked, or the connection closed, since the last renewal, so a
- * failure on the open connection is retried on a new one. */
+ * failure on the open connection is retried on a new one. On CLI_OK, the caller frees `r`; other statuses have been
+ * printed. */
 static int call_at_exit(struct keepalive *k, const char *const argv[3], struct reply *r)
 {
     struct err e = {.code = 0};

@@ -38,12 +38,16 @@ struct keepalive {
     char *local_address; /* receives the connection's local address before the first registration */
 };
 
+/* Prepares to register at the first keepalive_step. Borrows the arguments and does not connect yet. */
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages);
+/* Registers or renews if k->next_ms has been reached, and sets the next such time. Returns CLI_OK, also after a failure
+ * that will be retried. Prints a permanent error and returns its exit status. */
 int keepalive_step(struct keepalive *k);
 /* Drains the instance. *safe_ms receives the clock_mono_ms at which cached DNS responses have expired, or 0 if no wait
  * is needed. Errors are printed and otherwise ignored. */
 void keepalive_drain(struct keepalive *k, uint64_t *safe_ms);
-/* Deregisters with a timeout of one second and disconnects. Prints any error and returns the exit status. */
+/* Deregisters with a timeout of one second, if the instance was ever registered, and disconnects. Prints any error and
+ * returns the exit status. */
 int keepalive_end(struct keepalive *k);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "cli/cli.h"
 
+/* Implements `rollcall help [COMMAND]`; a->at is the index of "help". Returns CLI_USAGE for an unknown command. */
 static int help(struct args *a)
 {
     const char *name = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
@@ -21,6 +22,8 @@ static int help(struct args *a)
     return CLI_OK;
 }
 
+/* Parses the global options before the command name, and runs the command with the remaining arguments. Returns the
+ * exit status. */
 static int run(struct cli *cli, int argc, char **argv)
 {
     struct args a;

@@ -12,7 +12,7 @@
 
 /* ── reading ── */
 
-/* Formats a numeric field, or returns NULL if the map has none. */
+/* Formats a numeric field into `out` and returns it. Returns NULL if the field is missing or negative. */
 static const char *number_field(const struct reply *map, const char *name, char out[NUMBER_TEXT_SIZE])
 {
     int64_t n = reply_field_number(map, name, -1);
@@ -22,6 +22,8 @@ static const char *number_field(const struct reply *map, const char *name, char 
     return out;
 }
 
+/* Converts one item of the reply to OVERRIDE, which is about an instance, a service or a host. Returns 0 or
+ * ERR_FORMAT. */
 static int parse_override(const struct reply *map, struct override *out, struct err *e)
 {
     char weight[NUMBER_TEXT_SIZE], priority[NUMBER_TEXT_SIZE];
@@ -39,6 +41,8 @@ static int parse_override(const struct reply *map, struct override *out, struct 
     return 0;
 }
 
+/* Converts the reply to OVERRIDE into a sorted array, which the caller frees. Returns 0, ERR_NOAUTH or ERR_UNAVAILABLE
+ * for an error reply, ERR_FORMAT or ERR_NOMEM. */
 static int parse_list(struct reply *list, struct override_list *out, struct err *e)
 {
     if (reply_is_error(list, "NOAUTH"))
@@ -89,6 +93,8 @@ int override_compare(const void *a, const void *b)
 
 /* ── writing ── */
 
+/* Appends the OVERRIDE request for an instance's weight and priority. With FORCE, the instance need not be
+ * registered. */
 static void encode_instance_request(const struct override *o, struct buf *requests)
 {
     char weight[NUMBER_TEXT_SIZE], priority[NUMBER_TEXT_SIZE];

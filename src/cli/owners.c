@@ -13,7 +13,8 @@
 
 /* ── fields ── */
 
-/* The server lists the owner as null if it is the owner itself. This names it, unless memory runs out. */
+/* Sets the instance's field "owner" to `node` if it is null, which is how a server lists the instances that it owns
+ * itself. Leaves it null if memory runs out. */
 static void name_owner(struct reply *instance, const char *node)
 {
     const struct reply *field = reply_field(instance, "owner");
@@ -66,6 +67,8 @@ static bool owns_any(struct reply *const *sorted, size_t n, const char *node)
     return false;
 }
 
+/* Lists the service at the cluster node `node`, and replaces the entries of `sorted` that this node owns with its
+ * versions. Changes nothing, silently, if the request fails. */
 static void query_node(const struct cli *cli, const char *service, const char *address, const char *node,
                        struct reply **sorted, size_t n)
 {
@@ -89,6 +92,8 @@ static void query_node(const struct cli *cli, const char *service, const char *a
 
 /* ── querying all nodes ── */
 
+/* Completes the instances in `list` from their owners. `nodes` is the reply to NODES. The node that sent `list` is only
+ * named as the owner of its instances; every other live node that owns any is queried. */
 static void query_nodes(const struct cli *cli, const char *service, const struct reply *nodes, struct reply *list)
 {
     struct reply **sorted = calloc(list->n + 1, sizeof(*sorted));

@@ -24,7 +24,9 @@ struct rankings {
 };
 
 void rankings_fini(struct rankings *r);
-void rankings_add(struct rankings *r, const struct reply *reply); /* ignores REPLY_NULL */
+/* Adds a reply's totals and copies its rows, without merging them. Ignores REPLY_NULL. Sets r->failed if memory runs
+ * out. */
+void rankings_add(struct rankings *r, const struct reply *reply);
 /* Merges the rows with the same key, sorts them by count, and keeps the first `n_rows`. Call it before writing. */
 void rankings_finish(struct rankings *r, size_t n_rows);
 void rankings_write_text(const struct rankings *r, struct buf *out);

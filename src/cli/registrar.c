@@ -22,6 +22,7 @@
 
 /* ── reading the file ── */
 
+/* Appends a file, or standard input for "-", to `out`. Prints any error and returns an exit status. */
 static int read_all(const char *path, struct buf *out)
 {
     bool is_stdin = strcmp(path, "-") == 0;
@@ -45,12 +46,15 @@ static int read_all(const char *path, struct buf *out)
     return status;
 }
 
+/* Prints each newline-terminated line to stderr as a message of the client. */
 static void print_lines(const char *lines)
 {
     for (const char *at = lines; *at != '\0'; at += strcspn(at, "\n") + 1)
         (void)cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
 }
 
+/* Reads and parses a service file into r->file. `address` is the default instance address, or NULL. Prints warnings and
+ * any error, and returns an exit status. */
 static int parse(struct registrar *r, const char *path, const char *address)
 {
     static const struct spec_limits limits = {.tags = REQUEST_ARGS_MAX,
@@ -82,7 +86,8 @@ static int parse(struct registrar *r, const char *path, const char *address)
     return status;
 }
 
-/* Rejects redacted checks, and instances with so many arguments that the server would close the connection. */
+/* Rejects redacted checks, and instances with so many arguments that the server would close the connection. Prints the
+ * first such error and returns CLI_REFUSED, or else returns CLI_OK. */
 static int verify_items(const struct registrar *r)
 {
     for (size_t i = 0; i < r->file.n; i++) {
@@ -133,6 +138,8 @@ static void put(struct registrar_request *w, const char *a, const char *b)
     w->items[w->n++] = b;
 }
 
+/* Appends the REGISTER arguments for each attribute value: the keyword, the key of a map, and the value unless it is a
+ * flag. The arguments may point into w->values. */
 static void put_attributes(struct registrar_request *w, const struct instance_spec *d)
 {
     struct attribute_item *item = w->values;
@@ -148,6 +155,7 @@ static void put_attributes(struct registrar_request *w, const struct instance_sp
     }
 }
 
+/* Replaces the contents of `w` with the REGISTER request for an instance of the file. r->ttl overrides its lease. */
 static void put_item(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
 {
     const struct instance_spec *d = item->spec;
@@ -164,6 +172,7 @@ static void put_item(struct registrar_request *w, const struct registrar *r, con
 
 /* ── sending the requests ── */
 
+/* Counts a rejected instance, and prints the reason for the first REPORTED_MAX rejections. */
 static void report_rejection(struct registrar *r, const struct service_file_item *item, const char *reason)
 {
     r->n_refused++;
@@ -171,6 +180,8 @@ static void report_rejection(struct registrar *r, const struct service_file_item
         (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->spec->id, reason);
 }
 
+/* Counts the reply to one REGISTER as a registration or as a rejection, which is printed; both return CLI_OK. An
+ * invalid reply or an authentication error is printed and returns a failure status, which ends the run. */
 static int handle_reply(struct registrar *r, const struct service_file_item *item, struct reply *reply)
 {
     if (reply->type == REPLY_LIST && reply->n >= 2) {
@@ -188,7 +199,8 @@ static int handle_reply(struct registrar *r, const struct service_file_item *ite
     return CLI_OK;
 }
 
-/* Reads the REGISTER reply and any DRAIN reply. Only a REGISTER error is reported. */
+/* Reads and counts the reply to an instance's REGISTER, and discards the reply to its DRAIN, if it has one. Returns an
+ * exit status, which is CLI_OK even if the server rejected the instance. */
 static int read_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
 {
     struct reply reply;
@@ -205,6 +217,7 @@ static int read_replies(struct registrar *r, struct client *c, const struct serv
     return CLI_OK;
 }
 
+/* Counts a rejected override, and prints the reason for the first REPORTED_MAX rejections. */
 static void report_rejected_override(struct registrar *r, const struct override *o, const char *reason)
 {
     r->n_refused++;
@@ -216,6 +229,8 @@ static void report_rejected_override(struct registrar *r, const struct override 
     buf_fini(&target);
 }
 
+/* Reads the reply to one override, and counts it as set or as rejected; both return CLI_OK. A connection or
+ * authentication error is printed and returns a failure status. */
 static int read_override_reply(struct registrar *r, struct client *c, const struct override *o)
 {
     struct reply reply;
@@ -250,7 +265,8 @@ static int set_override_batch(struct registrar *r, struct client *c, const struc
     return status;
 }
 
-/* Overrides go first, so that no instance is served with the wrong weight or on a drained host. */
+/* Sends the file's overrides in batches, and returns an exit status. They precede the instances, so that none is served
+ * with the wrong weight or on a drained host. */
 static int set_overrides(struct registrar *r, struct client *c)
 {
     int status = CLI_OK;

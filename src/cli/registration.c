@@ -7,7 +7,7 @@
 
 #define RENEW_TIMEOUT_DEFAULT "10"
 
-/* The server reports an invalid check. */
+/* Returns true for a valid check that decides health rather than a tag. The server reports an invalid check later. */
 static bool is_health_check(const char *text)
 {
     char strings[CHECK_STRINGS_MAX];

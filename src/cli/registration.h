@@ -31,7 +31,8 @@ struct registration {
 /* Adds an option from REGISTRATION_ROWS, splitting NAME=VALUE in place. Prints an error and returns CLI_USAGE if it is
  * invalid. */
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
-/* Adds the default RENEW_TIMEOUT, for a client that keeps renewing. Call it once, after all options. */
+/* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health
+ * check. Call it once, after all options. */
 void registration_keep(struct registration *r);
 /* Fills `argv`, which needs CLIENT_ARGS_MAX + 4 slots, with the REGISTER request. Returns the argument count. */
 size_t registration_argv(const struct registration *r, const char **argv);

@@ -22,7 +22,8 @@ void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, 
     s->at = s->end = 0;
 }
 
-/* Ensures that the buffer holds at least one unread byte. */
+/* Ensures that the buffer holds at least one unread byte. May block to read more. Returns 0, ERR_IO at the end of the
+ * stream, or the error of the source. */
 static int fill(struct reply_source *s, struct err *e)
 {
     if (s->at < s->end)
@@ -79,6 +80,8 @@ static int read_simple(struct reply_source *s, struct reply *out, enum reply_typ
     return 0;
 }
 
+/* Reads a line with a decimal integer. Returns 0, ERR_FORMAT or a read error. A magnitude slightly above INT64_MAX is
+ * clamped to it. */
 static int read_number(struct reply_source *s, int64_t *out, struct err *e)
 {
     char line[SHORT_LINE_MAX];
@@ -102,6 +105,7 @@ static int read_number(struct reply_source *s, int64_t *out, struct err *e)
     return 0;
 }
 
+/* Skips the rest of the line of a RESP3 null. */
 static int read_null(struct reply_source *s, struct err *e)
 {
     char line[SHORT_LINE_MAX];
@@ -137,7 +141,8 @@ static int read_bytes(struct reply_source *s, char *out, size_t len, struct err 
     return 0;
 }
 
-/* Reads a bulk string and subtracts its length from *budget. A negative length means null. */
+/* Reads a bulk string after its type byte, and subtracts its length from *budget, the bytes that the reply may still
+ * use. Returns ERR_LIMIT if they do not suffice. A negative length leaves `out` null. */
 static int read_bulk(struct reply_source *s, struct reply *out, uint64_t *budget, struct err *e)
 {
     int64_t len = 0;

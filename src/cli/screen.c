@@ -156,6 +156,7 @@ void screen_cell_number(struct screen_table *t, long long n)
     screen_cell(t, text);
 }
 
+/* Appends a cell and `padding` spaces. A cell that names a state is colored if the table has color. */
 static void write_cell(const struct screen_table *t, const char *cell, size_t padding, struct buf *out)
 {
     const char *color = t->has_color ? screen_color(cell) : "";

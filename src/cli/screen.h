@@ -11,7 +11,7 @@
 
 #define SCREEN_COLUMNS_MAX 12
 
-/* True if stdout is a terminal and NO_COLOR is not set (https://no-color.org). */
+/* Returns true if stdout is a terminal, TERM is not "dumb", and NO_COLOR is unset or empty (https://no-color.org). */
 bool screen_has_color(void);
 /* Returns the ANSI color sequence for a state or status name, or "" if it has no color. Text after a space or comma is
  * ignored. */

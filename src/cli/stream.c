@@ -12,7 +12,8 @@
 /* The elements of a frame. A "live" frame has no object. */
 enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };
 
-/* Saves the revision to resume from, and passes on the frame's object. Returns an exit status. */
+/* Saves the revision to resume from, and passes the frame's object to on_object, whose exit status it returns. Returns
+ * CLI_OK for a frame without an object, and for a reply that is not a frame. */
 static int handle_frame(struct stream *s, const struct reply *frame)
 {
     const struct reply *items = frame->items;
@@ -44,7 +45,8 @@ static int send_watch(struct stream *s, struct reply *out, struct err *e)
     return client_call(&s->client, argv, n, out, e);
 }
 
-/* Streams over one connection. Returns CLI_UNREACHABLE and sets `e` when the connection is lost or rejected. */
+/* Streams over one connection. Returns the status with which on_object failed, or CLI_UNREACHABLE with `e` set when the
+ * connection is lost or rejected. After an error reply, the next connection goes to the next server. */
 static int follow(struct stream *s, struct err *e)
 {
     struct reply r;

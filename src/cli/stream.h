@@ -15,7 +15,9 @@ struct stream {
     bool has_received; /* the current connection has received a frame */
 };
 
-/* Runs until on_object fails or the server reports an error. Prints the error and returns the exit status. */
+/* Passes frames to on_object until that fails, and reconnects with backoff after a lost connection or an error reply.
+ * Gives up only if the first connection receives no reply other than an error. Prints errors and returns the exit
+ * status. */
 int stream_run(struct stream *s);
 
 #endif

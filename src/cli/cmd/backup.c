@@ -16,7 +16,8 @@
 #include "cli/signals.h"
 #include "servicefile/file.h"
 
-/* JSON would replace each such byte with three, and `restore` would then find the reason too long. */
+/* Replaces each byte that is not valid UTF-8 with '?', in place. JSON would replace it with three bytes, and `restore`
+ * would then find the reason of a host drain too long. */
 static void replace_invalid_utf8(char *text)
 {
     for (size_t left = strlen(text); left > 0;) {
@@ -30,7 +31,7 @@ static void replace_invalid_utf8(char *text)
     }
 }
 
-/* Each override takes one line, like an instance. */
+/* Appends the member "overrides", with one override per line. Replaces invalid UTF-8 in their reasons in place. */
 static void write_overrides(struct override_list *overrides, struct buf *out)
 {
     buf_puts(out, ",\n \"overrides\": [");
@@ -46,7 +47,8 @@ static void write_overrides(struct override_list *overrides, struct buf *out)
     buf_puts(out, "\n ]");
 }
 
-/* Writes the members that precede the services: the description of the backup, and any overrides. */
+/* Fetches the overrides, and writes the JSON members that precede the services: the description of the backup, and any
+ * overrides. Returns 0 or an error. */
 static int write_head(struct client *c, const struct server_info *info, struct buf *out, struct err *e)
 {
     char when[CLOCK_TEXT_MAX];

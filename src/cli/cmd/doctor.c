@@ -47,6 +47,8 @@ static void read_resolv_conf(struct doctor *d)
     resolv_conf_read(text, &d->resolv);
 }
 
+/* Runs the checks in order, which print their findings. Skips those that need the server while its DNS address is
+ * unknown. Returns CLI_REFUSED if a check found an error or the output failed; warnings alone give CLI_OK. */
 static int run_checks(struct doctor *d)
 {
     read_resolv_conf(d);
@@ -67,7 +69,9 @@ static int run_checks(struct doctor *d)
     return d->worst == DOCTOR_ERROR ? CLI_REFUSED : CLI_OK;
 }
 
-/* Checks the prerequisites of the snippets that make rollcalld the host's only name server. */
+/* Checks the prerequisites of the snippets that make rollcalld the host's only name server. Prints an error and returns
+ * CLI_REFUSED unless rollcalld listens on port 53. Otherwise reads resolv.conf, and adds a line to the advice if
+ * rollcalld's upstreams must be configured first. */
 static int prepare_resolv_conf(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX], path[PATH_MAX];
@@ -88,6 +92,7 @@ static int prepare_resolv_conf(struct doctor *d)
     return CLI_OK;
 }
 
+/* Returns CLI_OK if the snippet exists. Otherwise prints a usage error that lists all names, and returns CLI_USAGE. */
 static int check_snippet_name(const struct cli *cli, const char *name)
 {
     struct buf text;
@@ -101,6 +106,8 @@ static int check_snippet_name(const struct cli *cli, const char *name)
     return status;
 }
 
+/* Implements --snippet: finds the server's domain and DNS addresses, and prints the named resolver configuration with
+ * them filled in. Returns the exit status. */
 static int print_snippet(struct doctor *d, const char *name)
 {
     struct err e = {.code = 0};
@@ -138,7 +145,7 @@ static int parse_name(const struct cli *cli, const char *text, char out[DOCTOR_N
     return CLI_OK;
 }
 
-/* Parses the options and the optional NAME operand, which is copied to `requested`. */
+/* Applies one option; the default case is --dns. Returns CLI_OK, or CLI_USAGE after printing an error. */
 static int read_option(struct doctor *d, int key, const char *value, const char **snippet)
 {
     switch (key) {

@@ -32,6 +32,8 @@ static void sleep_until(uint64_t deadline_ms)
     }
 }
 
+/* Fills in `request`, and checks the operands and the combination of options. Returns CLI_OK, or CLI_USAGE after
+ * printing an error. */
 static int parse_options(struct cli *cli, struct args *a, struct drain_request *request)
 {
     const struct arg_row *option;
@@ -64,6 +66,8 @@ static int drain_instance(struct cli *cli, const struct args *a, bool is_off, st
     return cli_request(cli, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
 }
 
+/* Starts or ends the drain of a host, and stores the server's number in `out`. Warns if that is 0, which means that the
+ * host has no instances or was not drained, and when draining by host name. Returns an exit status. */
 static int drain_host(struct cli *cli, const struct drain_request *request, struct reply *out)
 {
     const char *const argv[] = {"HOST", request->host, request->is_off ? "OFF" : "DRAIN", request->reason};
@@ -79,7 +83,8 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
     return CLI_OK;
 }
 
-/* `result` is the server's reply: whether a host was drained before --off, and otherwise the seconds to wait. */
+/* Prints the outcome of the command. `result` is the server's reply: whether a host was drained before --off, and
+ * otherwise the seconds to wait. */
 static void print_result(const struct cli *cli, const struct drain_request *request, long long result)
 {
     bool ends_host_drain = request->is_off && request->host != NULL;

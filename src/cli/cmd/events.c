@@ -19,7 +19,8 @@ const struct arg_row events_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Writes the service, the instance and the reason, as far as the event has them, and the details of a change. */
+/* Writes the service, the instance and the reason, as far as the event has them. Then adds the audit fields of a
+ * client's change, up to the first missing one, and the duration of a resolved alert. */
 static void write_details(const struct reply *event, struct buf *out)
 {
     static const char *const audit_fields[] = {"address", "state", "token", "client", "interface"};

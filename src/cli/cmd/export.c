@@ -50,6 +50,7 @@ const struct arg_row export_options[] = {
 
 /* ── option values ── */
 
+/* Sets x->format. For an unknown name, prints a usage error with any similar name, and returns CLI_USAGE. */
 static int read_format(struct export *x, const char *value)
 {
     struct nearest near;
@@ -79,7 +80,8 @@ static bool is_plain_domain(const char *name)
     }
 }
 
-/* Validates a domain name and removes its optional trailing dot. */
+/* Removes the optional trailing dot of a domain name in place, and points *out to the name. Prints an error and returns
+ * CLI_USAGE if it is invalid. */
 static int read_name(const struct export *x, const char *option, char *value, const char **out)
 {
     size_t len = strlen(value);
@@ -100,7 +102,8 @@ static int read_duration(const struct export *x, const char *option, const char 
     return cli_usage(x->cli, "invalid --%s \"%s\": expected a duration such as 500ms or 5s", option, value);
 }
 
-/* Parses "N" or "SERVICE=N". */
+/* Adds the --min-instances requirement "N" or "SERVICE=N", which is split in place. Prints an error and returns
+ * CLI_USAGE if it is invalid or there are too many. */
 static int read_minimum(struct export *x, char *value)
 {
     char *equals = strchr(value, '=');
@@ -122,6 +125,7 @@ static int read_minimum(struct export *x, char *value)
     return CLI_OK;
 }
 
+/* Applies one option to `x`; the default case is --interval. Returns CLI_OK, or CLI_USAGE after printing an error. */
 static int read_option(struct export *x, const struct arg_row *row, char *value)
 {
     uint64_t ms = 0;
@@ -167,7 +171,8 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
 
 /* ── command ── */
 
-/* Parses the operands: service names, then the optional command after `--`. */
+/* Parses the operands: service names, then the optional command after `--`. The caller frees x->command. Prints any
+ * error and returns an exit status. */
 static int read_operands(struct export *x, struct args *a)
 {
     size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_operands;
@@ -209,7 +214,8 @@ static int check_options(struct export *x, unsigned seen)
     return CLI_OK;
 }
 
-/* Defaults to --min-instances 1, so that a restarted, empty server does not empty a file that other programs need. */
+/* Adds --min-instances 1 unless there is a minimum for all services together, so that a restarted, empty server does
+ * not empty a file that other programs need. */
 static void set_default_minimum(struct export *x)
 {
     for (size_t i = 0; i < x->n_minimums; i++)
@@ -219,6 +225,8 @@ static void set_default_minimum(struct export *x)
         x->minimums[x->n_minimums++] = (struct export_minimum){NULL, 1};
 }
 
+/* Connects, writes the export and, if the file changed, runs the user's command. Returns the exit status: that of an
+ * error, CLI_TOO_FEW, or that of the command. */
 static int export_once(struct export *x)
 {
     struct client c;

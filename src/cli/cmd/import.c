@@ -46,6 +46,7 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
             r->n_leased);
 }
 
+/* Prints the summary. Returns CLI_REFUSED if the server rejected anything or the output fails, and otherwise CLI_OK. */
 static int print_result(const struct registrar *r, bool is_dry_run)
 {
     struct buf out;
@@ -56,6 +57,8 @@ static int print_result(const struct registrar *r, bool is_dry_run)
     return refused != CLI_OK ? refused : status;
 }
 
+/* Connects, registers the contents of the loaded file, and prints the summary, even if the run broke off. Returns the
+ * exit status. */
 static int import_file(struct registrar *r)
 {
     struct client c;

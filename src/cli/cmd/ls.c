@@ -51,6 +51,8 @@ static void write_states(const struct reply *service, struct buf *out)
     }
 }
 
+/* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing,
+ * protection mode, and the regions whose traffic spills over to others. */
 static void write_issues(const struct reply *service, struct buf *out)
 {
     const struct reply *spillover = reply_field_list(service, "spillover");
@@ -109,6 +111,8 @@ static void write_state(const struct reply *i, struct buf *out)
         buf_puts(out, ", unresolved");
 }
 
+/* Writes the effective weight. If the reply has override_priority, which marks an overridden instance, adds the
+ * registered weight and that priority. */
 static void write_weight(const struct reply *i, struct buf *out)
 {
     long long weight = reply_field_number(i, "weight", 1);
@@ -163,7 +167,8 @@ static bool has_tag(const struct reply *instance, const char *tag)
     return false;
 }
 
-/* A check with a tag is not called critical, because failing is its normal state on a standby. */
+/* Returns the status to show for a check; "starting" means that it has no result yet. A check with a tag is "tagged" or
+ * "untagged" instead, because failing is its normal state on a standby. */
 static const char *check_summary(const struct reply *instance, const struct reply *check)
 {
     const char *tag = reply_field_text(check, "tag", "");
@@ -175,7 +180,7 @@ static const char *check_summary(const struct reply *instance, const struct repl
     return status;
 }
 
-/* Writes a table of check results, overdue renewals and host name resolution errors. */
+/* Adds one row to the table of check results. */
 static void add_check_row(struct screen_table *t, const char *id, const char *status, const char *subject,
                           const char *detail)
 {
@@ -185,6 +190,7 @@ static void add_check_row(struct screen_table *t, const char *id, const char *st
     screen_cell(t, detail);
 }
 
+/* Adds a row for each of the instance's checks, after those for an unresolved host name and an overdue renewal. */
 static void add_check_rows(struct screen_table *t, const struct reply *instance)
 {
     const char *id = reply_field_text(instance, "id", "?");
@@ -216,6 +222,7 @@ static void write_checks(const struct reply *instances, struct buf *out)
 
 /* ── regions ── */
 
+/* Returns true if any instance declares a region or is assigned to one. */
 static bool has_region(const struct reply *list)
 {
     for (size_t i = 0; i < list->n; i++)
@@ -225,8 +232,8 @@ static bool has_region(const struct reply *list)
     return false;
 }
 
-/* Shows the region assigned by the server, or else the instance's own region attribute. If the server has regions, it
- * does not know that one. */
+/* Adds a cell with the region that the server has assigned to the instance, or else the one that it declares. The
+ * latter is marked "(unknown)" if the server has regions, because it is not one of them. */
 static void cell_region(struct screen_table *t, const struct reply *i, bool server_has_regions)
 {
     char text[128];
@@ -242,6 +249,7 @@ static void cell_region(struct screen_table *t, const struct reply *i, bool serv
     }
 }
 
+/* Lists the regions that receive the traffic of this region's clients, such as "east 80%, west 20%". */
 static void write_shares(const struct reply *region, struct buf *out)
 {
     const struct reply *shares = reply_field_list(region, "answered_by");
@@ -251,6 +259,7 @@ static void write_shares(const struct reply *region, struct buf *out)
     }
 }
 
+/* Writes the reply to REGIONS as a table, unless responses do not depend on the client's region. */
 static void write_regions(const struct reply *regions, struct buf *out)
 {
     static const char *const headers[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO", NULL};
@@ -270,7 +279,7 @@ static void write_regions(const struct reply *regions, struct buf *out)
     screen_table_end(&t, out);
 }
 
-/* Adds a line if the service's answer mode is overridden. */
+/* Asks the server for the service's overrides, and adds a line if its answer mode is overridden. */
 static void write_answer_override(const struct cli *cli, const char *service, struct buf *out)
 {
     struct reply overrides;
@@ -286,7 +295,9 @@ static void write_answer_override(const struct cli *cli, const char *service, st
     reply_fini(&overrides);
 }
 
-/* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
+/* Writes the table of a service's instances, followed by any override of its answer mode, the check results and the
+ * regions; two further requests fetch these details. Adds a REGION column if any instance has a region, and a NODE
+ * column with the lease owner in a cluster. */
 static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
                             struct buf *out)
 {
@@ -358,7 +369,8 @@ static void write_overrides(const struct reply *overrides, struct buf *out)
 
 /* ── command ── */
 
-/* Appends the services that vanished because their last instance failed, as the HTTP API does. */
+/* Fetches the services that are no longer registered because their last instance failed, and appends them to `list`, as
+ * the HTTP API does. Leaves the list unchanged on failure. */
 static void append_expired(const struct cli *cli, struct reply *list)
 {
     struct reply down;
@@ -381,6 +393,8 @@ struct ls_request {
     size_t argc;
 };
 
+/* Determines from the command line what to list, and builds the request. Returns CLI_OK, or CLI_USAGE after printing an
+ * error. */
 static int parse_request(struct cli *cli, struct args *a, struct ls_request *out)
 {
     const struct arg_row *option = cli_next_option(cli, a);
@@ -399,6 +413,8 @@ static int parse_request(struct cli *cli, struct args *a, struct ls_request *out
     return cli_check_operands(cli, a, 0, 0);
 }
 
+/* Appends the table for the kind of request. For an empty list of services or instances, prints a note to stderr
+ * instead. The table of instances makes further requests to the server. */
 static void write_text(const struct cli *cli, const struct ls_request *request, const struct reply *list,
                        bool is_cluster, struct buf *out)
 {

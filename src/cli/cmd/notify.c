@@ -9,6 +9,7 @@
 
 /* ── test message ── */
 
+/* Appends the lines with their control characters replaced. Modifies `lines`. */
 static void write_transcript(char *lines, struct buf *out)
 {
     char *rest = lines;
@@ -20,6 +21,8 @@ static void write_transcript(char *lines, struct buf *out)
     }
 }
 
+/* Appends the recipient and duration of a delivered test message, or the transcript of a failed one, which is modified
+ * in the process. */
 static void write_test(const struct reply *result, struct buf *out)
 {
     const struct reply *transcript = reply_field(result, "transcript");
@@ -32,6 +35,7 @@ static void write_test(const struct reply *result, struct buf *out)
     }
 }
 
+/* Prints why the test message was not delivered, with any suggested fix. Returns CLI_REFUSED. */
 static int fail_test(const struct reply *result)
 {
     const char *remedy = reply_field_text(result, "remedy", "");
@@ -47,6 +51,7 @@ static int fail_test(const struct reply *result)
     return status;
 }
 
+/* Prints the reply to NOTIFY TEST. Returns CLI_OK only if the message was delivered and the output was written. */
 static int show_test(const struct cli *cli, const struct reply *result)
 {
     struct buf out;
@@ -63,6 +68,8 @@ static int show_test(const struct cli *cli, const struct reply *result)
     return fail_test(result);
 }
 
+/* Has the server send a test message through the notifier `name`, and prints the result. Lengthens the default timeout,
+ * because the reply comes only after the delivery. Returns the exit status. */
 static int test(struct cli *cli, const char *name)
 {
     struct reply r;
@@ -97,6 +104,7 @@ static void write_table(const struct reply *list, struct buf *out)
     screen_table_end(&t, out);
 }
 
+/* Prints the server's notifiers with their delivery counters. Returns the exit status. */
 static int list(struct cli *cli)
 {
     struct reply r;

@@ -59,6 +59,7 @@ static void write_column(struct buf *out, const char *text)
     screen_text(out, text);
 }
 
+/* Appends a logged DNS query as one line. `node` is the cluster node that received it, or NULL. */
 static void write_query_text(struct buf *out, const struct reply *query, const char *node)
 {
     const struct reply *answer = reply_field_list(query, "answer");
@@ -104,6 +105,7 @@ static int print_queries(struct query_view *v, const struct query_source *s)
     return cli_print(&out);
 }
 
+/* Merges and sorts the rankings of all sources, and prints their first --count rows. Returns an exit status. */
 static int print_rankings(struct query_view *v)
 {
     struct buf out;
@@ -118,7 +120,8 @@ static int print_rankings(struct query_view *v)
 
 /* ── polling ── */
 
-/* Disconnects from a source. Its latest reply has the counts since the reader began, which the rankings keep. */
+/* Disconnects from a source and frees its latest reply. With --top, first adds that reply to the rankings, because it
+ * has all counts since the connection began. */
 static void end_reader(struct query_view *v, struct query_source *s)
 {
     if (v->is_top)
@@ -127,7 +130,8 @@ static void end_reader(struct query_view *v, struct query_source *s)
     client_close(&s->client);
 }
 
-/* Sends QUERIES, with the cursor of the previous reply if there is one. Returns 0 or an error of the client. */
+/* Connects if necessary, and sends QUERIES with the cursor of the previous reply, if there is one. Returns 0 or an
+ * error of the client. */
 static int request_queries(const struct query_view *v, struct query_source *s, struct reply *out, struct err *e)
 {
     const char *cursor = reply_field_text(&s->last, "cursor", NULL);
@@ -147,7 +151,8 @@ static int request_queries(const struct query_view *v, struct query_source *s, s
     return client_call(&s->client, argv, n, out, e);
 }
 
-/* Replaces s->last with the next reply. Returns an exit status, with the reason for a failure in `e`. */
+/* Replaces s->last with the next reply, and warns if the server has dropped entries since the previous one. Returns
+ * CLI_OK, or CLI_UNREACHABLE or CLI_REFUSED with the reason in `e`, which is not printed. */
 static int fetch(const struct query_view *v, struct query_source *s, struct err *e)
 {
     struct reply r;
@@ -166,7 +171,8 @@ static int fetch(const struct query_view *v, struct query_source *s, struct err 
     return CLI_OK;
 }
 
-/* Reports the first of a series of failures, and pauses the source. */
+/* Prints the first of a series of failures, disconnects from the source, and pauses it for RETRY_MS. Its counts so far
+ * stay in the rankings. */
 static void schedule_retry(struct query_view *v, struct query_source *s, const struct err *e)
 {
     if (s->retry_ms == 0)
@@ -198,6 +204,8 @@ static int poll_source(struct query_view *v, struct query_source *s, bool is_las
     return CLI_OK;
 }
 
+/* Reads and prints the new queries of each source that is not paused after a failure. With `is_last`, also reads their
+ * backlog. Returns a failure status only if printing fails. */
 static int poll_sources(struct query_view *v, bool is_last)
 {
     for (size_t i = 0; i < v->n_sources; i++) {
@@ -245,7 +253,8 @@ static int find_sources(struct query_view *v)
     return CLI_OK;
 }
 
-/* Polls until --count or --duration is reached, or a signal ends a ranking. */
+/* Polls all sources and prints their queries until --count or --duration is reached, or a signal ends a ranking. Fails
+ * at once if the first request to the user's server fails. Returns an exit status. */
 static int follow(struct query_view *v)
 {
     char duration[DURATION_TEXT_MAX];
@@ -297,6 +306,8 @@ static int parse_option(struct query_view *v, int key, const char *value)
     }
 }
 
+/* Parses the options into `v`, applies the defaults of --count and --duration, and checks the operands. Returns CLI_OK,
+ * or CLI_USAGE after printing an error. */
 static int parse_options(struct query_view *v, struct args *a)
 {
     const struct arg_row *option;
@@ -314,6 +325,8 @@ static int parse_options(struct query_view *v, struct args *a)
     return cli_check_operands(v->cli, a, 0, 1);
 }
 
+/* Streams or counts the queries, disconnects, and prints the rankings for --top. Returns an exit status, which is also
+ * a failure if the last poll of the user's server failed. */
 static int read_sources(struct query_view *v)
 {
     int status = follow(v);

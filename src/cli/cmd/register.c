@@ -20,7 +20,8 @@ static bool is_stop_signal(int signo)
     return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
 }
 
-/* Renews until a stop signal or a permanent error, and then deregisters. */
+/* Registers and renews until a stop signal or a permanent error, and then deregisters. Returns the status of that
+ * error, or else that of the deregistration. */
 static int keep_registered(struct cli *cli, struct registration *r)
 {
     struct keepalive k;
@@ -40,6 +41,7 @@ static int keep_registered(struct cli *cli, struct registration *r)
     return status != CLI_OK ? status : end_status;
 }
 
+/* Sends one REGISTER, and prints the instance ID and the lease. Returns the exit status. */
 static int register_once(struct cli *cli, const struct registration *r)
 {
     const char *argv[CLIENT_ARGS_MAX + 4];

@@ -51,7 +51,8 @@ static bool accept_all(void *arg, const struct catalog_instance *i)
     return true;
 }
 
-/* Marks backup items that are already registered by setting their line number to 0, for select_items. */
+/* Called for each registered service. Counts the backup's items that are already registered, and marks them for
+ * select_items by setting their line number to 0. Always returns 0. */
 static int mark_present(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct restore *r = arg;
@@ -70,7 +71,9 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
     return 0;
 }
 
-/* Keeps only the items to restore. Drops those already registered and moves deregistered ones to `skipped`. */
+/* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0. If
+ * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is given.
+ * Returns an exit status. */
 static int select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
@@ -90,7 +93,9 @@ static int select_items(struct restore *r)
     return CLI_OK;
 }
 
-/* Keeps only the overrides to restore, by the rules of select_items. Returns 0 or an error. */
+/* Fetches the server's overrides, and keeps only those to restore in the registrar's file. Those already set are
+ * counted and dropped. If the backup is of this registry, the others were reset and move to skipped_overrides, unless
+ * --deregistered is given. Returns 0 or an error. */
 static int select_overrides(struct restore *r, struct client *c, struct err *e)
 {
     struct service_file *file = &r->registrar.file;
@@ -120,6 +125,8 @@ static int select_overrides(struct restore *r, struct client *c, struct err *e)
     return 0;
 }
 
+/* Reads the registry, and reduces the backup's instances and overrides to those to restore. The others are counted as
+ * present or listed as skipped. Changes nothing on the server. Prints any error and returns an exit status. */
 static int compare_with_registry(struct restore *r, struct client *c)
 {
     const struct catalog_reader reader = {.filter = accept_all, .on_service = mark_present, .arg = r};
@@ -152,6 +159,7 @@ static size_t count_restored_overrides(const struct restore *r)
     return r->is_dry_run ? r->registrar.file.n_overrides : r->registrar.n_overrides_set;
 }
 
+/* Writes a JSON line for each override that is not restored because it was reset after the backup. */
 static void write_skipped_overrides_json(const struct override_list *skipped, struct buf *out)
 {
     for (size_t i = 0; i < skipped->n; i++) {
@@ -163,6 +171,8 @@ static void write_skipped_overrides_json(const struct override_list *skipped, st
     }
 }
 
+/* Writes how many overrides were already set and how many are restored, and lists the first skipped ones. Writes
+ * nothing if the backup has none. */
 static void write_overrides_text(const struct restore *r, struct buf *out)
 {
     const struct override_list *skipped = &r->skipped_overrides;
@@ -193,6 +203,7 @@ static void write_skipped_json(const struct restore *r, struct buf *out)
     }
 }
 
+/* Writes a JSON line for each skipped instance and override, and then one with the totals. */
 static void write_json(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
@@ -244,6 +255,7 @@ static void write_text(const struct restore *r, struct buf *out)
     write_overrides_text(r, out);
 }
 
+/* Prints the summary. Returns CLI_REFUSED if the server rejected anything or the output fails, and otherwise CLI_OK. */
 static int print_result(const struct restore *r)
 {
     struct buf out;
@@ -259,6 +271,8 @@ static int print_result(const struct restore *r)
 
 /* ── command ── */
 
+/* Compares the loaded backup with the registry and, unless this is a dry run, registers what is missing. Prints a
+ * summary if the comparison succeeded. Rejects a file that is not a backup. Returns the exit status. */
 static int restore(struct restore *r)
 {
     struct client c;

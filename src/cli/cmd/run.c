@@ -89,6 +89,8 @@ static int parse_option(struct run *r, const struct arg_row *row, char *value)
     }
 }
 
+/* Parses the options into `r`, and leaves the command after `--` in a->operands. Prints an error and returns CLI_USAGE
+ * if anything is invalid or missing. */
 static int read_options(struct run *r, struct args *a)
 {
     const struct arg_row *row;
@@ -122,7 +124,8 @@ static bool is_port_open(const struct run *r)
 
 /* ── signals ── */
 
-/* Drains the instance, and sets the time at which the child receives the signal. */
+/* Drains the instance and stops renewing it. Schedules the signal for the child for when cached DNS responses have
+ * expired, but no later than --drain-wait. */
 static void begin_stop(struct run *r, int signo)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -135,7 +138,8 @@ static void begin_stop(struct run *r, int signo)
     r->keepalive.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
-/* The first stop signal starts the drain, a second one skips the rest of it, and later ones go to the child. */
+/* The first stop signal starts the drain, a second one skips the rest of it, and later ones go to the child. A repeat
+ * within SAME_SIGNAL_MS of the first is ignored. */
 static void handle_stop_signal(struct run *r, int signo)
 {
     if (r->stop_signal == 0) {
@@ -152,7 +156,8 @@ static void handle_stop_signal(struct run *r, int signo)
         child_signal(&r->child, signo);
 }
 
-/* Handles a result of signals_wait, which is 0 after a timeout. */
+/* Handles a result of signals_wait, which is 0 after a timeout. SIGCHLD reaps the child, SIGTERM and SIGINT start or
+ * hasten the shutdown, and other signals are forwarded to the child. */
 static void handle_signal(struct run *r, int signo)
 {
     if (signo == SIGCHLD)
@@ -165,7 +170,8 @@ static void handle_signal(struct run *r, int signo)
 
 /* ── phases ── */
 
-/* Terminates the child with SIGTERM, then with SIGKILL after KILL_AFTER_MS. Returns `status`. */
+/* Terminates the child with SIGTERM, then with SIGKILL after KILL_AFTER_MS, and waits until it has exited. Returns
+ * `status` unchanged. */
 static int terminate_child(struct run *r, int status)
 {
     child_signal(&r->child, SIGTERM);
@@ -181,7 +187,8 @@ static int terminate_child(struct run *r, int status)
     return status;
 }
 
-/* Waits until the port opens, the child exits or a stop signal arrives. Returns CLI_REFUSED on timeout. */
+/* Waits until the port opens, the child exits or a stop signal arrives, and returns CLI_OK in all three cases. Handles
+ * signals meanwhile. Prints an error and returns CLI_REFUSED after --wait-port; a value of 0 skips the wait. */
 static int wait_for_port(struct run *r)
 {
     uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms;
@@ -204,7 +211,8 @@ static int wait_for_port(struct run *r)
     return CLI_OK;
 }
 
-/* Keeps the instance registered and handles signals until the child exits. */
+/* Keeps the instance registered and handles signals until the child exits. After a drain, forwards the stop signal when
+ * it is due. Returns CLI_OK, or the status of a permanent registration error while the child still runs. */
 static int supervise(struct run *r)
 {
     while (!r->child.has_exited) {
@@ -222,7 +230,8 @@ static int supervise(struct run *r)
     return CLI_OK;
 }
 
-/* Without --address, uses the local address of a connection to the server, which needs no credentials. */
+/* Without --address, sets the address to register to the local address of a connection to the server, which needs no
+ * credentials. The keepalive updates it again before the first registration. */
 static void find_local_address(struct run *r)
 {
     struct client c;

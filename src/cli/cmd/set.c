@@ -15,7 +15,7 @@ const struct arg_row set_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Writes the fields of the HTTP API's response. `result` is the number with which OVERRIDE replied. */
+/* Prints the fields of the HTTP API's response. `result` is the reply to OVERRIDE: 1 if an override was removed. */
 static void print_json(int64_t result, bool is_balanced)
 {
     printf("{\"removed\":%s", result != 0 ? "true" : "false");
@@ -24,7 +24,8 @@ static void print_json(int64_t result, bool is_balanced)
     printf("}\n");
 }
 
-/* Also says which name to use if the service's responses are now balanced. */
+/* Prints that the override was set or reset. Asks the server whether the service's responses are now balanced, and if
+ * so, says which name has all addresses. `result` is the reply to OVERRIDE, which only the JSON output shows. */
 static void print_result(const struct cli *cli, const char *service, bool is_reset, int64_t result)
 {
     struct reply explanation;

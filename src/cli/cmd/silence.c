@@ -49,7 +49,8 @@ static int list_silences(struct cli *cli)
     return cli_print(&out);
 }
 
-/* A misspelled name would silence nothing. Only warn, because the service may register later. */
+/* Asks the server for the service's instances, and warns if there are none, because a misspelled name would silence
+ * nothing. This is no error, as the service may register later. Skips a pattern. */
 static void warn_if_unregistered(struct cli *cli, const char *service)
 {
     const char *argv[3];

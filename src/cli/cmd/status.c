@@ -30,7 +30,8 @@ static bool is_integer(const char *text)
     return len == 1 || text[0] != '0';
 }
 
-/* Outputs one "name:value" line of INFO. */
+/* Adds one "name:value" line of INFO to the section's table or JSON object. The node and member lists of the Cluster
+ * section go to p->cluster instead. Ignores a line without a colon. Modifies `line`. */
 static void write_line(struct status_printer *p, char *line)
 {
     char *colon = strchr(line, ':');
@@ -55,6 +56,7 @@ static void write_line(struct status_printer *p, char *line)
         json_text(&p->json, NULL, value);
 }
 
+/* Fetches NODES from the server, and writes the nodes, the etcd members and any warnings as text or JSON. */
 static void write_cluster(struct status_printer *p)
 {
     struct reply nodes;
@@ -66,6 +68,8 @@ static void write_cluster(struct status_printer *p)
     reply_fini(&nodes);
 }
 
+/* Writes the table of the current section and starts an empty one, or closes the section's JSON object. The Cluster
+ * section also gets its nodes, which takes a request to the server. */
 static void end_section(struct status_printer *p)
 {
     screen_table_end(&p->table, p->out);
@@ -76,7 +80,8 @@ static void end_section(struct status_printer *p)
         json_close(&p->json, '}');
 }
 
-/* Starts a new section at an INFO heading such as "# Registry". */
+/* Ends the current section, and starts a new one with the title of an INFO heading, such as "Registry". For JSON,
+ * changes the title's first letter to lower case in place. */
 static void begin_section(struct status_printer *p, char *title)
 {
     end_section(p);
@@ -94,6 +99,8 @@ static void begin_section(struct status_printer *p, char *title)
     p->has_section = true;
 }
 
+/* Formats a reply to INFO as aligned sections, or as one JSON object. Modifies `text`. For a cluster, also fetches and
+ * writes the list of nodes. */
 static void write_info(const struct cli *cli, char *text, struct buf *out)
 {
     struct status_printer p = {.cli = cli, .out = out};

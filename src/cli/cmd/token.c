@@ -30,7 +30,8 @@ static void share_with_server(int fd)
         (void)fchmod(fd, 0640);
 }
 
-/* Appends a line, after completing an unterminated last line. Returns false with errno set on failure. */
+/* Appends a line, after completing an unterminated last line. Returns false with errno set on failure. An empty file is
+ * first made readable for the server's group, and the result is synced. */
 static bool write_line(int fd, const char *line)
 {
     char last = '\n';
@@ -51,6 +52,7 @@ static int fail_write(const char *path)
     return cli_fail(CLI_REFUSED, "token create: cannot write %s: %s; run as root or use --file", path, strerror(errno));
 }
 
+/* Appends a line to the token file, which is created if necessary. Prints any error and returns an exit status. */
 static int append(const char *path, const char *line)
 {
     int status = CLI_OK;
@@ -63,7 +65,8 @@ static int append(const char *path, const char *line)
     return status;
 }
 
-/* Builds the token's line from the operands, validates it as the server would, and appends it to the file. */
+/* Builds the token's line from the operands, validates it as the server would, and appends it to the file. Prints any
+ * error and returns an exit status. */
 static int create(const struct cli *cli, const struct args *a, const char *path, const char *secret)
 {
     struct access_tokens *parsed = NULL;

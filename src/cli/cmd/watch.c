@@ -25,6 +25,7 @@ static void write_state(const char *state, bool has_color, struct buf *out)
         buf_puts(out, SCREEN_RESET);
 }
 
+/* Appends "tagged" and the tags that the instance's checks currently give it, or "untagged" if there are none. */
 static void write_check_tags(const struct reply *tags, struct buf *out)
 {
     buf_puts(out, tags->n > 0 ? "  tagged" : "  untagged");
@@ -34,7 +35,8 @@ static void write_check_tags(const struct reply *tags, struct buf *out)
     }
 }
 
-/* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". */
+/* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". The change of an
+ * override or a host drain shows its target and values instead. */
 static void write_text(const struct reply *change, struct buf *out)
 {
     bool has_color = screen_has_color();

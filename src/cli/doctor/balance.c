@@ -28,6 +28,7 @@ struct balance {
 
 /* ── sampling ── */
 
+/* Adds `count` to the column for the address in an A or AAAA record. */
 static void add_record(struct balance *b, enum shares_column column, const ldns_rr *rr, unsigned count)
 {
     char *address = ldns_rdf2str(ldns_rr_a_address(rr));
@@ -36,8 +37,9 @@ static void add_record(struct balance *b, enum shares_column column, const ldns_
     free(address);
 }
 
-/* Divides the weight of an SRV record among the addresses that `records` has for its target, and adds these as the
- * configured shares. Returns false if the records include no address of the target. */
+/* Divides the weight of an SRV record among its target's addresses of type b->type in `records`, and adds these as the
+ * configured shares. Counts a target that has only other records in n_other_family. Returns false if `records` has
+ * nothing for the target. */
 static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_list *records)
 {
     const ldns_rr *found[HOST_ADDRESSES_MAX];
@@ -59,8 +61,9 @@ static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
     return has_address;
 }
 
-/* Like add_instance, but queries the addresses of the target. Caches drop the additional section, and a very large
- * service overflows it. */
+/* Queries the addresses of an SRV record's target, and adds its weight to their configured shares, or counts it in
+ * n_other_family if it has none of b->type. Caches drop the additional section, and a very large service overflows it.
+ * Returns 0 or the error of the query. */
 static int resolve_instance(struct balance *b, const ldns_rr *srv)
 {
     char *target = ldns_rdf2str(ldns_rr_rdf(srv, SRV_TARGET));
@@ -78,7 +81,9 @@ static int resolve_instance(struct balance *b, const ldns_rr *srv)
     return 0;
 }
 
-/* Adds the instances with the lowest priority value in an SRV response. Returns ERR_NOTFOUND if there are none. */
+/* Adds the configured shares of the instances with the lowest priority value in an SRV response, and queries any
+ * addresses that it lacks. Sorts the answer section. Returns 0, ERR_NOTFOUND without SRV records, or a query's
+ * error. */
 static int add_instances(struct balance *b, const ldns_pkt *response)
 {
     ldns_rr_list *answer = ldns_pkt_answer(response);
@@ -133,7 +138,8 @@ static void count_response(struct balance *b, enum shares_column column, struct 
     ldns_rr_list_deep_free(records);
 }
 
-/* Counts the first address in the responses of a name server, or of rollcalld if `address` is NULL. */
+/* Repeatedly queries a name server, or rollcalld if `address` is NULL, and replaces the column with how often each
+ * address came first. Also notes the TTL, caching and balancing in `b`. Stops at the first failed query. */
 static void sample_responses(struct balance *b, enum shares_column column, const char *address)
 {
     const struct dns_query q = {.address = address, .name = b->d->service, .type = b->type};
@@ -148,7 +154,8 @@ static void sample_responses(struct balance *b, enum shares_column column, const
     }
 }
 
-/* Counts the first address of many getaddrinfo calls, up to the first error. The very first address sets b->type. */
+/* Counts the first address of many getaddrinfo calls, up to the first error. The counts replace SHARES_LOOKUPS and add
+ * to SHARES_OBSERVED. The very first address sets b->type. */
 static void sample_lookups(struct balance *b)
 {
     struct buf lines;
@@ -170,6 +177,7 @@ static void sample_lookups(struct balance *b)
 
 /* ── causes ── */
 
+/* Advises putting `lines` into the service's section of the server's configuration file. */
 static void advise_option(struct doctor *d, const char *lines)
 {
     char service[DOCTOR_NAME_MAX];
@@ -177,6 +185,8 @@ static void advise_option(struct doctor *d, const char *lines)
     buf_printf(&d->advice, "[service %s]\n%s\n", doctor_service_label(d, service), lines);
 }
 
+/* Advises setting the service's answer mode with `rollcall set`, and says which clients must first switch to
+ * all.NAME. */
 static void advise_answer(struct doctor *d, const char *mode)
 {
     char service[DOCTOR_NAME_MAX];
@@ -231,6 +241,7 @@ static bool check_reordering(struct balance *b)
     return true;
 }
 
+/* Reports, as a harmless finding with advice, that a cache explains the uneven shares. */
 static void report_cache(struct balance *b)
 {
     struct doctor *d = b->d;
@@ -243,7 +254,8 @@ static void report_cache(struct balance *b)
                   b->ttl_s);
 }
 
-/* One cached response may be immune to reordering, so this examines as many as --timeout allows. */
+/* Reports whether the skew comes from reordered addresses (a warning), from a cache, or from a change during the test.
+ * One cached response may be immune to reordering, so this sleeps for the TTL and repeats while --timeout allows. */
 static void check_name_server(struct balance *b)
 {
     uint64_t timeout_ms = b->d->cli->client.timeout_ms;
@@ -282,7 +294,8 @@ static void explain_skew(struct balance *b)
     }
 }
 
-/* A name without SRV records is static. Its addresses rotate, but responses always have them all. */
+/* Checks a name without SRV records, which is static: its addresses rotate, but responses always have them all. Takes
+ * rollcalld's responses as the expected shares, and warns if the lookups differ and no cache is involved. */
 static void check_static(struct balance *b)
 {
     sample_responses(b, SHARES_CONFIGURED, NULL);

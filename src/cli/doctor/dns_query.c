@@ -29,7 +29,8 @@ struct packet {
     size_t len;
 };
 
-/* Pads the query to `size` bytes, if that leaves room for the option. Returns false if memory runs out. */
+/* Pads the query to `size` bytes. Leaves it as it is if that size has no room for the option or exceeds DNS_UDP_MAX.
+ * Returns false only if memory runs out. */
 static bool pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
 {
     size_t len = DNS_HEADER_LEN + name->len + TYPE_CLASS_LEN + DNS_OPT_LEN;
@@ -56,6 +57,8 @@ static bool encode_query(const ldns_pkt *query, struct packet *out)
     return status == LDNS_STATUS_OK;
 }
 
+/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, an error for an invalid
+ * name, or ERR_NOMEM. */
 static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
 {
     struct dns_name name;
@@ -185,7 +188,8 @@ static int receive_all(int fd, uint8_t *to, size_t len, uint64_t end_ms, struct 
     return 0;
 }
 
-/* Returns the length of the response or a negative error code. */
+/* Sends the query and receives one length-prefixed response by `end_ms`. Returns its length or a negative error
+ * code. */
 static int exchange_tcp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
                         struct err *e)
 {

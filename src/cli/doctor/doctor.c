@@ -46,7 +46,8 @@ void doctor_advise(struct doctor *d, const char *snippet)
     buf_fini(&text);
 }
 
-/* A server in --dev mode is not managed by systemd and reads no configuration file by default. */
+/* Returns true if the server runs with --dev. It is then not managed by systemd, and reads no configuration file by
+ * default. */
 static bool is_dev(struct doctor *d)
 {
     return strstr(buf_cstr(&d->info), "\ndev:1\r\n") != NULL;
@@ -97,6 +98,7 @@ void doctor_advise_allow(struct doctor *d, const char *section, const char *othe
                others, local);
 }
 
+/* Appends a finding as the next element of the JSON array, with the advice in `fix` and any table of shares. */
 static void write_json(const struct doctor *d, enum doctor_state state, const char *message, const struct snippet *fix,
                        struct buf *out)
 {
@@ -131,6 +133,7 @@ static void write_indented(const char *lines, int indent, struct buf *out)
     }
 }
 
+/* Appends a finding as a line with its state, check and message, followed by any table of shares and the advice. */
 static void write_text(const struct doctor *d, enum doctor_state state, const char *message, const struct snippet *fix,
                        struct buf *out)
 {

@@ -56,7 +56,8 @@ struct doctor {
 
 /* ── findings ── */
 
-/* Appends the named configuration snippet to the advice for the next finding. */
+/* Appends the named configuration snippet, which must exist, to the advice for the next finding. To fill in the
+ * addresses, it connects to the other nodes of a cluster. */
 void doctor_advise(struct doctor *d, const char *snippet);
 /* Gets the path of the server's configuration file or, if it has none, the path at which to create one. */
 void doctor_config_path(struct doctor *d, char out[PATH_MAX]);
@@ -66,12 +67,14 @@ void doctor_advise_config(struct doctor *d, const char *action);
 void doctor_advise_listen(struct doctor *d, const char *address);
 /* Advises adding this host to the section's `allow` list. `others` precedes it, for example "local, ". */
 void doctor_advise_allow(struct doctor *d, const char *section, const char *others);
-/* Prints a finding of the running check with the accumulated advice, then clears the advice. */
+/* Prints a finding of the running check with the accumulated advice, then clears the advice. Also counts the finding
+ * and raises d->worst to its state. */
 void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* ── helpers for the checks ── */
 
-/* Sets d->domain, d->service and d->address from the command line and the server. Errors are those of client_call. */
+/* Sets d->domain, d->service and d->address from the command line and from the server's INFO, which is stored in
+ * d->info. With --dns, the server is not contacted. Returns 0, or the error with which fetching INFO failed. */
 int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
 /* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
  * about a node that is omitted. */
@@ -112,22 +115,28 @@ const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME
 /* Calls getaddrinfo and initializes `out` with one address per line; a line that starts with '!' is an error message.
  * With `is_sample`, repeats the call and lists only the first address of each result. */
 void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, struct buf *out);
-/* Returns true if a sample of `n` requests that began at `start_ms` should continue. */
+/* Returns true if a sample of `n` requests that began at `start_ms` should continue: until it has a minimum size or
+ * reaches --timeout, and beyond that size only for a short time and up to a maximum. */
 bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms);
 
 /* ── checks ── */
 
-void doctor_server(struct doctor *d);     /* fetches the server's domain and DNS addresses */
-void doctor_dns(struct doctor *d);        /* checks that the server responds over UDP and TCP, also to large packets */
+/* Fetches the server's domain and DNS address into `d`, and reports whether this host can reach the server. */
+void doctor_server(struct doctor *d);
+/* Reports whether the server responds over UDP and TCP, also to large packets. If it does not resolve the service
+ * domain at all, clears d->address, so that the checks that need it are skipped. */
+void doctor_dns(struct doctor *d);
 void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */
-void doctor_nsswitch(struct doctor *d);   /* checks that nsswitch.conf lets lookups reach DNS */
+void doctor_nsswitch(struct doctor *d);   /* checks that nsswitch.conf lets lookups reach DNS; sets uses_resolved */
 void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not override the service name */
 void doctor_resolv(struct doctor *d);     /* checks that the host's name servers resolve the service domain */
-void doctor_nscd(struct doctor *d);       /* warns if nscd caches host lookups */
+void doctor_nscd(struct doctor *d);       /* warns and sets uses_nscd if nscd caches host lookups */
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
 void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
-void doctor_lookup(struct doctor *d);     /* compares the result of getaddrinfo with the server's response */
+void doctor_lookup(struct doctor *d);     /* compares getaddrinfo with the server's response; sets is_name_resolved */
 void doctor_ports(struct doctor *d);      /* warns if the name's instances have different ports */
-void doctor_balance(struct doctor *d);    /* compares the results of many lookups with the weights */
+/* Compares the results of many lookups with the weights, and reports the cause of a skew. Runs only for a name that
+ * the user gave, that resolves, and that does not start with a reserved label such as "all". */
+void doctor_balance(struct doctor *d);
 
 #endif

@@ -14,6 +14,7 @@
 
 /* ── nsswitch.conf ── */
 
+/* Reports whether systemd-resolved resolves the service domain, with advice if it does not. */
 static void check_resolved(struct doctor *d)
 {
     struct err cause = {.code = 0};
@@ -104,7 +105,8 @@ void doctor_hosts(struct doctor *d)
 
 /* ── resolv.conf ── */
 
-/* Identifies the local resolver and advises how to make it forward the service domain to rollcalld. */
+/* Identifies the resolver at `server` by its version.bind, and advises how to make it forward the service domain to
+ * rollcalld. An unknown program gets general advice. */
 static void advise_local_resolver(struct doctor *d, const char *server)
 {
     static const struct {
@@ -151,7 +153,8 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
     }
 }
 
-/* Advises naming only rollcalld in resolv.conf. A separate warning comes first if that would remove its upstreams. */
+/* Adds the advice to name only rollcalld in resolv.conf. If that would remove rollcalld's upstreams, first reports a
+ * separate warning that says to configure them. */
 static void advise_sole_server(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX];
@@ -196,7 +199,7 @@ void doctor_advise_search(struct doctor *d)
         buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", search);
 }
 
-/* Warns if `ndots` is so high that full service names count as relative. */
+/* Warns if the host has a search list, and `ndots` is so high that full service names count as relative. */
 static void check_options(struct doctor *d)
 {
     unsigned service_name_dots = 1; /* the one between the service and the domain */

@@ -87,7 +87,9 @@ static enum nss_outcome outcome_at(const char *module)
     return NSS_STOPPED;
 }
 
-/* Follows a list of modules, each with optional actions in brackets, until one ends the lookup. */
+/* Follows a list of modules, each with optional actions in brackets, until one ends the lookup. Records that module and
+ * the outcome in `out`, and also any mDNS module that delays the lookup. If no module ends it, the outcome stays
+ * unchanged. */
 static void evaluate_modules(const char *at, const struct nss_lookup *q, struct nss_result *out)
 {
     for (at += strspn(at, SPACES); *at != '\0'; at += strspn(at, SPACES)) {

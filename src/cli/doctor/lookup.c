@@ -31,7 +31,8 @@ bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms)
     return n < SAMPLE_MAX && elapsed_ms < SAMPLE_MS;
 }
 
-/* Runs in the child. Writes one address per line to `fd`, or '!' followed by an error message. */
+/* Runs in the child. Resolves the name with getaddrinfo, and writes its addresses (or only the first) to `fd`, one per
+ * line, or '!' followed by an error message. */
 static void look_up(const char *name, bool is_first_only, int fd)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -105,8 +106,9 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
 
 /* ── lookup at the server ── */
 
-/* Appends a newline and the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which
- * all.NAME supplies, or SRV if the name is an alias. `reason` explains an empty result. */
+/* Asks rollcalld for the addresses of d->service, over TCP to avoid truncation. Appends a newline and then one address
+ * per line, with duplicates. A balanced response omits some, which all.NAME supplies, or SRV if the name is an alias.
+ * Stops at a failed query; `reason` explains an empty result. */
 static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
     char all_name[DOCTOR_NAME_MAX + sizeof("all.")];
@@ -161,7 +163,8 @@ const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME
     return dot != NULL ? dot + 1 : buffer;
 }
 
-/* Fetches the reply to LIST for the service. */
+/* Sends LIST for the service of d->service on a connection of its own. Returns 0 with the reply, which the caller
+ * frees, or an error of the client. */
 static int list_instances(const struct doctor *d, struct reply *out)
 {
     char name[DOCTOR_NAME_MAX];
@@ -176,8 +179,8 @@ static int list_instances(const struct doctor *d, struct reply *out)
     return rc;
 }
 
-/* Accepts the address of every served instance. An intermediate resolver may be in another region and therefore receive
- * different instances than this host does. */
+/* Appends the addresses of all served instances to `expected`, one per line, if LIST is available. An intermediate
+ * resolver may be in another region and therefore receive different instances than this host does. */
 static void add_served(const struct doctor *d, struct buf *expected)
 {
     if (d->info.len == 0)
@@ -211,7 +214,8 @@ static bool is_served(const struct doctor *d, const char *address, struct buf *e
     return true;
 }
 
-/* Returns the first line that is not a served address, or NULL. Modifies `lines`. */
+/* Returns the first line that is an error message or an address that rollcalld does not serve, or NULL. Modifies
+ * `lines`, and may query the server and add to `expected`. */
 static const char *find_unexpected(const struct doctor *d, char *lines, struct buf *expected)
 {
     char *rest = NULL;
@@ -226,8 +230,9 @@ static const char *find_unexpected(const struct doctor *d, char *lines, struct b
 
 /* ── comparison ── */
 
-/* Resolves a name through libc and reports the result. A short name such as "web" needs a search list, which is
- * optional, so its failure is only a warning. */
+/* Resolves a name through libc and reports the result. Returns true if that yields only addresses that rollcalld
+ * serves, which `expected` lists. A short name such as "web" needs a search list, which is optional, so its failure is
+ * only a warning. */
 static bool check_lookup(struct doctor *d, const char *name, struct buf *expected, bool is_short)
 {
     enum doctor_state severity = is_short ? DOCTOR_WARNING : DOCTOR_ERROR;

@@ -12,7 +12,13 @@
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 #define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
 
-enum outcome { FAILED, NO_NAME, NO_DATA, HAS_SOA }; /* from worst to best */
+/* The result of a query for a domain's SOA record, from worst to best. */
+enum outcome {
+    FAILED,  /* no response, or an error such as SERVFAIL or REFUSED */
+    NO_NAME, /* NXDOMAIN */
+    NO_DATA, /* NOERROR without an SOA record in the answer */
+    HAS_SOA,
+};
 
 void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
 {
@@ -28,7 +34,8 @@ void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
         snprintf(out, DOCTOR_SEARCH_MAX, "%s%s", list, d->domain);
 }
 
-/* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. */
+/* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. Returns how well it knows the
+ * domain, and describes the response or the failure in `reason`. */
 static enum outcome probe(const struct doctor *d, const char *address, const char *port, const char *domain,
                           char reason[DOCTOR_NAME_MAX])
 {
@@ -51,7 +58,8 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
     return outcome;
 }
 
-/* Finds an upstream of rollcalld that has a better outcome for the domain than `ours`. */
+/* Queries rollcalld's upstreams for the domain's SOA record. Returns true, with the address in `server`, at the first
+ * whose outcome is better than `ours`, that of rollcalld itself. */
 static bool find_better_upstream(struct doctor *d, const char *domain, enum outcome ours,
                                  char server[INFO_ITEM_TEXT_MAX])
 {
@@ -70,7 +78,7 @@ static bool find_better_upstream(struct doctor *d, const char *domain, enum outc
 }
 
 /* Finds a name server with a better outcome than rollcalld's: an upstream, or a server in resolv.conf that rollcalld
- * has yet to replace. */
+ * has yet to replace. Returns true with its address in `server`. */
 static bool find_better(struct doctor *d, const char *domain, enum outcome ours, char server[INFO_ITEM_TEXT_MAX])
 {
     if (find_better_upstream(d, domain, ours, server))
@@ -82,8 +90,8 @@ static bool find_better(struct doctor *d, const char *domain, enum outcome ours,
         char reason[DOCTOR_NAME_MAX];
         if (probe(d, server, NULL, domain, reason) <= ours)
             continue;
-        if (!doctor_resolves_domain(d, server,
-                                    NULL)) /* Otherwise it forwards to rollcalld, and is no upstream for it. */
+        /* A server that resolves the service domain forwards to rollcalld, and cannot be its upstream. */
+        if (!doctor_resolves_domain(d, server, NULL))
             return true;
     }
     return false;
@@ -95,6 +103,9 @@ static void advise_forwarding(struct doctor *d, const char *domain, const char *
     buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
 }
 
+/* Reports whether rollcalld resolves a search domain as well as other name servers do. If another does better, that is
+ * an error when rollcalld is the host's first name server, and otherwise a warning. If none resolves it, there is a
+ * warning only when rollcalld is the first name server. */
 static void check_domain(struct doctor *d, const char *domain)
 {
     static const char prohibited[] = "REFUSED, EDE 18";
@@ -122,6 +133,7 @@ static void check_domain(struct doctor *d, const char *domain)
     }
 }
 
+/* Returns true for any domain except the service domain and the root. */
 static bool is_external(const struct doctor *d, const char *domain)
 {
     return strcasecmp(domain, d->domain) != 0 && strcmp(domain, ".") != 0;
@@ -140,11 +152,12 @@ static bool read_link_server(unsigned link, char server[LINK_SERVER_MAX])
     return has_server;
 }
 
-/* Returns true if rollcalld should send the domain to this name server, but does not. */
+/* Returns true if rollcalld should send the domain to this name server, but does not. For one of its upstreams, that
+ * means that the upstream knows the domain better than rollcalld does. Any other server counts as bypassed, unless it
+ * resolves the service domain: it then forwards to rollcalld, and cannot be its upstream. */
 static bool is_bypassed(struct doctor *d, const char *host, const char *port, const char *domain)
 {
-    if (!doctor_has_upstream(d, host,
-                             port)) /* A server that resolves the service domain is no upstream for rollcalld. */
+    if (!doctor_has_upstream(d, host, port))
         return !doctor_resolves_domain(d, host, NULL);
     char reason[DOCTOR_NAME_MAX];
     enum outcome theirs = probe(d, host, port, domain, reason);

@@ -29,7 +29,8 @@ static bool is_wanted_domain(const struct doctor *d, const char *domain, const c
     return d->requested_name != NULL && is_under(d->requested_name, domain);
 }
 
-/* Selects one of the server's domains: `preferred`, else the one containing the requested name, else the first. */
+/* Copies one of the domains in the server's INFO to `out`: `preferred` or, if that is "", one that contains the
+ * requested name. Falls back to the first domain, or to "" if INFO lists none. */
 static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);
@@ -44,6 +45,7 @@ static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR
     }
 }
 
+/* Sets d->domain, unless --domain has done so, to one of the server's domains or else to the default. */
 static void choose_domain(struct doctor *d)
 {
     if (d->domain[0] == '\0') /* not set by --domain */
@@ -52,8 +54,9 @@ static void choose_domain(struct doctor *d)
         strcpy(d->domain, "service.local");
 }
 
-/* Selects the first DNS listener that this host can reach, preferring port 53, which resolv.conf requires. A wildcard
- * address is replaced by the address of the protocol connection. */
+/* Sets d->address and d->port to the first DNS listener in INFO that this host can reach, preferring port 53, which
+ * resolv.conf requires. A wildcard address is replaced by the server's address on the connection `c`. Also sets
+ * d->server and d->is_server_local. */
 static void choose_address(struct doctor *d, const struct client *c)
 {
     char list[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], local[CLIENT_ADDRESS_MAX];
@@ -78,7 +81,7 @@ static void choose_address(struct doctor *d, const struct client *c)
     }
 }
 
-/* Sets d->service to `name`, appending the service domain if it is missing. */
+/* Sets d->service to `name`, appending the service domain if it is missing. The result is "" if it is too long. */
 static void set_service(struct doctor *d, const char *name)
 {
     int len;
@@ -90,7 +93,8 @@ static void set_service(struct doctor *d, const char *name)
         d->service[0] = '\0'; /* too long for a DNS name */
 }
 
-/* Selects the service with the most served instances, because it has the largest DNS response. */
+/* Sets d->service to the service with the most served instances, because it has the largest DNS response. Leaves it
+ * unchanged if LIST fails or no instance is served. */
 static void choose_service(struct doctor *d, struct client *c)
 {
     struct reply list;
@@ -107,7 +111,7 @@ static void choose_service(struct doctor *d, struct client *c)
     reply_fini(&list);
 }
 
-/* Connects, and appends the reply to INFO. */
+/* Connects, and appends the reply to INFO. Leaves the connection for the caller to close. Returns 0 or an error. */
 static int fetch_info(struct client *c, struct buf *out, struct err *e)
 {
     int rc = client_open(c, e);
@@ -148,7 +152,8 @@ int doctor_find_server(struct doctor *d, struct err *e)
     return rc;
 }
 
-/* Asks the node that an item of INFO cluster describes for its DNS listener. */
+/* Asks the node that an item of INFO cluster describes for its DNS listener. Returns true with the listener in `out`.
+ * If the node is down or has no reachable listener, prints a warning and returns false. */
 static bool find_node(const struct doctor *d, const char *item, struct snippet_server *out)
 {
     char address[INFO_ITEM_TEXT_MAX], name[INFO_ITEM_TEXT_MAX];
@@ -192,7 +197,7 @@ size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODE
 }
 
 /* Makes port 53 of `address` the listener under test, if rollcalld responds there. With `accepts_cache`, any name
- * server that resolves the service domain is sufficient. */
+ * server that resolves the service domain is sufficient. Returns true if d->address and d->port were set. */
 static bool try_name_server(struct doctor *d, const char *address, bool accepts_cache)
 {
     bool is_usable;
@@ -207,7 +212,9 @@ static bool try_name_server(struct doctor *d, const char *address, bool accepts_
     return is_usable;
 }
 
-/* Tries the host's name servers and then 127.0.0.1, in case -s is incorrect or this host is only a DNS client. */
+/* Looks for rollcalld on port 53 of the host's name servers and then of 127.0.0.1, in case -s is incorrect or this host
+ * is only a DNS client. With `accepts_cache`, any server that resolves the service domain will do. Returns true after
+ * setting d->address and d->port. */
 static bool find_by_dns(struct doctor *d, bool accepts_cache)
 {
     for (size_t i = 0; i < MIN(d->resolv.n_servers, RESOLV_SERVERS_USED); i++)
@@ -216,7 +223,8 @@ static bool find_by_dns(struct doctor *d, bool accepts_cache)
     return try_name_server(d, "127.0.0.1", accepts_cache);
 }
 
-/* Warns if another resolver occupies 127.0.0.1:53, which prevents rollcalld from starting with its defaults. */
+/* Warns if another resolver occupies 127.0.0.1:53, which prevents rollcalld from starting with its defaults. Does
+ * nothing unless the client expects the server at a 127.x address. */
 static void check_port(struct doctor *d)
 {
     struct dns_response r;
@@ -232,7 +240,8 @@ static void check_port(struct doctor *d)
                   "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
 }
 
-/* Reports that INFO could not be fetched, and looks for a name server with which the other checks can continue. */
+/* Reports that INFO could not be fetched. After a connection failure, looks for a name server with which the other
+ * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
     if (e->code != ERR_IO) {
@@ -275,6 +284,9 @@ void doctor_server(struct doctor *d)
 
 /* ── DNS ── */
 
+/* Reports as an error, with advice, why the query for the service domain failed. The code of `cause` is ERR_NOAUTH
+ * (this host is not allowed), ERR_UNAVAILABLE (still starting), ERR_NOTFOUND (wrong domain), ERR_MORE (timeout) or
+ * another query error. */
 static void report_dns_failure(struct doctor *d, const struct err *cause)
 {
     if (cause->code == ERR_NOAUTH) {
@@ -301,7 +313,8 @@ static void report_dns_failure(struct doctor *d, const struct err *cause)
     }
 }
 
-/* Sends a query padded to `size`, for SRV if possible to get a large response. Returns true if a response arrives. */
+/* Sends rollcalld a query padded to `size`, for SRV if possible to get a large response. Returns true with the
+ * response's length in *len if any response arrives, and otherwise false with `cause` set. */
 static bool probe_transport(const struct doctor *d, bool is_tcp, uint16_t size, size_t *len, struct err *cause)
 {
     struct dns_query q = {.name = d->domain, .type = DNS_SOA, .is_tcp = is_tcp, .size = size};
@@ -343,7 +356,8 @@ void doctor_dns(struct doctor *d)
     }
 }
 
-/* A failed root NS query is only a warning, because upstreams in isolated networks may not serve the root zone. */
+/* Reports that rollcalld could not forward the test query for the root's NS records. This is only a warning, because
+ * upstreams in isolated networks may not serve the root zone. */
 static void report_root_failure(struct doctor *d, const char *detail)
 {
     buf_printf(&d->advice, "# Then: rollcall status forward\n");
@@ -352,6 +366,8 @@ static void report_root_failure(struct doctor *d, const char *detail)
                   detail);
 }
 
+/* Reports an error response to the forwarding test. It is an error, with advice, if its Extended DNS Error shows that
+ * this host may not use forwarding or that there are no upstreams. Any other failure is a warning. */
 static void report_not_forwarded(struct doctor *d, struct dns_response *r)
 {
     char reason[DOCTOR_NAME_MAX];
@@ -395,6 +411,7 @@ void doctor_forwarding(struct doctor *d)
 
 #define ETCD_ADVICE "On each etcd host, run: systemctl start etcd || journalctl -u etcd -n 20\n"
 
+/* Reports a warning of cluster_summary_warn as a finding of the doctor `arg`. */
 static void warn(void *arg, const char *text)
 {
     doctor_report(arg, DOCTOR_WARNING, "%s", text);

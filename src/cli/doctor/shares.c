@@ -31,6 +31,7 @@ void shares_clear(struct shares *s, enum shares_column column)
     s->totals[column] = 0;
 }
 
+/* Returns the row's share of the column's total, from 0 to 1. It is 0 if the column is empty. */
 static double fraction(const struct shares *s, size_t row, enum shares_column column)
 {
     if (s->totals[column] == 0)

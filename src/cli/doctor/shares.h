@@ -36,7 +36,8 @@ void shares_clear(struct shares *s, enum shares_column column);
 bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference);
 /* Returns true if one configured address has the whole count of the column. */
 bool shares_is_constant(const struct shares *s, enum shares_column column);
-/* Returns true if addresses with different weights came first throughout the current round. */
+/* Returns true if addresses with different configured weights have each come first in all three samples of the current
+ * round: before, during and after the lookups. */
 bool shares_mix_weights(const struct shares *s);
 /* These write the configured and the observed percentages, as a table or as the member "shares". */
 void shares_write_text(const struct shares *s, int indent, struct buf *out);

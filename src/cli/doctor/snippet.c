@@ -38,8 +38,9 @@ static bool starts_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* Appends the server's address, and its port if `at` starts with one (":53", "@53", "#53" or " port 53"). Returns the
- * rest of the input. */
+/* Appends the server's address in place of the placeholder that ends at `at`. If a port follows there (":53", "@53",
+ * "#53" or " port 53"), consumes it and appends the server's port in the same notation. Returns the rest of the
+ * input. */
 static const char *fill_address(const char *at, const struct snippet_server *server, struct buf *out)
 {
     static const char *const separators[] = {":", "@", "#", " port "};
@@ -73,8 +74,9 @@ static const char *list_separator(const char *setting)
     return NULL;
 }
 
-/* Appends all servers for the placeholder that ends at `at`, and returns the rest of the input. `line_start` is the
- * offset of the current line in `out`. A setting that does not take a list is repeated. A comment gets one server. */
+/* Appends the servers for the address placeholder that ends at `at`, and returns the rest of the input. A list setting
+ * gets them with its separator, and any other setting is repeated on new lines; the current line starts at `line_start`
+ * in `out`. The first server is always written; the cases below omit the others. */
 static const char *fill_servers(const char *at, size_t line_start, const struct snippet_values *v, struct buf *out)
 {
     char new_line[SETTING_MAX] = "\n"; /* a newline and the current line up to the address */
@@ -83,7 +85,7 @@ static const char *fill_servers(const char *at, size_t line_start, const struct 
     const char *setting = new_line + strspn(new_line, "\n ");
     const char *rest = fill_address(at, &v->servers[0], out);
     bool is_comment = setting[0] == '#' || setting[0] == '/';
-    if (is_comment)
+    if (is_comment) /* A comment names only the first server. */
         return rest;
 
     const char *separator = list_separator(setting);
@@ -91,6 +93,7 @@ static const char *fill_servers(const char *at, size_t line_start, const struct 
         separator = new_line;
     bool has_port = rest != at;
     for (size_t i = 1; i < v->n_servers; i++) {
+        /* A placeholder without a port implies port 53, so a server on another port is skipped. */
         if (!has_port && strcmp(v->servers[i].port, "53") != 0)
             continue;
         buf_puts(out, separator);

@@ -25,8 +25,8 @@ struct snippet_values {
 bool snippet_find(const char *name, struct buf *out);
 /* Appends the names of all snippets, separated by commas. */
 void snippet_names(struct buf *out);
-/* Appends `text`, replacing its placeholders with the values in `v`. Outside comments, it lists every server,
- * except those on a port that the format cannot express. */
+/* Appends `text`, replacing its placeholders with the values in `v`. An address placeholder gets the first server and,
+ * outside comments, also the others, except those on a port that the format cannot express. */
 void snippet_fill(const char *text, const struct snippet_values *v, struct buf *out);
 
 struct snippet {

@@ -45,6 +45,7 @@ static const char *number_text(int64_t n, char out[NUMBER_TEXT_MAX])
     return out;
 }
 
+/* Adds the named ports of a LIST reply to p->in, with numbers such as "53/udp". */
 static void collect_ports(struct catalog_scratch *p, const struct reply *list)
 {
     for (size_t i = 0; i < list->n && p->in.n_ports < ITEMS_MAX; i++) {
@@ -56,7 +57,8 @@ static void collect_ports(struct catalog_scratch *p, const struct reply *list)
     }
 }
 
-/* Skips checks inherited from a [service NAME] section, because they are server configuration. */
+/* Adds the instance's own checks to p->in. Skips those inherited from a [service NAME] section, because they are server
+ * configuration. */
 static void collect_checks(struct catalog_scratch *p, const struct reply *list)
 {
     for (size_t i = 0; i < list->n && p->in.n_checks < ITEMS_MAX; i++) {
@@ -66,7 +68,7 @@ static void collect_checks(struct catalog_scratch *p, const struct reply *list)
     }
 }
 
-/* A list holds the values of an attribute, or keys and values in turn if the attribute is a map. */
+/* Adds the values of a repeatable attribute to p->in. For a map, `list` holds keys and values in turn. */
 static void collect_items(struct catalog_scratch *p, enum attribute_id id, const struct reply *list)
 {
     const struct attribute_lists lists = {p->tags, p->checks, p->meta, p->ports, p->region_addresses};
@@ -78,6 +80,7 @@ static void collect_items(struct catalog_scratch *p, enum attribute_id id, const
     }
 }
 
+/* Returns the type of the attribute's field in a LIST reply. */
 static enum reply_type reply_type_of(const struct attribute *a)
 {
     if (a->is_repeatable)
@@ -87,7 +90,8 @@ static enum reply_type reply_type_of(const struct attribute *a)
     return a->type == ATTR_FLAG ? REPLY_BOOL : REPLY_NUMBER;
 }
 
-/* Ignores a field that is missing or null, or has the wrong type. */
+/* Adds a field of a LIST reply to p->in as the attribute `id`. Ignores a field that is missing or null, has the wrong
+ * type, or is a false flag. */
 static void collect_attribute(struct catalog_scratch *p, enum attribute_id id, const struct reply *field)
 {
     const struct attribute *a = &attribute_table[id];
@@ -107,7 +111,9 @@ static void collect_attribute(struct catalog_scratch *p, enum attribute_id id, c
         attribute_add(&p->in, NULL, id, NULL, ATTRIBUTE_FLAG_SET);
 }
 
-/* LIST repeats the check tags at the end of the tags. A backup must not make them registered tags. */
+/* Moves the tags that checks have given, which `list` names, from the tags of p->in to its comma-separated check_tags.
+ * LIST repeats them at the end of the tags, and a backup must not make them registered tags. Ignores an invalid
+ * list. */
 static void collect_check_tags(struct catalog_scratch *p, const struct reply *list)
 {
     if (list == NULL || list->type != REPLY_LIST || list->n > p->in.n_tags)
@@ -145,7 +151,8 @@ static const char *resolved_address(const struct reply *list, char out[ADDRESS_T
     return out;
 }
 
-/* Fills p->in from one instance of a LIST reply. */
+/* Fills p->in from one instance of a LIST reply. With `resolves_hosts`, it describes the instance as it is served: with
+ * the addresses of its host name, and with any overridden weight and priority. */
 static void collect(struct catalog_scratch *p, const struct reply *map, bool resolves_hosts)
 {
     p->in = (struct spec_input){
@@ -255,7 +262,8 @@ static int receive_list_head(struct client *c, size_t *n, struct err *e)
     return rc;
 }
 
-/* Adds an item of a LIST reply to the collection, unless the reader omits that instance. */
+/* Parses an item of a LIST reply, and adds it to the collection. Skips a null item, an instance that the reader's
+ * filter rejects, and an unresolved host name if the reader needs addresses. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
                         struct collection *into, struct err *e)
 {
@@ -280,7 +288,8 @@ static int add_instance(const struct reply *item, const char *service, const str
     return err_set(e, rc, "out of memory");
 }
 
-/* Receives the reply to a LIST request that has been sent, and passes the service to the reader. */
+/* Receives the reply to a LIST request that has been sent, and passes the service to reader->on_service with its
+ * instances sorted by ID. They replace the contents of `scratch`. Returns 0 or the first error. */
 static int read_service(struct client *c, const char *name, const struct catalog_reader *reader,
                         struct collection *scratch, struct err *e)
 {
@@ -320,6 +329,7 @@ static void name_list_fini(struct name_list *names)
     free(names->items);
 }
 
+/* Appends a copy of a service name. Returns 0, ERR_FORMAT if the name is invalid, or ERR_NOMEM. */
 static int names_put(struct name_list *names, const char *name, struct err *e)
 {
     int rc = service_name_check(name, e);
@@ -386,7 +396,8 @@ static void names_sort(struct name_list *names)
 
 /* ── reading all services ── */
 
-/* Sends a LIST request for each of the services, and then reads the replies. */
+/* Sends a LIST request for each of the services in one pipeline, and then passes each reply to the reader. Stops at the
+ * first error, and returns it. */
 static int read_batch(struct client *c, char *const *names, size_t n, const struct catalog_reader *reader,
                       struct collection *scratch, struct err *e)
 {

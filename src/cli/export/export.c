@@ -43,6 +43,8 @@ static bool has_tag(const struct instance_spec *spec, const char *tag)
     return false;
 }
 
+/* Returns true if the instance is exported: it is served or the export includes unserved ones, it has the --tag, and it
+ * has the port that the format needs. Counts the instances that lack a main port in job->n_without_port. */
 static bool is_selected(void *arg, const struct catalog_instance *i)
 {
     struct export_job *job = arg;
@@ -60,7 +62,8 @@ static bool is_selected(void *arg, const struct catalog_instance *i)
     return false;
 }
 
-/* Adds the service's served instances to the --min-instances requirements that cover it. */
+/* Adds the service's served instances to the --min-instances requirements that cover it. Also counts the service in
+ * job->n_services unless it is empty. */
 static void count_served(struct export_job *job, const struct catalog_service *s)
 {
     uint64_t n_served = 0;
@@ -77,6 +80,8 @@ static void count_served(struct export_job *job, const struct catalog_service *s
         job->n_services++;
 }
 
+/* Called for each service read. Formats and counts it, appends the text to the temporary file, and updates the progress
+ * display. Formats with DNS names skip a service whose name has a dot, with a warning. Returns 0 or ERR_NOMEM. */
 static int write_service(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct export_job *job = arg;
@@ -101,7 +106,7 @@ static int write_service(void *arg, const struct catalog_service *s, struct err 
 
 /* ── messages ── */
 
-/* Prints the warnings unless they are identical to those of the previous export. */
+/* Prints the warnings to stderr and remembers them, unless they are identical to those of the previous export. */
 static void print_warnings(struct export_job *job)
 {
     struct buf *last = &job->x->last_warnings;
@@ -120,6 +125,8 @@ static void print_warnings(struct export_job *job)
     }
 }
 
+/* Prints whether the file was written, with the numbers of instances and services. Prints nothing if the export itself
+ * goes to standard output. */
 static void print_outcome(const struct export_job *job, bool is_written)
 {
     struct buf out;
@@ -162,7 +169,8 @@ static void print_too_few(const struct export *x, const struct export_minimum *m
                    (unsigned long long)minimum->count);
 }
 
-/* Returns true if the export has the required instances. Otherwise prints why not, once until it has them again. */
+/* Returns true if the export meets --min-instances and, for a backup, is not empty. Otherwise prints why not. A
+ * violation of --min-instances is printed only once until the requirement is met again. */
 static bool has_enough(const struct export_job *job)
 {
     if (job->x->requires_instances && job->run.n_instances == 0) {
@@ -185,6 +193,8 @@ static bool has_enough(const struct export_job *job)
 
 /* ── writing the file ── */
 
+/* Reads the services from the server, and writes the whole formatted export to the temporary file. Returns 0 or an
+ * error. */
 static int write_text(struct export_job *job, struct client *c, struct err *e)
 {
     const struct format *format = job->x->format;
@@ -207,6 +217,9 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
     return 0;
 }
 
+/* Installs the temporary file, or discards it if there are too few instances, and sets *outcome. Prints the outcome,
+ * except for an unchanged file with --watch. A zone's serial number is at least the current Unix time. Returns 0 or a
+ * write error. */
 static int commit(struct export_job *job, enum export_outcome *outcome, struct err *e)
 {
     struct output_serial stamp = {job->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};

@@ -45,10 +45,12 @@ enum export_outcome { EXPORT_WRITTEN, EXPORT_UNCHANGED, EXPORT_TOO_FEW };
  * Returns 0, or an error from catalog_read or output_commit. */
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e) MUST_CHECK;
 /* Runs x->command, if set, waits for it and stores its exit status in *status. Forwards a termination signal to the
- * command and returns that signal, or 0 if none arrived. Call signals_block first. */
+ * command and returns that signal, or 0 if none arrived. Call signals_block first. A command that runs for more than a
+ * minute is killed. */
 int export_command(const struct export *x, int *status);
 bool export_is_stop_signal(int signo); /* Returns true for the signals that end an export. */
-/* Implements --watch until a termination signal arrives. Prints any error and returns the exit status. */
+/* Implements --watch: keeps the file up to date, and reconnects with backoff, until a termination signal arrives.
+ * Returns CLI_OK then. Invalid options or credentials at the start are printed and return a failure status instead. */
 int export_follow(struct export *x);
 
 #endif

@@ -67,7 +67,8 @@ static bool update_counters(struct export_watcher *watcher, const char *text)
     return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }
 
-/* Gets the registry's revision from a reply to INFO, and updates the counters. */
+/* Gets the registry's revision from a reply to INFO, and updates the counters. Returns 0, the error in an error reply,
+ * or ERR_FORMAT if there is no revision. */
 static int parse_info(struct export_watcher *watcher, const struct reply *r, char revision[REVISION_TEXT_MAX],
                       struct err *e)
 {
@@ -83,6 +84,7 @@ static int parse_info(struct export_watcher *watcher, const struct reply *r, cha
     return 0;
 }
 
+/* Sends INFO on the watch connection, copies the registry's revision to `out`, and updates the counters. */
 static int fetch_revision(struct export_watcher *watcher, char out[REVISION_TEXT_MAX], struct err *e)
 {
     struct reply r;
@@ -94,7 +96,8 @@ static int fetch_revision(struct export_watcher *watcher, char out[REVISION_TEXT
     return rc;
 }
 
-/* Opens both connections, and watches the only exported service or else all services. */
+/* Opens both connections, and sends WATCH from the current revision, for the only exported service or else for all
+ * services. Returns 0 or an error. */
 static int begin_watch(struct export_watcher *watcher, struct err *e)
 {
     int rc = client_open(&watcher->watch, e);
@@ -127,7 +130,7 @@ static int begin_watch(struct export_watcher *watcher, struct err *e)
 
 /* ── waiting ── */
 
-/* Consumes one pending signal without blocking. */
+/* Consumes one pending signal without blocking, and sets is_stopping if it is a termination signal. */
 static void handle_signal(struct export_watcher *watcher)
 {
     int signo = signals_wait(0);
@@ -135,7 +138,8 @@ static void handle_signal(struct export_watcher *watcher)
         watcher->is_stopping = true;
 }
 
-/* Returns true if `fd` is readable, or false on timeout or a termination signal. With fd -1, it only sleeps. */
+/* Returns true once `fd` is readable, or false at the monotonic time `until_ms`. With fd -1, it only sleeps. Consumes
+ * signals meanwhile: a termination signal sets is_stopping, after which it returns false at once. */
 static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
 {
     while (!watcher->is_stopping) {
@@ -155,7 +159,9 @@ static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
     return false;
 }
 
-/* Returns true if the watch connection has input, after waiting for it if none is buffered. */
+/* Returns true if the watch connection has input, after waiting for it if none is buffered. Returns false once
+ * `until_ms` is reached, even if there is input. A termination signal also ends the wait with false, and sets
+ * watcher->is_stopping. */
 static bool wait_for_frame(struct export_watcher *watcher, uint64_t until_ms)
 {
     if (clock_mono_ms() >= until_ms)
@@ -180,7 +186,8 @@ static uint64_t next_write_ms(const struct export_watcher *watcher)
 }
 
 /* Reads frames until `until_ms`, stopping then even if more keep arriving. A change marks the file stale, and ends the
- * wait as soon as the file may be written. Sets *is_idle if no frame arrived. */
+ * wait as soon as the file may be written. Sets *is_idle if no frame arrived. A termination signal also ends the wait.
+ * Returns 0 or a connection error. */
 static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *is_idle, struct err *e)
 {
     *is_idle = true;
@@ -199,7 +206,8 @@ static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *
     return 0;
 }
 
-/* Sends INFO on the watch connection. Fails if nothing at all arrives within --timeout. */
+/* Sends INFO on the watch connection, and reads frames for up to --timeout; changed counters or a change mark the file
+ * stale. Returns ERR_IO if nothing at all arrives, unless a termination signal ended the wait. */
 static int poll_info(struct export_watcher *watcher, struct err *e)
 {
     const struct client_options *options = &watcher->x->cli->client;
@@ -221,8 +229,9 @@ static int poll_info(struct export_watcher *watcher, struct err *e)
 
 /* ── writing the file ── */
 
-/* Writes the file. Returns only connection, protocol and authentication errors. Other failures are printed and retried
- * later. */
+/* Exports the registry and, if the file changed, runs the user's command; a termination signal during that sets
+ * is_stopping. Returns only connection, protocol and authentication errors. After any other failure, which is printed
+ * once, it returns 0 and leaves the file stale, to be retried later. */
 static int write_file(struct export_watcher *watcher, struct err *e)
 {
     enum export_outcome outcome;
@@ -250,7 +259,8 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     return 0;
 }
 
-/* Writes a stale file when that is due, and otherwise waits for changes. */
+/* Writes a stale file when that is due, and otherwise waits for changes. If the file is current and the connection
+ * stays idle, polls INFO. Returns 0, or an error that requires a new connection. */
 static int follow_step(struct export_watcher *watcher, struct err *e)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -269,7 +279,8 @@ static int follow_step(struct export_watcher *watcher, struct err *e)
     return 0;
 }
 
-/* Connects and keeps the file up to date until the connection fails or a signal arrives. */
+/* Connects, writes the file and keeps it up to date. Returns 0 after a termination signal, or the error that ended the
+ * connection. Resets the backoff once the first write has met no such error. */
 static int follow(struct export_watcher *watcher, struct err *e)
 {
     int rc = begin_watch(watcher, e);

@@ -8,6 +8,7 @@
 
 #define HAPROXY_WEIGHT_MAX 256
 
+/* Returns the lowest priority value among the served instances, or UINT16_MAX if none is served. */
 static uint16_t lowest_priority(const struct catalog_service *s)
 {
     uint16_t lowest = UINT16_MAX;
@@ -47,6 +48,8 @@ static unsigned haproxy_weight(unsigned weight, unsigned largest)
     return MAX(scaled, 1);
 }
 
+/* Writes a service as a backend, and counts its instances. Those with a priority value above the lowest served one are
+ * backup servers, and those that are not served are disabled. */
 static void haproxy_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);
@@ -74,7 +77,9 @@ const struct format format_haproxy = {
 
 /* ── nginx ── */
 
-/* nginx requires at least one non-backup server in an upstream, so an empty service gets a placeholder. */
+/* Writes a service as an upstream, and counts its instances. Those with a priority value above the lowest served one
+ * are backup servers, and those that are not served are down. nginx requires at least one server, so an empty service
+ * gets a placeholder. */
 static void nginx_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);

@@ -4,6 +4,8 @@
 
 #include "cli/export/format.h"
 
+/* Writes the line for one address, with the instance's name and the service's name, the latter in both spellings if it
+ * contains '_'. Does nothing if `address` is NULL. */
 static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                        const char *address)
 {

@@ -13,7 +13,8 @@ static void write_label(struct format_run *f, const char *name, const char *valu
     buf_json_string(f->out, value, strlen(value));
 }
 
-/* Surrounds each tag with commas, as for Consul, so that a relabeling rule can match ",v2,". */
+/* Writes all tags as one label, if there are any. As for Consul, commas surround each tag, so that a relabeling rule
+ * can match ",v2,". */
 static void write_tags(struct format_run *f, const struct instance_spec *spec)
 {
     struct buf tags;
@@ -49,6 +50,7 @@ static bool is_taken(const struct instance_spec *spec, size_t n, const char *lab
     return false;
 }
 
+/* Writes a label for each metadata key. A key whose label an earlier key has taken is omitted with a warning. */
 static void write_meta(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
 {
     char label[FORMAT_TEXT_MAX];
@@ -63,6 +65,8 @@ static void write_meta(struct format_run *f, const struct catalog_service *s, co
     }
 }
 
+/* Writes an instance as one target group with its labels, and counts it. Only one that is not served has a state
+ * label. */
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     const struct instance_spec *spec = i->spec;

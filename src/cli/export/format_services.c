@@ -37,7 +37,8 @@ static void write_item(struct format_run *f, const struct catalog_service *s, co
         write_text(f, s, spec, a->stored_as, item.value);
 }
 
-/* Omits an attribute that reading the file would restore by default. */
+/* Appends an attribute as a JSON member, after a comma. Omits one that is not set, and a number that has its default
+ * value, which reading the file restores. */
 static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                             enum attribute_id id)
 {
@@ -45,7 +46,8 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
     size_t n = attribute_count(spec, id);
     if (n == 0)
         return;
-    if (a->member != 0 && attribute_number(spec, id) == a->fallback)
+    bool is_always_present = a->member != 0; /* It is a numeric member of the spec, such as the weight. */
+    if (is_always_present && attribute_number(spec, id) == a->fallback)
         return;
     const char *open = "";
     const char *close = "";
@@ -108,6 +110,7 @@ static void write_port_object(struct buf *out, const struct instance_spec *spec)
     buf_putc(out, '}');
 }
 
+/* Appends the member "ports" if the instance has named ports: an object, or an array if a name occurs twice. */
 static void write_ports(struct format_run *f, const struct instance_spec *spec)
 {
     if (spec->n_ports == 0)
@@ -119,6 +122,8 @@ static void write_ports(struct format_run *f, const struct instance_spec *spec)
         write_port_object(f->out, spec);
 }
 
+/* Writes an instance as one line of the JSON array, and counts it. Adds a warning for each check whose secrets the
+ * server has redacted. */
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     const struct instance_spec *spec = i->spec;
@@ -146,6 +151,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     buf_putc(f->out, '}');
 }
 
+/* Opens the JSON document and its array "services". In a backup, the backup's own members come first. */
 static void begin(struct format_run *f)
 {
     buf_putc(f->out, '{');

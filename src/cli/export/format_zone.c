@@ -54,7 +54,8 @@ static void *allocate(struct format_run *f, size_t n, size_t size)
     return array;
 }
 
-/* Writes the A or the AAAA records of the instances, sorted and without duplicates. */
+/* Writes the A or the AAAA records of the instances, sorted and without duplicates. Sets f->has_underscore if the owner
+ * of a written record contains '_'. */
 static void write_addresses(struct format_run *f, const char *owner, const struct instance_spec *const *members,
                             size_t n, bool is_v6)
 {
@@ -80,7 +81,8 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
     free(addresses);
 }
 
-/* A tag or an ID that is a reserved label, such as "peers", is served only after "all.". */
+/* Returns "all." for a tag or ID that starts with a reserved label, such as "peers", because it is served only after
+ * that prefix. Otherwise returns "". */
 static const char *prefix_of(const char *tag_or_id)
 {
     if (label_is_reserved(tag_or_id))
@@ -88,7 +90,8 @@ static const char *prefix_of(const char *tag_or_id)
     return "";
 }
 
-/* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
+/* Writes an SRV RRset whose targets are the instances' own names. The record for specs[i] has the port of ports[i] or,
+ * if `ports` is NULL, the instance's main port. */
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
                       const struct instance_spec *const *specs, const struct zone_member *ports, size_t n)
 {
@@ -105,32 +108,35 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
     }
 }
 
+/* Returns true if a relative name of this length is still a valid DNS name with the domain appended. */
 static bool name_fits(const struct format_run *f, size_t owner_len)
 {
     return owner_len + 1 + strlen(f->options->domain) <= NAME_TEXT_MAX;
 }
 
-static void write_complete_alias(struct format_run *f, const char *owner)
+/* Writes all.OWNER as a CNAME for the owner, unless that name would be too long. */
+static void write_all_alias(struct format_run *f, const char *owner)
 {
     if (name_fits(f, strlen("all.") + strlen(owner)))
         buf_printf(f->out, "all.%s\tIN\tCNAME\t%s\n", owner, owner);
 }
 
-static void write_all(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct instance_spec *const *members, size_t n)
+static void write_a_aaaa_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
+                             const struct instance_spec *const *members, size_t n)
 {
     write_addresses(f, owner, members, n, false);
     write_addresses(f, owner, members, n, true);
     write_srv(f, s, owner, members, NULL, n);
 }
 
+/* Writes the A, AAAA and SRV records of peers.PARENT, unless that name would be too long. */
 static void write_peers(struct format_run *f, const struct catalog_service *s, const char *parent,
                         const struct instance_spec *const *members, size_t n)
 {
     char owner[OWNER_MAX];
     int len = snprintf(owner, sizeof(owner), LABEL_PEERS ".%s", parent);
     if (name_fits(f, (size_t)len))
-        write_all(f, s, owner, members, n);
+        write_a_aaaa_srv(f, s, owner, members, n);
 }
 
 /* Escapes the contents of a quoted character-string, using \DDD for unprintable bytes (RFC 1035 section 5.1). */
@@ -147,6 +153,8 @@ static void write_characters(struct buf *out, const char *text)
     }
 }
 
+/* Writes the instance's metadata as a TXT record of "key=value" strings. Omits a pair that is too long for one
+ * string. */
 static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *spec)
 {
     buf_printf(f->out, "%s\tIN\tTXT", owner);
@@ -167,7 +175,7 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
 
 /* ── groups ── */
 
-/* Returns true if the instance is in the names that depend on health. */
+/* Returns true if the instance belongs in the names that depend on health: it is served, or --all was given. */
 static bool is_included(const struct format_run *f, const struct catalog_instance *i)
 {
     return i->is_served || f->options->is_all;
@@ -189,6 +197,7 @@ static int compare_id(const void *key, const void *item)
     return strcmp(key, label_fold(i->spec->id, id));
 }
 
+/* Returns true if the normalized label is the ID of one of the service's instances. */
 static bool is_id(const struct catalog_service *s, const char *folded)
 {
     return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
@@ -241,29 +250,35 @@ struct group_kind {
     bool has_unserved;
 };
 
+/* Writes the A, AAAA and SRV records of TAG.SERVICE (`owner`), and the CNAME all.TAG.SERVICE. For a reserved tag, the
+ * records themselves go under the second name. Omits a name that is too long. */
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner,
                       const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     char name[OWNER_MAX];
     int len = snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner);
     if (name_fits(f, (size_t)len))
-        write_all(f, s, name, specs, n);
+        write_a_aaaa_srv(f, s, name, specs, n);
     if (!label_is_reserved(owner))
-        write_complete_alias(f, owner);
+        write_all_alias(f, owner);
 }
 
+/* Writes the SRV records of a named port, whose numbers are in `m`. */
 static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner,
                        const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     write_srv(f, s, owner, specs, m, n);
 }
 
+/* Writes the records of peers.TAG.SERVICE, where `owner` is TAG.SERVICE. */
 static void write_tag_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
                             const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     write_peers(f, s, owner, specs, n);
 }
 
+/* Writes the SRV records of _PORT._tcp.peers.SERVICE, where `owner` is _PORT._tcp.SERVICE, and likewise for _udp. Omits
+ * a name that is too long. */
 static void write_port_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
                              const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
@@ -303,7 +318,8 @@ static void write_group(struct format_run *f, const struct catalog_service *s, c
     free(specs);
 }
 
-/* Writes all groups of one kind. Sorting makes the members of each group adjacent. */
+/* Groups the service's instances by tag or by named port, as `kind` says, and writes the records of each group. Sorting
+ * makes the members of a group adjacent. */
 static void write_groups(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind)
 {
     size_t cap = 0;
@@ -330,7 +346,8 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 
 /* ── services ── */
 
-/* Writes the names of the whole service in one spelling. `specs` is scratch space for all its instances. */
+/* Writes the records of NAME, all.NAME, _NAME._tcp, _NAME._udp and peers.NAME for one spelling of the service's name.
+ * Only peers.NAME always has the instances that are not served. `specs` is scratch space for all instances. */
 static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
                         const struct instance_spec **specs)
 {
@@ -339,9 +356,9 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     for (size_t i = 0; i < s->n; i++)
         if (is_included(f, &s->instances[i]))
             specs[n++] = s->instances[i].spec;
-    write_all(f, s, name, specs, n);
+    write_a_aaaa_srv(f, s, name, specs, n);
     if (n > 0)
-        write_complete_alias(f, name);
+        write_all_alias(f, name);
     snprintf(owner, sizeof(owner), "_%s._tcp", name);
     write_srv(f, s, owner, specs, NULL, n);
     snprintf(owner, sizeof(owner), "_%s._udp", name);
@@ -351,15 +368,18 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     write_peers(f, s, name, specs, s->n);
 }
 
+/* Writes the A, AAAA, SRV and TXT records of ID.SERVICE, and counts the instance. */
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
     snprintf(owner, sizeof(owner), "%s%s.%s", prefix_of(spec->id), label_fold(spec->id, id), s->folded);
     f->n_instances++;
-    write_all(f, s, owner, &spec, 1);
+    write_a_aaaa_srv(f, s, owner, &spec, 1);
     write_txt(f, owner, spec);
 }
 
+/* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
+ * ports, and those of its instances. */
 static void service(struct format_run *f, const struct catalog_service *s)
 {
     const struct instance_spec **specs = allocate(f, s->n, sizeof(*specs));
@@ -376,6 +396,8 @@ static void service(struct format_run *f, const struct catalog_service *s)
     free(specs);
 }
 
+/* Writes the zone's header with the SOA and NS records. Leaves spaces for the serial number, and records their offset
+ * in `f` so that it can be filled in later. */
 static void begin(struct format_run *f)
 {
     const struct format_options *o = f->options;

@@ -45,6 +45,8 @@ static char *temporary_name(const char *path)
     return template;
 }
 
+/* Creates and opens a temporary file next to the destination, whose symbolic links are resolved into o->path. Returns 0
+ * or an error, after which the caller must call output_abort. */
 static int open_temporary(struct output *o, const char *path, struct err *e)
 {
     struct stat st;
@@ -168,7 +170,7 @@ static bool write_serial(struct output *o, FILE *old, const struct output_serial
 
 /* ── commit ── */
 
-/* Gives a file that replaces no other one the mode that the umask allows. */
+/* Sets the mode of a file that replaces no other one: what the umask allows, or SECRET_MODE for a secret file. */
 static int set_default_mode(struct output *o, struct err *e)
 {
     mode_t mask = umask(0);
@@ -221,7 +223,8 @@ static int sync_directory(const struct output *o, struct err *e)
     return rc;
 }
 
-/* Moves the temporary file into place. `old` is the file that it replaces, or NULL. */
+/* Sets the temporary file's owner and mode, syncs it, renames it to the destination and syncs the directory. `old` is
+ * the file that it replaces, or NULL. Returns 0 or ERR_UNAVAILABLE. */
 static int replace(struct output *o, FILE *old, struct err *e)
 {
     int rc;
@@ -259,7 +262,9 @@ static int print(struct output *o, struct err *e)
     return 0;
 }
 
-/* Does the work of output_commit. `old` is the existing file, or NULL if there is none. */
+/* Fills in the serial number, and moves the temporary file into place or copies it to standard output. `old` is the
+ * existing file, or NULL. If that has the same contents and the output is not secret, it is kept and *changed is not
+ * set. Returns 0 or ERR_UNAVAILABLE, also for an earlier failed write. */
 static int install(struct output *o, FILE *old, const struct output_serial *serial, bool *changed, struct err *e)
 {
     if (o->write_errno != 0) {

@@ -34,6 +34,7 @@ struct output_serial {
 
 /* Creates the temporary file. Returns 0, ERR_BADARG if `path` is not a regular file, ERR_UNAVAILABLE or ERR_NOMEM. */
 int output_begin(struct output *o, const char *path, struct err *e) MUST_CHECK;
+/* Appends to the temporary file. After a failure, further writes are ignored, and output_commit reports the error. */
 void output_write(struct output *o, const void *data, size_t len);
 /* Syncs and installs the file, then releases `o`. *changed reports whether the contents differ, and is always true for
  * standard output. `serial` may be NULL. Returns 0, or ERR_UNAVAILABLE if the file could not be written. */
