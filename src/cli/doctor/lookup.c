@@ -88,6 +88,8 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
     }
     uint64_t start_ms = clock_mono_ms();
     pid_t pid = fork();
+    if (pid < 0)
+        buf_printf(out, "!%s\n", strerror(errno));
     if (pid == 0) {
         look_up(name, is_sample, pipe_fds[1]);
         for (unsigned n = 1; is_sample && doctor_needs_sample(d, n, start_ms); n++)

@@ -320,7 +320,7 @@ bool notifier_needs_system_ca(const struct config_notify *c)
     if (c->ca_file != NULL)
         return false;
     if (c->type == CONFIG_NOTIFY_MAIL)
-        return c->command == NULL && c->has_tls;
+        return c->command == NULL; /* A server with implicit TLS needs it even with tls = no. */
     return c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", strlen("https:")) == 0;
 }
 

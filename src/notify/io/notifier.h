@@ -36,7 +36,7 @@ typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
  * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable ca_file. */
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e) MUST_CHECK;
-/* Returns true if the notifier has no ca_file, and is an HTTPS webhook or sends mail by SMTP with tls = yes. */
+/* Returns true if the notifier has no ca_file, and is an HTTPS webhook or sends mail by SMTP. */
 bool notifier_needs_system_ca(const struct config_notify *c);
 const struct config_notify *notifier_config(const struct notifier *n);
 /* Returns true if both sections have the same destination, transport and credentials. */

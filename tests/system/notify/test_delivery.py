@@ -237,6 +237,13 @@ def test_mail_with_a_certificate_and_a_login(site):
     assert site.safe.mails == []
 
 
+def test_implicit_tls_applies_even_with_tls_no(server, site):
+    s = server(config=f"[notify m]\ntype = mail\nserver = smtps://127.0.0.1:{site.plain.port}\ntls = no\n"
+                      "to = ops@example.com\n")
+    assert_fails(s, "m", "", "SSL")
+    assert site.plain.mails == []
+
+
 def test_delivery_does_not_wait_for_the_quit_reply(site):
     assert_arrives(site.server, "silent", "ops@example.com")
     assert_fails(site.server, "silent-no", "< 550-nobody\n< 550 here\n",
