@@ -20,8 +20,10 @@ struct arena {
 void *arena_alloc(struct arena *a, size_t size);                  /* Returns uninitialised memory. */
 void *arena_zalloc(struct arena *a, size_t size);                 /* Returns zeroed memory. */
 char *arena_copy(struct arena *a, const void *bytes, size_t len); /* Returns a NUL-terminated copy. */
-/* Invalidates all allocations and sets the limit for the following ones. */
+/* Invalidates all allocations, and sets the limit in bytes (0 for none) for the following ones. Keeps the first
+ * block. */
 void arena_reset(struct arena *a, size_t limit);
+/* Frees all memory. The arena is then empty and can be used again. */
 void arena_fini(struct arena *a);
 
 #endif

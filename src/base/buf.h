@@ -16,15 +16,19 @@ struct buf {
     bool failed;  /* An append exceeded the limit or ran out of memory. Later appends are ignored. */
 };
 
-/* Initializes an empty buffer without allocating. buf_fini frees the contents. */
+/* Initializes an empty buffer of at most `limit` bytes, or without a limit if that is 0. Does not allocate. */
 void buf_init(struct buf *b, size_t limit);
+/* Frees the contents. The buffer is then empty and can be used again, with the same limit. */
 void buf_fini(struct buf *b);
 /* Clears the contents and the error flag, but keeps the memory. */
 void buf_reset(struct buf *b);
-/* These four functions append to the buffer. On error they set `failed` and leave the contents unchanged. */
+/* Appends `len` bytes. On error, sets `failed` and leaves the contents unchanged. */
 void buf_append(struct buf *b, const void *data, size_t len);
+/* Appends a string without its NUL. On error, sets `failed` and leaves the contents unchanged. */
 void buf_puts(struct buf *b, const char *s);
+/* Appends one byte. On error, sets `failed` and leaves the contents unchanged. */
 void buf_putc(struct buf *b, char c);
+/* Appends formatted text without a NUL. On error, sets `failed` and leaves the contents unchanged. */
 void buf_printf(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Removes the first `n` bytes (n <= len) and moves the rest to the front. */
 void buf_consume(struct buf *b, size_t n);

@@ -46,8 +46,10 @@ struct lease_clock {
     uint64_t mono_ms; /* Monotonic time of the last advance. */
 };
 
-/* Both functions take the current monotonic time. lease_clock_advance returns the new lease clock time. */
+/* Starts the lease clock at the current monotonic time. */
 void lease_clock_init(struct lease_clock *c, uint64_t mono_ms);
+/* Advances the lease clock by the monotonic time since the last call, but by at most LEASE_CLOCK_STEP_MS. Returns the
+ * new lease clock time. */
 uint64_t lease_clock_advance(struct lease_clock *c, uint64_t mono_ms);
 
 #endif

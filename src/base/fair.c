@@ -67,7 +67,7 @@ void fair_put(struct fair_queue *q, struct fair_share *s)
 void fair_push(struct fair_share *s, struct list *item)
 {
     if (s->parent != NULL && list_is_empty(&s->waiting))
-        fair_push(s->parent, &s->turn);
+        fair_push(s->parent, &s->turn); /* With its first item, the share joins its parent's queue. */
     list_push(&s->waiting, item);
 }
 
@@ -75,7 +75,7 @@ void fair_remove(struct fair_share *s, struct list *item)
 {
     list_remove(item);
     if (s->parent != NULL && list_is_empty(&s->waiting))
-        fair_remove(s->parent, &s->turn);
+        fair_remove(s->parent, &s->turn); /* With its last item, the share leaves its parent's queue. */
 }
 
 /* Returns how many slots the token may occupy now. A token may use half of what the other tokens leave free, and the
@@ -88,7 +88,8 @@ static int64_t token_limit(const struct fair_queue *q, const struct fair_share *
     return left - left / 2;
 }
 
-/* A service's part shrinks with what is left, because new services cost a client nothing. */
+/* Apart from the token's limit, a service may take three quarters of the slots that the token's other services leave
+ * free, scaled by the fraction that is free. The scaling stops a client from gaining much by adding services. */
 bool fair_is_full(const struct fair_queue *q, const struct fair_share *s)
 {
     int64_t limit = token_limit(q, s->parent);

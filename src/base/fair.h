@@ -32,13 +32,14 @@ struct fair_share *fair_get(struct fair_queue *q, const char *token, const char 
 void fair_put(struct fair_queue *q, struct fair_share *s);
 /* Queues an item. The caller keeps a reference to the share while the item waits. */
 void fair_push(struct fair_share *s, struct list *item);
-/* Unlinks an item, which may also be in another list or in none. */
+/* Unlinks an item from the queue of `s`. The item may also be in another list or in none. */
 void fair_remove(struct fair_share *s, struct list *item);
 /* Returns the next item that may start, or NULL. The cost grows with the number of full shares. */
 struct list *fair_peek(const struct fair_queue *q);
-/* Unlinks an item, and holds a slot and a reference until fair_finish. The service and its token move to the back of
- * their queues. */
+/* Dequeues an item of the service `s`, and takes a slot and a reference to `s` until fair_finish. The service and its
+ * token move to the back of their queues. */
 void fair_start(struct fair_share *s, struct list *item);
+/* Releases the slot and the reference that fair_start has taken, which may free `s`. */
 void fair_finish(struct fair_queue *q, struct fair_share *s);
 /* Returns whether a service, or its token, has all the slots that it may take now. */
 bool fair_is_full(const struct fair_queue *q, const struct fair_share *s);

@@ -31,8 +31,9 @@ static inline struct json json_begin(struct buf *out, bool is_pretty) /* The wri
     return (struct json){.out = out, .is_pretty = is_pretty};
 }
 
-/* Begin and end an object or an array. `bracket` is the character to write. */
+/* Begins an object or an array. `bracket` is '{' or '['. `key` is its name in the enclosing object, or NULL. */
 void json_open(struct json *j, const char *key, char bracket);
+/* Ends the innermost object or array. `bracket` is '}' or ']'. */
 void json_close(struct json *j, char bracket);
 void json_text(struct json *j, const char *key, const char *text); /* Writes null if `text` is NULL. */
 void json_int(struct json *j, const char *key, int64_t n);

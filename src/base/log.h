@@ -14,10 +14,12 @@
 enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
 enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON }; /* A JSON line is an object with string or null values. */
 
-/* Select the log destination before starting threads. The level may be changed at any time. If stderr would block, as
- * with a full pipe, lines are dropped and the next successful line reports their number. */
-void log_open_stderr(void); /* The default. Detects the systemd journal through $JOURNAL_STREAM. */
+/* Logs to stderr, which is the default, and detects the systemd journal through $JOURNAL_STREAM. If stderr would block,
+ * lines are dropped and the next successful line reports their number. Call before starting threads. */
+void log_open_stderr(void);
+/* Logs to syslog under the name `ident`, with the daemon facility. Call before starting threads. */
 void log_open_syslog(const char *ident);
+/* Suppresses events that are less severe than `level`. May be called at any time. */
 void log_set_level(enum log_level level);
 void log_set_format(enum log_format format); /* May be called at any time. */
 enum log_level log_get_level(void);

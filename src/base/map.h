@@ -32,9 +32,10 @@ int map_init(struct map *m) MUST_CHECK; /* On ERR_NOMEM the map is zeroed, and m
 void map_fini(struct map *m);
 /* Returns the first entry with exactly this hash, or NULL. */
 struct map_node *map_first(const struct map *m, uint64_t hash);
-/* Prefetch the memory that map_first will read. Call map_prefetch_bucket first; once the bucket has had time to reach
- * the CPU cache, map_prefetch_first prefetches its first entry. */
+/* Starts to load the bucket of `hash` into the CPU cache, to speed up a later map_first. */
 void map_prefetch_bucket(const struct map *m, uint64_t hash);
+/* Starts to load the first entry in the bucket of `hash` into the CPU cache. Reads the bucket, so call it some time
+ * after map_prefetch_bucket. */
 void map_prefetch_first(const struct map *m, uint64_t hash);
 /* Returns the next entry with the same hash, or NULL. */
 struct map_node *map_next(const struct map_node *n);

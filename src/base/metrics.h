@@ -93,8 +93,9 @@ void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ..
 /* For metric.emit: writes a sample with labels given as name, value, ..., NULL. Does nothing for INFO. */
 void metric_sample(struct metric_sink *sink, uint64_t value, ...) __attribute__((sentinel));
 
-/* Write the INFO fields or the Prometheus metrics of a NULL-terminated array of tables in mdoc. */
+/* Appends the INFO fields of a NULL-terminated array of tables as mdoc lists, one per INFO section. */
 void metrics_write_info_man(const struct metric_table *const *tables, struct buf *out);
+/* Appends the Prometheus metrics of a NULL-terminated array of tables as one mdoc list. */
 void metrics_write_prometheus_man(const struct metric_table *const *tables, struct buf *out);
 
 #endif

@@ -30,8 +30,9 @@ struct rcu {
     struct retire_batch waiting; /* Objects to free when the current grace period ends. */
 };
 
-/* Initialize `g` and register every reader before starting the reader threads. */
+/* Initializes `g` without readers or retired objects. */
 void rcu_init(struct rcu *g);
+/* Registers a reader, which starts offline. Register all readers before starting their threads. */
 void rcu_add_reader(struct rcu *g, struct rcu_reader *r);
 
 /* Called by an offline reader thread before it accesses published memory. */

@@ -19,7 +19,8 @@ struct retire_batch {
 
 /* Adds `object` to the batch, which takes ownership. New readers must no longer be able to reach it. */
 void retire(struct retire_batch *b, struct retired *object);
-/* Like retire, for an object that holds other resources. All holders in a batch must have the same `release`. */
+/* Adds an unpublished object that holds other resources to the batch, which takes ownership and calls `release` just
+ * before freeing it. All holders in a batch must have the same `release`. */
 void retire_holder(struct retire_batch *b, struct retired *holder, void (*release)(struct retired *holder));
 /* Moves all objects of `from` to `to`. */
 void retire_move(struct retire_batch *to, struct retire_batch *from);

@@ -157,7 +157,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
     struct effects x;
     struct registry_options options;
     server_registry_options(s, c, &options);
-    struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections));
+    struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections)); /* Never 0 bytes. */
     if (sections == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < c->n_services; i++)

@@ -61,7 +61,7 @@ static bool has_script_user(const struct config *c)
 
 /* Sets [server] user to the default, so that a server started by root drops its privileges. Skipped with --dev, whose
  * files belong to the developer, and if a script has its own user, because only root can switch users. */
-static int default_user(struct config *c, bool is_dev, struct err *e)
+static int set_default_user(struct config *c, bool is_dev, struct err *e)
 {
     if (is_dev || has_script_user(c))
         return 0;
@@ -104,7 +104,7 @@ static int load_all(const struct config_source *src, struct inputs *in, struct e
     if (in->config->server.user != NULL)
         rc = privileges_check_user(in->config->server.user, e);
     else
-        rc = default_user(in->config, src->is_dev, e);
+        rc = set_default_user(in->config, src->is_dev, e);
     if (rc != 0)
         return rc;
     return check_scripts(in->config, e);

@@ -15,7 +15,8 @@
 #define RESERVED_FDS    512   /* descriptors reserved for uses other than connections and probes */
 #define SHARE_STEPS     256   /* Each attempt to fit the limits lowers them by this fraction. */
 
-/* Returns the configured limits, with each kind of connection reduced to about `share` descriptors. */
+/* Returns the configured limits, with each kind of connection reduced to about `share` descriptors. The DNS TCP limit
+ * applies per worker. Adding 1 keeps it and the probe limit from being rounded down to 0. */
 static struct connection_limits limits_within(const struct config *c, unsigned n_workers, uint64_t share)
 {
     uint32_t http_clients = http_config(c)->clients;

@@ -38,8 +38,9 @@ struct modules { /* initially zero */
     bool is_running[MODULES_MAX];
 };
 
-/* Read and free the files that each module's options name. Call modules_unload also after a failure. */
+/* Reads the files that each module's options name. Stops at the first error; call modules_unload even then. */
 int modules_load(struct config *c, struct module_files *files, struct err *e) MUST_CHECK;
+/* Frees what modules_load has read, also after a failure. */
 void modules_unload(struct module_files *files);
 int modules_init(struct modules *m, const struct config *c) MUST_CHECK; /* allocates the state of each module */
 /* Starts the enabled modules of one stage. One that fails also counts as running, so that modules_stop cleans it up. */
@@ -51,9 +52,11 @@ int modules_configure(struct modules *m, const struct inputs *in, const struct c
                       struct err *e) MUST_CHECK;
 /* Applies the other options to each running module after a successful reload. */
 void modules_reloaded(struct modules *m, const struct inputs *in, const struct connection_limits *limits);
-/* Pass an event, a registry change or a changed setting to each running module. */
+/* Passes an event to each running module. */
 void modules_emit(struct modules *m, enum module_event event);
+/* Passes a registry change to each running module. */
 void modules_change(struct modules *m, const struct effect *change);
+/* Passes a changed setting to each running module. */
 void modules_setting(struct modules *m, const struct registry_setting *setting);
 /* Returns the earliest monotonic time at which a running module has work, or UINT64_MAX. */
 uint64_t modules_next_ms(const struct modules *m);
@@ -61,8 +64,9 @@ uint64_t modules_next_ms(const struct modules *m);
 struct module_status modules_status(const struct modules *m);
 /* Emits the metrics of all modules, including disabled ones, but not of those that are enabled and not running. */
 void modules_collect(const struct modules *m, struct metric_sink *sink);
-/* Stop the running modules, and free the state of all modules, each in the reverse order of their start. */
+/* Stops the running modules in the reverse order of their start. Their state stays allocated. */
 void modules_stop(struct modules *m);
+/* Frees the state of all modules, whether or not they have started, in the reverse order of module_table. */
 void modules_free(struct modules *m);
 
 #endif

@@ -184,7 +184,9 @@ static int set_id(struct server *s)
     return 0;
 }
 
-/* Returns the revision that the registry continues from. It must not be lower than one that clients have seen. */
+/* Returns the revision that the registry continues from, which must not be lower than one that clients have seen. It is
+ * the store's revision, or the Unix time in microseconds if a local store has none. In an upgrade, it is at least the
+ * old process's revision. */
 static uint64_t first_revision(const struct server *s)
 {
     uint64_t revision = s->store_vtable->revision(s->store);

@@ -110,8 +110,10 @@ void server_connect_cluster(struct server *s);
  * stays in effect, and the reason goes to the log and to systemd. */
 int server_reload(struct server *s, struct err *e);
 void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
-/* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
+/* Starts to accept `rollcalld --reload` clients, each of which causes a reload. Logs a warning if that fails. */
 void server_reload_listen(struct server *s);
+/* Makes the server with this PID reload, and waits for the result. Returns 0, ERR_IO if there is no reply, or
+ * ERR_BADARG with the server's reason if the reload has failed. */
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
 
 /* ── limits.c ── */
@@ -137,9 +139,11 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
 int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
-/* Open the store, after the old process (if any) has released it, and load its contents into the registry. A shared
- * store is neither opened nor loaded here, because the cluster module does both. */
+/* Opens the store. In an upgrade, first blocks until the old process has released the registry. A shared store (etcd)
+ * is not opened here, because the cluster module does that. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
+/* Loads the store into the registry. In an upgrade, uses the old process's temporary file if there is one, and applies
+ * its remaining lease times. Does nothing for a shared store (etcd), whose contents arrive later. */
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
 /* Returns the path of the file that holds the registry, or "" for a memory store and a shared store. */
 const char *server_store_file(const struct server *s);
@@ -153,24 +157,32 @@ void server_store_free(struct server *s);
 int server_open_sockets(struct server *s, bool replaces, struct err *e) MUST_CHECK;
 /* After server_join: takes over from the old process, if any, and starts to accept upgrade requests. */
 int server_take_over(struct server *s, struct err *e) MUST_CHECK;
-/* While the server is paused, it serves only DNS and no lease expires. */
+/* Pauses or resumes the server. While it is paused, it serves only DNS and no lease expires. */
 void server_pause(struct server *s, bool is_paused);
-/* Writes the registry to a new temporary SQLite file, whose allocated name `*path` receives. server_store_discard
- * removes the file and its directory and frees `*path`, which may be NULL. */
+/* Writes the registry and the key-value state to a new temporary SQLite file, and blocks until that is done. `*path`
+ * receives its allocated name. Call server_store_discard afterwards, also after a failure. */
 int server_store_save(struct server *s, char **path, struct err *e) MUST_CHECK;
+/* Removes the temporary file of server_store_save and its directory, frees `*path` and sets it to NULL. Does nothing if
+ * it is NULL already. */
 void server_store_discard(char **path);
 int server_store_copy_kv(struct store *from, struct store *to, struct err *e) MUST_CHECK; /* copies key-value state */
 void server_store_repair(struct server *s); /* rewrites a store that a failed new process may have changed */
-/* Transfer the remaining lease times and the resolver cache. The caller closes the FILE, which is NULL if memory is
- * exhausted. The readers take ownership of `fd`; server_hosts_read accepts -1. */
+/* Returns a memfd with the remaining lease times for the new process, or NULL on failure. It is empty in a cluster. The
+ * caller closes it. */
 FILE *server_leases_write(const struct server *s);
+/* Shortens the leases to the remaining times that the old process has written to `fd`, and closes `fd`. Stops at the
+ * first error. */
 void server_leases_read(struct server *s, int fd);
+/* Returns a memfd with the resolver cache for the new process, or NULL on failure. The caller closes it. */
 FILE *server_hosts_write(const struct server *s);
+/* Loads and publishes the old process's resolver cache from `fd`, unless its version is unknown, and closes `fd`. Does
+ * nothing if `fd` is -1. */
 void server_hosts_read(struct server *s, int fd);
-/* Keep the resolver cache across a restart, in a file in the state directory. A file of an unknown version is left
- * alone. On a standalone server, server_hosts_restore may run the event loop for up to a second to finish pending
- * lookups. */
+/* Saves the resolver cache in the state directory for the next start. Does nothing with --dev, or if the existing file
+ * has an unknown version. Errors are ignored. */
 void server_hosts_save(const struct server *s);
+/* Loads the resolver cache from the state directory, if the file is usable. On a standalone server, then runs the event
+ * loop for up to a second to finish pending lookups. */
 void server_hosts_restore(struct server *s);
 
 /* ── metrics.c ── */

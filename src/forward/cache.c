@@ -288,7 +288,7 @@ static size_t write_stale_ede(const struct cache_entry *entry, uint8_t *out)
 }
 
 /* Returns element `i` of an unaligned array of TTL offsets. */
-static uint16_t ttl_at(const uint8_t *ttls, size_t i)
+static uint16_t ttl_offset(const uint8_t *ttls, size_t i)
 {
     uint16_t at;
     memcpy(&at, ttls + i * sizeof(at), sizeof(at));
@@ -304,8 +304,8 @@ __attribute__((noinline)) static void rotate_addresses(struct cache_entry *entry
     const uint8_t *ttls = packet + entry->len + entry->first_address * sizeof(uint16_t);
     entry->rotation = (uint16_t)((entry->rotation + 1) % entry->n_addresses);
     for (size_t i = 0; i < entry->n_addresses; i++) {
-        const uint8_t *from = packet + ttl_at(ttls, (i + entry->rotation) % entry->n_addresses);
-        uint8_t *to = out + ttl_at(ttls, i);
+        const uint8_t *from = packet + ttl_offset(ttls, (i + entry->rotation) % entry->n_addresses);
+        uint8_t *to = out + ttl_offset(ttls, i);
         memcpy(to + TTL_TO_RDATA, from + TTL_TO_RDATA, wire_get16(from + TTL_TO_RDLENGTH));
     }
 }
@@ -322,7 +322,7 @@ static size_t write_response(struct cache_entry *entry, uint64_t now_ms, uint8_t
     wire_put16(out, 0);
     dns_clear_flags(out, DNS_AA); /* A cached response is not authoritative. */
     for (size_t i = 0; i < entry->n_ttls; i++) {
-        uint8_t *ttl = out + ttl_at(ttls, i);
+        uint8_t *ttl = out + ttl_offset(ttls, i);
         wire_put32(ttl, is_stale ? STALE_TTL_S : wire_get32(ttl) - age_s);
     }
     if (entry->n_addresses > 1)

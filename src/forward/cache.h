@@ -32,7 +32,8 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
 void forward_cache_expire(struct forward_cache *c, const struct forward_query *q, uint64_t at_ms);
 /* Copies the cached response to `out`, with ID 0 and the name in arbitrary case, and always fills in `cached`. `cap`
  * must be at least DNS_UDP_MIN. Returns the length, or 0 on a miss; if the length exceeds `cap`, nothing was written.
- * An expired response is returned only after a recent forward_cache_failed for the query. */
+ * An expired response is returned only after a recent forward_cache_failed for the query. A hit marks the entry as
+ * recently used, counts towards its prefetch and rotates its addresses. */
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
                          size_t cap, struct forward_cached *cached);
 /* Returns true if the cache has a response that could be served stale should the upstreams fail. */

@@ -70,7 +70,8 @@ static void set_step(struct forward_chase *chase, const struct forward_waiter *w
     wire_put16(chase->step.bytes + chase->step.end - DNS_QUESTION_FIXED, type);
 }
 
-/* Discards all progress, and makes the client's query the next step. */
+/* Discards the CNAMEs and referrals that were followed so far, and makes the client's query the next one to send. The
+ * response under construction is reset to that query's header and question. */
 static void rewind_chase(struct forward_chase *chase, const struct forward_waiter *w, enum forward_fallback fallback)
 {
     chase->state = CHASE_NAME_ROUTED;

@@ -13,9 +13,13 @@ void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forwa
  * to another source turns an ordinary waiter into a chase, if its client may recurse. */
 uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                               uint8_t *packet, size_t *len);
-/* Runs the steps of a chase or failover until one must wait. Returns the client's response, or NULL to wait. */
+/* Sends the next queries of a waiter that follows CNAMEs and referrals (a chase) or fails over to other clusters.
+ * Returns the client's response and sets `*len` if local data and the cache complete it. Otherwise returns NULL: the
+ * waiter has joined an in-flight query, and the timer of a chase is armed. */
 uint8_t *forward_chase_next(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms);
-/* Handles the timer of a chase, which fails its current step. Returns as forward_chase_next does. */
+/* Called when the timer of a chase (a resolution that follows CNAMEs and referrals) fires. Treats the current query as
+ * failed, but lets it finish in the background, and continues the chase. Returns the client's response and sets `*len`,
+ * or returns NULL if the waiter must wait for another query. */
 uint8_t *forward_chase_timeout(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms);
 
 #endif

@@ -22,6 +22,7 @@
 #define SKIP_MS    30000 /* A cluster not queried for this long may have recovered and is no longer skipped. */
 #define REASON_MAX 300   /* Maximum size of the EDE option, enough for several cluster names. */
 
+/* Returns the waiter's state for failing over to other clusters, which forward_failover_begin initializes. */
 static struct forward_failover *failover_of(const struct forward *f, const struct forward_waiter *w)
 {
     return &f->failovers[forward_waiter_index(f, w)];
@@ -86,7 +87,7 @@ static size_t respond_retry(struct forward *f, const struct forward_failover *fa
 
 /* Writes the local response to f->copy. Returns its length, or 0 if a reload has just made the name remote. The query
  * must not fail over a second time. */
-static size_t query_without_failover(struct forward *f, const struct forward_waiter *w, const struct forward_query *q)
+static size_t respond_without_failover(struct forward *f, const struct forward_waiter *w, const struct forward_query *q)
 {
     struct forward_local local = forward_local_query(f, w, q);
     dns_clear_flags(f->copy, DNS_RD); /* A query without RD does not fail over. */
@@ -103,7 +104,7 @@ static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w
         return true;
     struct forward_query q = failover_of(f, w)->query;
     forward_query_add_opt(&q);
-    size_t local_len = query_without_failover(f, w, &q);
+    size_t local_len = respond_without_failover(f, w, &q);
     return local_len == 0 || forward_ede(f->copy, local_len, EDE_SYNTHESIZED) == FORWARD_NO_EDE;
 }
 
@@ -113,7 +114,7 @@ static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w
 static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
 {
     const struct forward_failover *failover = failover_of(f, w);
-    size_t len = query_without_failover(f, w, &failover->query);
+    size_t len = respond_without_failover(f, w, &failover->query);
     if (len == 0)
         return respond_retry(f, failover);
     if (failover->name_exists && dns_rcode(f->copy) == DNS_NXDOMAIN)
@@ -242,7 +243,7 @@ static size_t try_cluster(struct forward *f, struct forward_waiter *w, const str
     if (cached_len > 0 && !cached.is_stale) {
         size_t len = forward_failover_result(f, w, f->scratch, cached_len);
         if (cached.needs_prefetch)
-            forward_prefetch(f, &q, route, now_ms);
+            forward_start_background(f, &q, route, now_ms);
         return len;
     }
     bool has_just_failed = cached_len > 0 || cached.failed_rcode != 0; /* A stale response implies a failure. */
@@ -254,7 +255,7 @@ static size_t try_cluster(struct forward *f, struct forward_waiter *w, const str
     if (!is_skipped)
         forward_waiter_join(f, w, &q, route, now_ms);
     else if (idle_ms >= PROBE_MS)
-        forward_prefetch(f, &q, route, now_ms);
+        forward_start_background(f, &q, route, now_ms);
     return 0;
 }
 

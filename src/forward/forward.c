@@ -33,7 +33,7 @@ const struct forward_counters *forward_counters(const struct forward *f)
 struct forward_health forward_health(const struct forward *f, size_t server)
 {
     const struct forward_upstream *upstream = &f->upstreams[server];
-    uint32_t excluded = forward_loops(f) & ~forward_usable(f);
+    uint32_t excluded = forward_looping_servers(f) & ~forward_usable_servers(f);
     return (struct forward_health){.rtt_us = atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed),
                                    .timeouts = atomic_load_explicit(&upstream->timeouts, memory_order_relaxed),
                                    .errors = atomic_load_explicit(&upstream->errors, memory_order_relaxed),
@@ -50,7 +50,7 @@ struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
         return NULL;
     struct forward_waiter *w;
     if (list_is_empty(&f->free_waiters)) {
-        w = &f->waiters[f->n_used++];
+        w = &f->waiters[f->n_ever_used++];
     } else {
         w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
         list_remove(&w->link);
@@ -122,7 +122,7 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
                            uint64_t now_ms)
 {
     inflight->route = route;
-    inflight->servers = inflight->untried = forward_servers_of(f, &inflight->query, route);
+    inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
     inflight->n_attempts = inflight->round = 0;
     inflight->force_tcp = false;
     inflight->seed = 0;
@@ -135,8 +135,8 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
 static void inflight_end(struct forward *f, struct forward_inflight *inflight)
 {
     inflight->is_done = true;
-    if (inflight->is_prefetch)
-        f->n_prefetches--;
+    if (inflight->is_background)
+        f->n_background--;
     forward_attempts_close(f, inflight);
     wheel_disarm(&f->wheel, &inflight->timer);
     map_remove(&f->inflight, &inflight->node);
@@ -151,12 +151,12 @@ void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool shou
     list_remove(&w->link);
     if (inflight == NULL || inflight->is_done)
         return;
-    bool is_still_needed = inflight->is_prefetch || !list_is_empty(&inflight->waiters);
+    bool is_still_needed = inflight->is_background || !list_is_empty(&inflight->waiters);
     if (is_still_needed)
         return;
-    if (should_cache && f->n_prefetches < FORWARD_PREFETCHES) {
-        inflight->is_prefetch = true;
-        f->n_prefetches++;
+    if (should_cache && f->n_background < FORWARD_BACKGROUND_MAX) {
+        inflight->is_background = true;
+        f->n_background++;
     } else {
         inflight_end(f, inflight);
     }
@@ -326,7 +326,7 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
     inflight->query = *query;
     inflight->bucket = bucket;
     inflight->domain_len = route->domain.len;
-    inflight->is_done = inflight->is_prefetch = inflight->is_stale = inflight->is_coalesced = false;
+    inflight->is_done = inflight->is_background = inflight->is_stale = inflight->is_coalesced = false;
     inflight->deadline_ms = now_ms + timeout_for(f, query, route, now_ms) - EARLY_MS;
     list_init(&inflight->waiters);
     wheel_entry_init(&inflight->timer);
@@ -348,15 +348,15 @@ void forward_waiter_join(struct forward *f, struct forward_waiter *w, const stru
     list_push(&w->inflight->waiters, &w->link);
 }
 
-void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
-                      uint64_t now_ms)
+void forward_start_background(struct forward *f, const struct forward_query *query, const struct forward_route *route,
+                              uint64_t now_ms)
 {
-    if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || forward_inflight_find(f, query) != NULL)
+    if (route == NULL || f->n_background == FORWARD_BACKGROUND_MAX || forward_inflight_find(f, query) != NULL)
         return;
     counter_add(&f->counters.prefetched, 1);
     struct forward_inflight *inflight = inflight_start(f, query, route, FORWARD_BUCKETS, now_ms);
-    inflight->is_prefetch = true;
-    f->n_prefetches++;
+    inflight->is_background = true;
+    f->n_background++;
 }
 
 /* ── timers ── */
@@ -429,7 +429,7 @@ static int allocate_tables(struct forward *f)
     f->waiters = calloc(f->n_waiters, sizeof(*f->waiters));
     f->failovers = calloc(f->n_waiters, sizeof(*f->failovers));
     f->chases = calloc(f->n_waiters, sizeof(*f->chases));
-    f->pool = calloc(f->n_waiters + FORWARD_PREFETCHES, sizeof(*f->pool));
+    f->pool = calloc(f->n_waiters + FORWARD_BACKGROUND_MAX, sizeof(*f->pool));
     f->cache = forward_cache_new(f->key);
     if (f->waiters == NULL || f->failovers == NULL || f->chases == NULL || f->pool == NULL || f->cache == NULL)
         return ERR_NOMEM;
@@ -493,7 +493,7 @@ void forward_configure(struct forward *f, const struct forward_options *options,
     f->has_clusters = false;
     for (size_t i = 0; i < options->table.n_routes; i++)
         f->has_clusters |= options->table.routes[i].is_cluster;
-    for (uint32_t i = 0; i < f->n_used; i++) /* The route numbers of the clusters may have changed. */
+    for (uint32_t i = 0; i < f->n_ever_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_outdated = true;
     upstreams_reset(f);
     forward_cache_reset(f->cache, options->cache_bytes, options->stale_ms);

@@ -119,14 +119,16 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
 /* Reports that the socket's upstream is unreachable or has closed the connection. Closes the socket, and retries its
  * queries unless they have another attempt that has not timed out. */
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms);
-/* forward_tick handles due retries and timeouts, a few per call. forward_next_ms returns the next deadline, or
- * UINT64_MAX if there is none. */
+/* Handles the retries and timeouts that are due, a few per call. May send queries and deliver responses. */
 void forward_tick(struct forward *f, uint64_t now_ms);
+/* Returns when forward_tick next has work: 0 for immediately, or UINT64_MAX if no timer is armed. */
 uint64_t forward_next_ms(const struct forward *f);
 bool forward_is_idle(const struct forward *f); /* True if no client is waiting for a response. */
 
-/* Return the counters and the health of one upstream. Safe to call from any thread. */
+/* Returns the forwarder's live counters. Safe to call from any thread. */
 const struct forward_counters *forward_counters(const struct forward *f);
+/* Returns the health of upstream number `server`. An upstream in a forwarding loop has is_loop set only if it has never
+ * returned a usable response, because it otherwise remains a last resort. Safe to call from any thread. */
 struct forward_health forward_health(const struct forward *f, size_t server);
 
 /* The state of forwarding, combined over all workers. */

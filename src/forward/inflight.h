@@ -11,16 +11,18 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
 /* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede`. Also records the
  * failure in the cache. */
 void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms);
-/* Allocate and release a waiter. `bucket` identifies the client, which may hold only as many slots as remain free;
- * beyond that, the result is NULL. */
+/* Allocates a waiter, which is the state of one client query, and charges it to the client's quota `bucket`. Returns
+ * NULL if that client already holds as many waiters as remain free. */
 struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
+/* Returns a waiter to the pool and to its client's quota, and stops its chase timer. Sends no response. */
 void forward_waiter_free(struct forward *f, struct forward_waiter *w);
 /* Returns the identical in-flight query, or NULL. */
 struct forward_inflight *forward_inflight_find(const struct forward *f, const struct forward_query *q);
 /* Adds the waiter to the identical in-flight query if there is one, and otherwise to a new one. */
 void forward_waiter_join(struct forward *f, struct forward_waiter *w, const struct forward_query *query,
                          const struct forward_route *route, uint64_t now_ms);
-/* Undoes forward_waiter_join. A query without waiters ends, or with `should_cache` continues in the background. */
+/* Detaches the waiter from its in-flight query, if any. If no other waiter remains, the query ends, unless it is a
+ * background query. With `should_cache` it becomes one if the limit allows, so that its response is still cached. */
 void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool should_cache);
 /* Adds this server's NSID to a response if the result has at most `limit` bytes. Returns the new length. */
 size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, size_t limit);
@@ -33,8 +35,8 @@ void forward_adapt_remote(struct forward *f, const struct forward_route *route, 
 struct forward_local forward_local_query(struct forward *f, const struct forward_waiter *w,
                                          const struct forward_query *q);
 /* Starts a background query, for which no client waits. Does nothing if `route` is NULL, an identical query is in
- * flight or FORWARD_PREFETCHES is reached. */
-void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
-                      uint64_t now_ms);
+ * flight or FORWARD_BACKGROUND_MAX is reached. */
+void forward_start_background(struct forward *f, const struct forward_query *query, const struct forward_route *route,
+                              uint64_t now_ms);
 
 #endif

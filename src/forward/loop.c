@@ -78,7 +78,7 @@ static void send_probe(struct forward *f, size_t server, uint64_t now_ms)
     wire_put16(q.bytes + type_at, DNS_AAAA);
     wire_put16(q.bytes + type_at + DNS_RR_CLASS_AT, DNS_IN);
     f->probe_route = (struct forward_route){.domain.len = 1, .servers = forward_server_bit(server)};
-    forward_prefetch(f, &q, &f->probe_route, now_ms);
+    forward_start_background(f, &q, &f->probe_route, now_ms);
 }
 
 void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms)
@@ -101,7 +101,7 @@ void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *pack
     struct wire_writer w = wire_writer(proof, sizeof(proof));
     write_proof(f, &w);
     bool is_loop = memcmp(packet + len - sizeof(proof), proof, sizeof(proof)) == 0;
-    uint32_t loops = forward_loops(f) & ~server;
+    uint32_t loops = forward_looping_servers(f) & ~server;
     if (is_loop)
         loops |= server;
     atomic_store_explicit(&f->loops, loops, memory_order_relaxed);
@@ -116,7 +116,7 @@ static bool is_probe_name(const struct forward_query *q)
 
 void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server)
 {
-    uint32_t usable = forward_usable(f);
+    uint32_t usable = forward_usable_servers(f);
     uint32_t bit = forward_server_bit(server);
     if ((usable & bit) == 0 && !is_probe_name(q))
         atomic_store_explicit(&f->usable, usable | bit, memory_order_relaxed);
@@ -125,7 +125,8 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 /* Probes, including those of other servers, are forwarded even to looping upstreams. Otherwise two servers that have
  * detected each other would see their probes fail and resume the loop. A looping upstream may also use other servers,
  * so it serves as a last resort if it has ever returned a usable response. */
-uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *route)
+uint32_t forward_eligible_servers(const struct forward *f, const struct forward_query *q,
+                                  const struct forward_route *route)
 {
     if (route == NULL)
         return 0;
@@ -135,8 +136,8 @@ uint32_t forward_servers_of(const struct forward *f, const struct forward_query 
     uint32_t servers = route->servers;
     if ((servers & f->public_servers) != 0 && forward_special_find(q, &apex_at) != NULL)
         servers &= ~f->public_servers; /* They cannot know a private name, and must not learn it. */
-    uint32_t loop_free = servers & ~forward_loops(f);
+    uint32_t loop_free = servers & ~forward_looping_servers(f);
     if (loop_free != 0 && !forward_servers_are_down(f, loop_free, q->is_tcp))
         return loop_free;
-    return loop_free | (servers & forward_usable(f));
+    return loop_free | (servers & forward_usable_servers(f));
 }

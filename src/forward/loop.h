@@ -5,18 +5,19 @@
 #include "forward/state.h"
 
 /* Returns the bit mask of the upstreams that forward queries back to this server. */
-static inline uint32_t forward_loops(const struct forward *f)
+static inline uint32_t forward_looping_servers(const struct forward *f)
 {
     return atomic_load_explicit(&f->loops, memory_order_relaxed);
 }
 /* Returns the bit mask of the upstreams that have returned a usable response since they were configured. */
-static inline uint32_t forward_usable(const struct forward *f)
+static inline uint32_t forward_usable_servers(const struct forward *f)
 {
     return atomic_load_explicit(&f->usable, memory_order_relaxed);
 }
 /* Returns the bit mask of the upstreams on `route` that may receive `q`, or 0 if `route` is NULL. The default route
  * omits public resolvers for special-use names, and avoids upstreams in a forwarding loop. */
-uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *route);
+uint32_t forward_eligible_servers(const struct forward *f, const struct forward_query *q,
+                                  const struct forward_route *route);
 /* Records that the upstream has returned a usable response to `q`, unless `q` is a loop probe. */
 void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server);
 /* Sends a forwarding loop probe to each of `servers` that has not been probed recently. Does nothing if loop detection
@@ -25,8 +26,10 @@ void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Handles a loop probe's response, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. Marks
  * that upstream as looping if the response is this process's own, and otherwise clears the mark. */
 void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
-/* Recognise a loop probe that this process has sent, and write its response to `out`, returning the length. */
+/* Returns true if `q` is a loop probe that this process has sent and an upstream has forwarded back to it. */
 bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q);
+/* Writes the response to this process's own loop probe to `out`, and returns its length. Its AAAA record holds the loop
+ * token, by which forward_loop_result recognises the loop. */
 size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint8_t *out);
 
 #endif

@@ -51,7 +51,9 @@ static void attempt_remove(struct forward *f, struct forward_attempt *attempt)
     list_remove(&attempt->link);
 }
 
-/* Removes an attempt and prepares its socket for a late or duplicate response. Closes a socket that is done. */
+/* Ends an attempt, so that no response matches it. Its socket then tolerates duplicates of the response if
+ * `is_answered`, and otherwise one late response. Closes the socket if it takes no new queries and has no other
+ * attempt. */
 static void attempt_close(struct forward *f, struct forward_attempt *attempt, bool is_answered)
 {
     struct forward_socket *socket = &f->sockets[attempt->sock];
@@ -186,7 +188,7 @@ static bool send_attempt(struct forward *f, struct forward_inflight *inflight, u
 }
 
 /* Returns true if an open attempt is still within its retransmission timeout. */
-static bool has_live_attempt(const struct forward_inflight *inflight)
+static bool has_unexpired_attempt(const struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (inflight->attempts[i].is_open && !inflight->attempts[i].is_timed_out)
@@ -218,13 +220,14 @@ static uint8_t take_next_server(const struct forward *f, struct forward_inflight
     return server;
 }
 
-/* Returns the set of all upstreams that are listed before `server`. */
+/* Returns the bit mask of all upstreams whose index is lower than `server`. */
 static uint32_t servers_before(uint8_t server)
 {
     return forward_server_bit(server) - 1;
 }
 
-/* Returns the untried upstreams that come after `server` on an ordered route. Other routes have no spares. */
+/* Returns the bit mask of the untried upstreams from `server` onwards if the route is ordered (its upstreams are tried
+ * in their configured order, and the later ones are spares). Returns 0 for other routes. */
 static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t server)
 {
     if (!inflight->route->is_ordered)
@@ -236,12 +239,14 @@ static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t se
  * ordered route, the upstreams after `server` are spares that may not know the name, so they are excluded. */
 static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
 {
-    int due = forward_server_due(f, inflight->untried & ~spares_after(inflight, server), now_ms);
+    int due = forward_server_to_recheck(f, inflight->untried & ~spares_after(inflight, server), now_ms);
     if (due >= 0)
         (void)send_attempt(f, inflight, (uint8_t)due, now_ms);
 }
 
-/* Returns how long to wait for `server` before the next attempt. The time doubles with each round. */
+/* Returns how long to wait for `server` before the next attempt: its retransmission timeout or, if an ordered route has
+ * later upstreams to try, a quarter of the query timeout up to ORDERED_MS. The time doubles with each round over the
+ * upstreams. */
 static uint64_t retry_delay_ms(const struct forward *f, const struct forward_inflight *inflight, uint8_t server)
 {
     uint64_t delay_ms;
@@ -418,7 +423,7 @@ static uint8_t *rewrite_response(struct forward *f, const struct forward_infligh
 }
 
 /* Returns true if the route is ordered, and an upstream that is listed before `server` can still respond to the query:
- * it is untried or has an open attempt, and is not dead. */
+ * it is untried or has an open attempt, and has not been down for long. */
 static bool awaits_preferred(const struct forward *f, const struct forward_inflight *inflight, uint8_t server,
                              uint64_t now_ms)
 {
@@ -430,7 +435,7 @@ static bool awaits_preferred(const struct forward *f, const struct forward_infli
             pending |= forward_server_bit(inflight->attempts[i].server);
     for (uint8_t i = 0; i < server; i++) {
         bool is_pending = (pending & forward_server_bit(i)) != 0;
-        if (is_pending && !forward_server_is_dead(f, i, forward_inflight_uses_tcp(inflight), now_ms))
+        if (is_pending && !forward_server_is_long_down(f, i, forward_inflight_uses_tcp(inflight), now_ms))
             return true;
     }
     return false;
@@ -495,7 +500,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
-    if (has_live_attempt(inflight))
+    if (has_unexpired_attempt(inflight))
         return;
     bool can_retry = inflight->untried != 0 && inflight->n_attempts < f->options.tries;
     if (can_retry || awaits_preferred(f, inflight, server, now_ms)) {
@@ -572,7 +577,7 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
         attempt_remove(f, attempt);
         if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
             attempt->inflight->force_tcp = false;
-        if (!has_live_attempt(attempt->inflight))
+        if (!has_unexpired_attempt(attempt->inflight))
             forward_attempt_next(f, attempt->inflight, now_ms);
     }
     forward_socket_retire(f, sock);

@@ -22,14 +22,14 @@
 #include "forward/rename.h"
 #include "forward/wire.h"
 
-#define FORWARD_PREFETCHES   64   /* Maximum concurrent background queries, for which no client waits. */
-#define FORWARD_BUCKETS      4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
-#define FORWARD_UDP_SOCKETS  8    /* Active UDP sockets per upstream. */
-#define FORWARD_RECENT_IDS   32
-#define FORWARD_OPEN_MAX     (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
-#define FORWARD_CHAIN_MAX    2048                    /* Bytes for the question and the CNAME chain of a chase. */
-#define FORWARD_ZONE_SERVERS 8                       /* Addresses used per delegation. */
-#define FORWARD_GLUELESS     3                       /* Name servers without glue that are looked up per delegation. */
+#define FORWARD_BACKGROUND_MAX 64   /* Maximum concurrent background queries, for which no client waits. */
+#define FORWARD_BUCKETS        4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
+#define FORWARD_UDP_SOCKETS    8    /* Active UDP sockets per upstream. */
+#define FORWARD_RECENT_IDS     32
+#define FORWARD_OPEN_MAX       (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
+#define FORWARD_CHAIN_MAX      2048                    /* Bytes for the question and the CNAME chain of a chase. */
+#define FORWARD_ZONE_SERVERS   8                       /* Addresses used per delegation. */
+#define FORWARD_GLUELESS       3 /* Name servers without glue that are looked up per delegation. */
 
 struct forward_waiter {
     struct list link; /* In inflight->waiters or in the free list. */
@@ -129,7 +129,7 @@ struct forward_inflight {
     uint8_t domain_len; /* Length of the route's domain, which ends the query name. */
     bool is_done;       /* The query has ended, and this entry is free or about to be. */
     bool is_coalesced;  /* An identical query arrived while this one was in flight. */
-    bool is_prefetch;   /* A background query, which continues without waiters. */
+    bool is_background; /* A background query, which continues without waiters. */
     bool is_stale;      /* The upstreams failed, and the result is an expired cache entry. */
     bool force_tcp;     /* Spoofing is suspected, so use TCP even for UDP clients. */
     uint16_t held_len;
@@ -181,7 +181,7 @@ struct forward {
     struct wheel wheel, chase_wheel;
     struct map inflight, attempts;
     uint64_t key;
-    uint32_t n_waiters, n_busy, n_used; /* Waiter slots: total, currently in use, and ever used. */
+    uint32_t n_waiters, n_busy, n_ever_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
     bool has_clusters;                /* At least one route leads to a remote cluster. */
     _Atomic uint32_t loops;           /* Bit i is set if upstream i forwards queries back to this server. */
@@ -192,9 +192,9 @@ struct forward {
     struct forward_waiter *waiters;
     struct forward_chase *chases;           /* Parallel to `waiters`. */
     struct forward_failover *failovers;     /* Parallel to `waiters`. */
-    struct forward_inflight *pool;          /* Has n_waiters + FORWARD_PREFETCHES entries. */
+    struct forward_inflight *pool;          /* Has n_waiters + FORWARD_BACKGROUND_MAX entries. */
     struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
-    uint32_t n_pool_used, n_prefetches;
+    uint32_t n_pool_used, n_background;
     struct forward_cache *cache;
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */
     uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */

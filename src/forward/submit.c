@@ -55,10 +55,10 @@ static uint16_t response_flags(const struct submission *s)
 static size_t respond_unforwarded(struct forward *f, const struct forward_query *q, const struct forward_route *route,
                                   uint8_t *out, uint64_t now_ms)
 {
-    bool has_servers = forward_servers_of(f, q, route) != 0;
+    bool has_servers = forward_eligible_servers(f, q, route) != 0;
     if (forward_route_is_root(route)) {
         if (route != NULL) /* Check from time to time whether known forwarding loops still exist. */
-            forward_loop_probe(f, route->servers & forward_loops(f), now_ms);
+            forward_loop_probe(f, route->servers & forward_looping_servers(f), now_ms);
         size_t apex_at = 0;
         const struct forward_special_zone *zone = forward_special_find(q, &apex_at);
         bool is_localhost = zone != NULL && zone->kind == SPECIAL_LOOPBACK && apex_at == 0;
@@ -91,7 +91,7 @@ __attribute__((always_inline)) inline size_t forward_respond_now(struct forward 
         return respond_unforwarded(f, q, route, out, now_ms);
     counter_add(cached.is_stale ? &f->counters.stale : &f->counters.cached, 1);
     if (cached.needs_prefetch)
-        forward_prefetch(f, q, route, now_ms);
+        forward_start_background(f, q, route, now_ms);
     if (len > limit)
         return forward_write_truncated(q, out);
     return len;
@@ -139,6 +139,7 @@ static bool is_from_server(const struct cookie_client *client, const struct forw
     return memcmp(client->address, server->address, address_len) == 0;
 }
 
+/* Returns true if the client has the IP address of a configured upstream. */
 static bool is_from_upstream(const struct forward *f, const struct cookie_client *client)
 {
     for (size_t i = 0; i < f->options.table.n_servers; i++)
@@ -155,9 +156,12 @@ static bool is_private_reverse(const struct forward *f, const struct forward_que
     return zone != NULL && zone->kind == SPECIAL_EMPTY && forward_route_is_root(forward_route_of(f, q));
 }
 
-/* Decides whether local data replaces (ACTIVE) or backs up (AVAILABLE) the upstream for a query below arpa. It has a
- * part for an instance's address, and if a resolver seems to route a private reverse zone here, where waiting for the
- * upstream could be a deadlock: the query lacks RD, or an upstream sends a query that is in flight. */
+/* Decides how local data is used for a reverse query. FALLBACK_ACTIVE: only local data answers. FALLBACK_AVAILABLE: the
+ * upstream gets a short time, and local data answers if it finds nothing. FALLBACK_NONE: no special handling.
+ *
+ * Local data is needed for the address of an instance, and if a resolver seems to route a private reverse zone to this
+ * server, because waiting for the upstream could then deadlock. The signs of that are a query without RD, and a query
+ * from an upstream that is already in flight. */
 static enum forward_fallback fallback_of(const struct forward *f, const struct submission *s)
 {
     if (forward_locate_query(f, &s->query) == PLACE_LOCAL)
@@ -174,7 +178,8 @@ static enum forward_fallback fallback_of(const struct forward *f, const struct s
     return FALLBACK_NONE;
 }
 
-/* Returns true if local data has a part in the response, so that the cache alone cannot answer the query. */
+/* Returns true if the response must combine local data with other sources, so that the cache alone cannot supply it:
+ * the local response is incomplete, or local data is the fallback for a reverse name. */
 static bool begins_as_chase(const struct submission *s)
 {
     return s->req->is_partial || s->fallback != FALLBACK_NONE;
@@ -296,6 +301,7 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
     restore_question(&s, question);
     bool needs_waiter = len == 0;
     if (len > 0 && !begins_with_answer(&s.q, req->packet, len)) {
+        /* The response may be negative, or end at a CNAME whose target needs another query. */
         forward_protect_ancestor(f, &s.query, req->packet);
         needs_waiter = forward_chain_is_partial(f, &s.query, req->packet, len);
     }

@@ -104,7 +104,7 @@ bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is
     return sum > 1;
 }
 
-bool forward_server_is_dead(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
+bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
 {
     if (!forward_servers_are_down(f, forward_server_bit(server), is_tcp))
         return false;
@@ -144,7 +144,7 @@ static uint64_t recheck_interval_ms(const struct forward_upstream *upstream)
     return (uint64_t)BACKOFF_MIN_MS << (timeouts - 1);
 }
 
-int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms)
+int forward_server_to_recheck(const struct forward *f, uint32_t servers, uint64_t now_ms)
 {
     for (; servers != 0; servers &= servers - 1) {
         int i = __builtin_ctz(servers);
@@ -236,8 +236,7 @@ void forward_server_late_response(struct forward *f, uint8_t server, uint64_t no
         update_rtt(upstream, now_ms - upstream->sent_ms);
 }
 
-/* The elapsed time is a lower bound of the upstream's RTT. Raising the estimate means it must win a race to rank
- * first. */
+/* The time waited is a lower bound of the round-trip time. Without this update, a slow upstream would keep its rank. */
 void forward_server_lost_race(struct forward *f, const struct forward_attempt *attempt, uint64_t now_ms)
 {
     struct forward_upstream *upstream = &f->upstreams[attempt->server];

@@ -14,7 +14,7 @@ uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns one of `servers` that has been idle so long that it should receive a duplicate of the query to update its
  * health, or -1 if there is none. */
-int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms);
+int forward_server_to_recheck(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
 uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 /* Returns false if the upstream should be skipped briefly, because it has been unreachable several times in a row. */
@@ -23,7 +23,7 @@ bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns true if the upstream is down and has not responded for three quarters of the query timeout, so that it is not
  * merely slow. */
-bool forward_server_is_dead(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
+bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
@@ -37,7 +37,8 @@ void forward_server_timed_out(struct forward *f, uint8_t server, uint64_t sent_m
 void forward_server_queried(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records a late response to a closed attempt, which shows that the upstream is alive. */
 void forward_server_late_response(struct forward *f, uint8_t server, uint64_t now_ms);
-/* Records that another attempt received its response before this one. */
+/* Records that another upstream responded while `attempt` was still open, by raising the round-trip time of the
+ * attempt's upstream to at least the time waited. Does nothing for TCP, or if that upstream has no estimate yet. */
 void forward_server_lost_race(struct forward *f, const struct forward_attempt *attempt, uint64_t now_ms);
 /* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. A TCP socket is always
  * new. A UDP socket is one of several, chosen at random, and is replaced if it is too old or has sent too many

@@ -58,6 +58,7 @@ void forward_query_mix_case(const struct forward_query *q, uint64_t seed, uint8_
 struct forward_case {
     uint64_t upper[DNS_NAME_MAX / 64 + 1]; /* One bit per byte of the name, set for an upper-case letter. */
 };
+/* Returns which letters of the query name are in upper case in the client's `packet`. */
 struct forward_case forward_case_save(const struct forward_query *q, const uint8_t *packet);
 /* Restores the client's case in the question of a response, and thus in all names that are compressed against it. */
 void forward_case_restore(const struct forward_case *saved, const struct forward_query *q, uint8_t *packet);
@@ -92,7 +93,8 @@ size_t forward_opt_len(const uint8_t *packet, size_t len);
 bool forward_match_response(const struct forward_query *q, uint64_t seed, const uint8_t *packet, size_t len);
 /* Returns true for an error response without a question, as servers send if they deny access or do not support EDNS. */
 bool forward_is_bare_error(const uint8_t *packet, size_t len);
-/* Returns true if the answer section has records beyond a CNAME chain, or the CNAME that was queried. */
+/* Returns true if the answer section has data: its last record is not a CNAME, or the query type is CNAME. Returns
+ * false if the section is empty or malformed. */
 bool forward_has_records(const uint8_t *packet, size_t len);
 #define FORWARD_ANY_EDE (-1)
 /* Returns the info code of the response's first Extended DNS Error that matches `wanted`, or FORWARD_NO_EDE. */
@@ -107,18 +109,20 @@ struct forward_status {
     uint16_t rcode, flags;
     int ede; /* Extended DNS Error code, or FORWARD_NO_EDE. */
 };
-/* Writes a response without records. FORMERR also omits the OPT record. */
+/* Writes a response without records to `out` and returns its length. FORMERR also omits the OPT record. */
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out);
 
-/* Writes an error response. `ede` is as in forward_status. */
+/* Writes a response with `rcode` and no records to `out`, and returns its length. `ede` is an Extended DNS Error code
+ * or FORWARD_NO_EDE. */
 size_t forward_write_error(const struct forward_query *q, uint16_t rcode, int ede, uint8_t *out);
-/* Writes a response with TC, which makes the client retry over TCP. */
+/* Writes an empty response with TC, which makes the client retry over TCP, to `out`. Returns its length. */
 size_t forward_write_truncated(const struct forward_query *q, uint8_t *out);
 
-/* A response with records is written in three parts: forward_response_begin writes the header and the question and
- * returns a writer, the caller adds the records and their count, and forward_response_end adds the OPT record if the
- * query has one. The last returns the length. */
+/* Writes the header and the question of a response to `out`, with QR, RA and `flags`, which includes the RCODE. Returns
+ * a writer for the records. The caller adds them and their count, and then calls forward_response_end. */
 struct wire_writer forward_response_begin(const struct forward_query *q, uint16_t flags, uint8_t *out);
+/* Completes a response from forward_response_begin and returns its length. If the query has an OPT record, appends one,
+ * with the Extended DNS Error `ede` unless that is FORWARD_NO_EDE. */
 size_t forward_response_end(const struct forward_query *q, int ede, uint8_t *out, struct wire_writer *w);
 /* Writes the part of a record that precedes its RDATA. The owner is a pointer to offset `owner_at`. */
 void forward_write_record_head(struct wire_writer *w, size_t owner_at, uint16_t type, uint32_t ttl_s, size_t rdata_len);

@@ -38,13 +38,15 @@ struct admission {
 
 int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry)) MUST_CHECK; /* or ERR_NOMEM */
 void admission_fini(struct admission *a); /* Remove all entries first. */
-/* Adds a connection with RANK_NEW, and may evict another. Returns 0 or ERR_NOMEM. That happens if the address has
- * reached source_limit, or if the server is full and RANK_NEW has used its reserve. */
+/* Adds a connection with RANK_NEW. First evicts another of that rank if the address has reached source_limit, or if the
+ * server is full and RANK_NEW has used its reserve. Returns 0 or ERR_NOMEM. */
 int admission_add(struct admission *a, struct admission_entry *entry, const char *address) MUST_CHECK;
-/* Records a request, raises the rank if the connection is entitled to a place, and may evict another connection.
- * `token` is the name of the credential, or NULL. */
+/* Marks a connection as recently used, and promotes it to `rank` if that is higher, which may evict another connection.
+ * It keeps its rank if there is no room, or if it has no token and its address has reached source_limit. `token` is the
+ * name of the credential, or NULL. Does nothing for a removed connection. */
 void admission_use(struct admission *a, struct admission_entry *entry, enum admission_rank rank, const char *token);
 void admission_demote(struct admission *a, struct admission_entry *entry); /* to RANK_NEW, after a revocation */
-void admission_remove(struct admission *a, struct admission_entry *entry); /* idempotent */
+/* Stops counting a connection, without closing it. Does nothing if it has already been removed or evicted. */
+void admission_remove(struct admission *a, struct admission_entry *entry);
 
 #endif

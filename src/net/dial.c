@@ -126,7 +126,7 @@ static void finish(struct dial *d, int fd)
 }
 
 /* Starts watching the current descriptor for `events`, with a timeout of `s` seconds. Does not block. */
-static void wait_for(struct dial *d, int events, double s)
+static void start_watching(struct dial *d, int events, double s)
 {
     ev_io_set(&d->io, d->io.fd, events);
     ev_io_start(d->loop, &d->io);
@@ -173,7 +173,7 @@ static void try_next(struct dial *d)
         for (; a != NULL; a = a->ai_next)
             n_addresses++;
         d->io.fd = fd;
-        wait_for(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / n_addresses);
+        start_watching(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / n_addresses);
         return;
     }
     finish(d, d->code);
@@ -261,7 +261,7 @@ static int start_resolving(struct dial *d, struct dial_lookup *l, double timeout
         return rc;
     }
     d->io.fd = ends[0];
-    wait_for(d, EV_READ, timeout_s);
+    start_watching(d, EV_READ, timeout_s);
     return 0;
 }
 

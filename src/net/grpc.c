@@ -144,7 +144,7 @@ static void dispatch_messages(struct grpc_call *c)
 {
     size_t at = 0;
     int parse_status = GRPC_OK;
-    while (!c->is_cancelled && !c->grpc->is_freed) {
+    while (!c->is_cancelled && !c->grpc->is_free_pending) {
         size_t len;
         const uint8_t *message = next_message(&c->in, &at, &len, &parse_status);
         if (message == NULL)
@@ -191,12 +191,12 @@ static void call_dispatch(struct grpc_call *c)
     g->current_call = c;
     if (c->is_stream)
         dispatch_messages(c);
-    if (c->is_finished && !c->is_cancelled && !g->is_freed) {
+    if (c->is_finished && !c->is_cancelled && !g->is_free_pending) {
         dispatch_end(c);
         c->is_cancelled = true; /* The call is over, so it is freed below like a cancelled one. */
     }
     g->current_call = NULL;
-    if (c->is_cancelled || g->is_freed)
+    if (c->is_cancelled || g->is_free_pending)
         call_free(c);
 }
 
@@ -220,14 +220,14 @@ void grpc_dispatch(struct grpc *g)
         g->reported = GRPC_OPEN;
         g->callbacks.opened(g->callbacks.arg);
     }
-    while (!g->is_freed && !list_is_empty(&g->ready))
+    while (!g->is_free_pending && !list_is_empty(&g->ready))
         call_dispatch(CONTAINER_OF(g->ready.next, struct grpc_call, ready_link));
-    if (!g->is_freed && g->state == GRPC_CLOSED && g->reported != GRPC_CLOSED) {
+    if (!g->is_free_pending && g->state == GRPC_CLOSED && g->reported != GRPC_CLOSED) {
         g->reported = GRPC_CLOSED;
         g->callbacks.closed(g->callbacks.arg, g->code, g->reason);
     }
     g->is_dispatching = false;
-    if (g->is_freed)
+    if (g->is_free_pending)
         destroy(g);
 }
 
@@ -538,7 +538,7 @@ void grpc_free(struct grpc *g)
     if (g == NULL)
         return;
     if (g->is_dispatching)
-        g->is_freed = true;
+        g->is_free_pending = true;
     else
         destroy(g);
 }

@@ -25,8 +25,9 @@ struct grpc {
     struct list calls, ready;       /* unfinished calls; calls with events to dispatch */
     struct grpc_call *current_call; /* the call whose handler is running, or NULL */
     size_t buffered, buffer_max;
-    bool is_dispatching, is_freed; /* is_freed: a callback called grpc_free, which is deferred until it returns */
-    bool has_responded;            /* The server sent a response since the last ping, so it permits another ping. */
+    bool is_dispatching,
+        is_free_pending; /* is_free_pending: a callback called grpc_free, which is deferred until it returns */
+    bool has_responded;  /* The server sent a response since the last ping, so it permits another ping. */
 
     /* Managed by grpc_wire.c. */
     struct dial *dial;

@@ -196,9 +196,9 @@ static void check_keepalive(struct grpc *g)
             fail(g, ERR_UNAVAILABLE, "silent");
         return;
     }
-    bool is_quiet = now_ms - g->received_ms >= PING_IDLE_MS;
+    bool is_input_overdue = now_ms - g->received_ms >= PING_IDLE_MS;
     bool may_ping = g->has_responded || now_ms - g->pinged_ms >= PING_INTERVAL_MS;
-    if (!is_quiet || !may_ping)
+    if (!is_input_overdue || !may_ping)
         return;
     if (nghttp2_submit_ping(g->h2, NGHTTP2_FLAG_NONE, NULL) == 0) {
         g->pinged_ms = now_ms;

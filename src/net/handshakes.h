@@ -23,6 +23,7 @@ struct handshake { /* embedded in a connection, and initially zero */
 
 /* Calls `step` once, when `fd` is ready for `events` and the budget allows. `source` is a hash of the address. */
 void handshake_wait(const struct handshakes *s, struct handshake *h, int fd, int events, uint64_t source);
+/* Returns true while the handshake's next step waits for the socket or for its turn. */
 bool handshake_is_waiting(const struct handshake *h);
 bool handshake_cancel(struct handshake *h); /* Returns true if the handshake was waiting. */
 

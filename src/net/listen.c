@@ -291,7 +291,7 @@ void listen_close_pairs(struct listen_pair *pairs, unsigned n)
 
 /* Binds the first worker's UDP and TCP sockets exclusively, and then lets the other workers share the port. Returns 0,
  * ERR_IO, or ERR_MORE (retry) if the port that the kernel assigned for UDP is in use for TCP. */
-static int open_first(struct config_listen *at, struct listen_pair *pair, struct err *e)
+static int try_open_first_pair(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     bool is_ephemeral = at->port == 0;
     if (open_inet(at, SOCK_DGRAM, EXCLUSIVE, &pair->udp) != 0) {
@@ -313,10 +313,10 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
 }
 
 /* Opens the first pair when no socket is inherited. With port 0, retries until a port is free for UDP and TCP. */
-static int open_new(struct config_listen *at, struct listen_pair *pair, struct err *e)
+static int open_first_pair(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     for (unsigned attempt = 0; attempt < PORT_ATTEMPTS; attempt++) {
-        int rc = open_first(at, pair, e);
+        int rc = try_open_first_pair(at, pair, e);
         if (rc != ERR_MORE)
             return rc;
     }
@@ -366,7 +366,7 @@ int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
 /* Opens a UDP and a TCP socket for each of `n` workers on one port, when none is inherited. Returns 0 or ERR_IO. */
 static int open_all_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e)
 {
-    int rc = open_new(at, &pairs[0], e);
+    int rc = open_first_pair(at, &pairs[0], e);
     if (rc != 0)
         return rc;
     if (listen(pairs[0].tcp, BACKLOG) != 0)

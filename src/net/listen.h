@@ -30,12 +30,16 @@ int listen_adopt(const struct config_listen *at, int socktype, int fd, struct er
 struct listen_pair {
     int udp, tcp;
 };
-/* Open `n` pairs on one port. The first bind is exclusive, so a second server of the same user cannot join the group.
+/* Opens `n` pairs of UDP and TCP sockets on one port. The first bind is exclusive, so a second server of the same user
+ * cannot join the group. Returns 0 or ERR_IO.
  *
- * If the first pairs hold inherited sockets, listen_open_pairs leaves the others at -1, because the kernel sends
- * clients to a socket as soon as it is open. Call listen_fill_pairs just before the workers start reading. If it cannot
- * join the group, which may belong to another user, it duplicates the first socket. Both return 0 or ERR_IO. */
+ * If the first pair holds an inherited socket, only prepares the inherited sockets and completes that pair. The other
+ * missing sockets stay at -1 for listen_fill_pairs, because the kernel sends clients to a socket as soon as it is
+ * open. */
 int listen_open_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e) MUST_CHECK;
+/* Opens the missing sockets of all pairs after the first, on the same port. Call it just before the workers start
+ * reading. If a socket cannot join the SO_REUSEPORT group, which may belong to another user, the first pair's socket is
+ * duplicated instead. Returns 0 or ERR_IO. */
 int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e) MUST_CHECK;
 /* Closes all open sockets of the pairs and sets them to -1. */
 void listen_close_pairs(struct listen_pair *pairs, unsigned n);

@@ -57,7 +57,7 @@ static bool poll_file_changes(struct tls *t)
 }
 
 /* Describes the oldest error in OpenSSL's queue, which is the root cause of the latest failure. */
-static const char *last_error(void)
+static const char *oldest_error(void)
 {
     unsigned long code = ERR_peek_error();
     if (ERR_SYSTEM_ERROR(code))
@@ -123,7 +123,7 @@ static int load(struct tls *t, struct err *e)
     int bad_file = load_files(ctx, t);
     if (bad_file != FILES) {
         const char *path = t->files[bad_file].path;
-        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", last_error());
+        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", oldest_error());
         SSL_CTX_free(ctx);
         return rc;
     }
@@ -332,7 +332,7 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
         return err_set(e, ERR_IO, "invalid peer certificate: %s", X509_verify_cert_error_string(verified));
     if (ERR_GET_REASON(ERR_peek_error()) == SSL_R_WRONG_VERSION_NUMBER)
         return err_set(e, ERR_IO, "TLS: the peer does not use TLS on this port");
-    return err_set(e, ERR_IO, "TLS: %s", last_error());
+    return err_set(e, ERR_IO, "TLS: %s", oldest_error());
 }
 
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)

@@ -29,7 +29,8 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx);
 
 /* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
 uint64_t tls_certificate_expiry_us(const char *pem);
-uint64_t tls_expiry_us(const struct tls *t); /* the same for the certificate of `t` */
+/* Returns the expiry time of the certificate of `t` in microseconds since the Unix epoch, or 0 if it has none. */
+uint64_t tls_expiry_us(const struct tls *t);
 /* Checks that the certificate of `t` is valid now. With an IP `address`, also checks that a client with the CAs of `t`
  * would accept it from that address. Returns 0 or ERR_BADARG. */
 int tls_check(const struct tls *t, const char *address, struct err *e) MUST_CHECK;
@@ -42,16 +43,25 @@ struct tls_conn;
  * or ERR_NOMEM. */
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out) MUST_CHECK;
 void tls_close(struct tls_conn *c); /* accepts NULL */
-/* Read or write data, performing the handshake as needed. Return the byte count, ERR_MORE if the peer closed the
- * connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write() is true. */
+/* Reads up to `cap` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
+ * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
+ * true. */
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
+/* Writes up to `len` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
+ * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
+ * true. */
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
-int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK; /* Returns 1 once complete; otherwise as above. */
+/* Continues the handshake. Returns 1 once it is complete, 0 if it must be called again when the socket is ready (see
+ * tls_wants_write), ERR_MORE if the peer has closed the connection cleanly, or ERR_IO. */
+int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK;
 /* Returns true if the latest call that had to be retried needs a writable socket, and not a readable one. */
 bool tls_wants_write(const struct tls_conn *c);
 
-/* Like tls_read and tls_write, but use `fd` without encryption if `c` is NULL. */
+/* Reads through `c`, or from `fd` without encryption if `c` is NULL. Returns the byte count, 0 to retry later, ERR_MORE
+ * if the peer has closed the connection, or ERR_IO. */
 ssize_t transport_read(int fd, struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
+/* Writes through `c`, or to `fd` without encryption if `c` is NULL. Returns the byte count, 0 to retry later, ERR_MORE
+ * if the peer has closed the connection, or ERR_IO. */
 ssize_t transport_write(int fd, struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
 
 #endif

@@ -66,17 +66,19 @@ static inline bool host_cache_has_result(const struct host_subscriber *sub)
     return !sub->is_waiting;
 }
 
-/* Transfer the cache to a new server process. host_cache_each iterates over the hosts that have addresses (NULL starts
- * and ends the iteration), and host_cache_known returns those addresses. host_cache_restore imports them, unless the
- * name has no subscribers or already has addresses. */
+/* Returns the next host that has addresses: the first if `after` is NULL, and NULL after the last. */
 struct host *host_cache_each(const struct host_cache *cache, const struct host *after);
+/* Returns the cached addresses of a host. */
 const struct host_addresses *host_cache_known(const struct host *host);
+/* Gives `name` the addresses that an earlier server process has resolved, and notifies its subscribers. Does nothing if
+ * the name has no subscribers or already has addresses. */
 void host_cache_restore(struct host_cache *cache, const char *name, const struct host_addresses *a, uint64_t now_ms);
 
-/* Stores up to `cap` hosts to look up now and returns their number. Each host, and its lower-case name from
- * host_cache_name, stays valid until it is passed to host_cache_done or host_cache_requeue. The lookups count as
- * running from now on. */
+/* Takes up to `cap` hosts that must be looked up now off the queues, stores them in `out` and returns their number.
+ * Their lookups count as running, and they stay valid, until they are passed to host_cache_done or
+ * host_cache_requeue. */
 size_t host_cache_due(struct host_cache *cache, uint64_t now_ms, struct host **out, size_t cap);
+/* Returns the host's name in lower case. The host owns the string. */
 const char *host_cache_name(const struct host *host);
 
 struct host_answer {

@@ -23,6 +23,7 @@ int host_instances_resync(struct host_instances *r, const struct registry *regis
 /* Fills in the next pending EVENT_RESOLVED, or returns false if there is none. The event is valid until the next call
  * to this module, and is returned again until host_instances_pop removes it. */
 bool host_instances_peek(const struct host_instances *r, struct event *ev);
+/* Removes the pending event that host_instances_peek has just returned. There must be one. */
 void host_instances_pop(struct host_instances *r);
 /* Returns why the instance's host name fails to resolve, or NULL if it resolves or there is none. `r` may be NULL. */
 const char *host_instances_error(const struct host_instances *r, const struct instance *i);

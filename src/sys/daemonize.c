@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 /* Runs in the foreground process. Exits with success if a byte arrives on `fd`, and with failure if it is closed. */
-static _Noreturn void wait_for(pid_t child, int fd)
+static _Noreturn void exit_when_ready(pid_t child, int fd)
 {
     char byte;
     ssize_t n;
@@ -35,7 +35,7 @@ int daemonize_begin(int *fd, struct err *e)
         return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
     if (child > 0) {
         close(ends[1]);
-        wait_for(child, ends[0]);
+        exit_when_ready(child, ends[0]);
     }
     close(ends[0]);
     (void)setsid();

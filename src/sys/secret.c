@@ -15,7 +15,7 @@
 #define PASSWORD_FILE_MAX 4096
 
 /* Reads until end of file or `cap` bytes. Returns the byte count, or -1 with errno set. */
-static ssize_t read_some(int fd, char *out, size_t cap)
+static ssize_t read_up_to(int fd, char *out, size_t cap)
 {
     size_t len = 0;
     while (len < cap) {
@@ -49,7 +49,7 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, boo
     char *text = malloc(max + 2); /* one byte to detect a larger file, and one for the NUL */
     if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    ssize_t n = read_some(fd, text, max + 1);
+    ssize_t n = read_up_to(fd, text, max + 1);
     if (n < 0) {
         int rc = fail(path, option, e);
         explicit_bzero(text, max + 1);

@@ -41,9 +41,10 @@ bool slices_admit(struct slices *s);
 /* Calls `run` once, when it is the slice's turn. Does nothing if it is waiting. `source` is a hash of the address. */
 void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source);
 bool slice_cancel(struct slice *slice); /* Returns true if the slice was waiting. */
-/* Call both once per iteration. slices_renew resets the time budget at its start. slices_run runs up to SLICES_MAX
- * waiting slices, taking the queues in turn, while the budget lasts. */
+/* Resets the time budget. Call once at the start of each event loop iteration. */
 void slices_renew(struct slices *s);
+/* Dequeues and runs up to SLICES_MAX waiting slices (pieces of deferred work), taking the queues in turn, while the
+ * iteration's time budget lasts. Call once per iteration. */
 void slices_run(struct slices *s);
 
 #endif

@@ -62,7 +62,7 @@ FILE *server_hosts_write(const struct server *s)
 /* ── reading ── */
 
 /* Runs the core until the transferred addresses are published, so that the first query already sees them. */
-static void publish(struct server *s)
+static void publish_addresses(struct server *s)
 {
     struct event ev;
     do {
@@ -100,7 +100,7 @@ static void read_hosts(struct server *s, FILE *f)
             host_addresses_add(&addresses, is_v6, address);
     }
     host_cache_restore(s->host_cache, current, &addresses, s->time->mono_ms);
-    publish(s);
+    publish_addresses(s);
 }
 
 void server_hosts_read(struct server *s, int fd)
@@ -207,7 +207,7 @@ static void wait_for_lookups(struct server *s)
         ev_run(s->loop, EVRUN_ONCE);
     ev_timer_stop(s->loop, &limit);
     server_pause(s, false);
-    publish(s);
+    publish_addresses(s);
 }
 
 void server_hosts_restore(struct server *s)

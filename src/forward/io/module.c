@@ -157,9 +157,10 @@ static bool is_switched(const struct sockets *s, const struct forwarding_list *b
     return is_newly_listed && !lists_all_of(now, before);
 }
 
-/* Pointing resolv.conf at this server removes the default upstreams from it, so the state directory has a copy. Adds
- * the servers of that copy after such a switch, and otherwise updates it. */
-static void keep_previous(struct route_builder *builder, const struct forwarding_list *now)
+/* `now` is the current contents of resolv.conf. If that file has been pointed at this server, adds the upstreams that
+ * it listed before, from a copy in the state directory. Otherwise updates the copy if it differs and the module is
+ * running. With --dev, the copy is kept only in memory. */
+static void use_or_update_saved_servers(struct route_builder *builder, const struct forwarding_list *now)
 {
     const struct config *c = builder->forwarding->config;
     struct forwarding_list *saved = &builder->forwarding->saved;
@@ -192,7 +193,7 @@ static void add_file(struct route_builder *builder, const char *path)
                   "cannot read this file, which is listed in [forward] upstreams", NULL);
     bool is_only_default = root->n_upstreams == 1 && path == root->upstreams[0].file; /* The same entry, not a copy. */
     if (is_only_default)
-        keep_previous(builder, &list);
+        use_or_update_saved_servers(builder, &list);
     for (size_t i = 0; i < list.n; i++)
         add_server(builder, &list.servers[i], false);
 }
@@ -238,9 +239,9 @@ static void add_upstream(struct route_builder *builder, const struct config_upst
         add_address(builder, upstream->is_v6, upstream->address, upstream->port, false);
 }
 
-/* Returns true if the default upstreams must be tried in order, instead of fastest first. The default upstreams keep
- * their order if they may know different names: if they come from a resolv.conf file, which the C library uses in
- * order, or if only some of them are public resolvers. `t` holds no other servers yet. */
+/* Returns true if the default upstreams must be tried in order, instead of fastest first, because they may know
+ * different names: they come from a resolv.conf file, or only some are public resolvers. Returns false if all are
+ * public. `t` must hold only the default upstreams. */
 static bool is_ordered(const struct config_forward *root, const struct forward_table *t)
 {
     size_t n_public = 0;
@@ -287,7 +288,7 @@ static void add_route(struct route_builder *builder, const struct config_forward
 }
 
 /* Returns true if all upstreams of the section are host names, or if it has none. */
-static bool has_only_hosts(const struct config_forward *section)
+static bool has_only_host_names(const struct config_forward *section)
 {
     for (size_t i = 0; i < section->n_upstreams; i++)
         if (section->upstreams[i].host[0] == '\0')
@@ -313,7 +314,7 @@ static void build_resolver_routes(const struct route_builder *all, const struct 
         out->table.routes[0].domain.len = 1;
     }
     builder.servers = out->table.routes[0].servers & ~all->named;
-    if (has_only_hosts(root))
+    if (has_only_host_names(root))
         add_file(&builder, SYSTEM_FILE);
     out->table.routes[0].servers = builder.servers;
 }
@@ -501,7 +502,7 @@ static void reloaded(void *self, const struct module_settings *settings)
     watch_section(f, c);
     for (size_t i = 0; i < c->n_domains; i++)
         watch_section(f, &c->domains[i]);
-    if (has_only_hosts(c))
+    if (has_only_host_names(c))
         watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
     f->networks = netconf_networks_digest();
     ev_timer_again(f->deps.loop, &f->poll);

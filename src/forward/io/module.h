@@ -76,8 +76,10 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
 /* Gives the resolver its upstreams before the module has started. */
 void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets);
 
-/* monitor.c: start the timer that logs upstream failures, and emit the forwarding metrics. */
+/* Starts the timer that logs when all default upstreams fail, and when one recovers. */
 void forwarding_start_monitor(struct forwarding *f);
+/* Emits the forwarding counters and the health of the upstreams, combined over all workers. `self` is a struct
+ * forwarding. */
 void forwarding_collect(const void *self, struct metric_sink *sink);
 
 #endif

@@ -201,6 +201,8 @@ static enum stream_status read_response(struct upstream_socket *slot)
     return (size_t)n == missing ? STREAM_COMPLETE : STREAM_PENDING;
 }
 
+/* Does the next part of a TCP exchange: sends the query, or reads the length prefix or the response. Returns
+ * STREAM_COMPLETE only once the whole response has arrived. */
 static enum stream_status continue_stream(struct upstream_socket *slot)
 {
     if (slot->stream->out_at < slot->stream->out_len)

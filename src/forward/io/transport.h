@@ -33,8 +33,10 @@ void forwarder_configure(struct forwarder *f, const struct forward_options *o);
  * one is sent on `fd`, which must outlive the forwarder, using the peer address and control data of `h`. */
 void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item,
                           uint64_t now_ms);
-/* Like forwarder_submit_udp, but a later response goes to the callback of `c`, which must be initialised. */
+/* Forwards a TCP query that answer_batch has marked for forwarding. An immediate response is left in `item`. Otherwise
+ * item->len becomes 0, and the response later goes to the callback of `c`, which must be initialised. */
 void forwarder_submit_tcp(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms);
+/* Initializes a TCP client without pending queries. Its IP `address` selects its quota. Does not set on_response. */
 void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, const uint8_t *address, bool is_v6);
 /* Cancels all pending queries of the client. */
 void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c);

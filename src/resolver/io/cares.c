@@ -100,22 +100,22 @@ static struct cares_socket *socket_get(struct channel *c, int fd)
 
 /* Called by c-ares with the events that it needs on a socket, and makes the socket's watcher wait for them. It needs
  * none when it closes the socket, and the watcher is then freed. */
-static void on_socket_state(void *arg, ares_socket_t fd, int is_read, int is_written)
+static void on_socket_state(void *arg, ares_socket_t fd, int wants_read, int wants_write)
 {
     struct channel *c = arg;
     struct cares_socket *w = socket_get(c, fd);
     if (w == NULL)
         return;
     ev_io_stop(c->owner->loop, &w->io);
-    if (!is_read && !is_written) {
+    if (!wants_read && !wants_write) {
         list_remove(&w->link);
         free(w);
         return;
     }
     int events = 0;
-    if (is_read)
+    if (wants_read)
         events |= EV_READ;
-    if (is_written)
+    if (wants_write)
         events |= EV_WRITE;
     ev_io_set(&w->io, fd, events);
     ev_io_start(c->owner->loop, &w->io);
@@ -324,7 +324,8 @@ static bool has_servers(ares_channel ares)
     return has_any;
 }
 
-/* Completes a lookup for which no query is sent. */
+/* Ends both queries of a lookup with the c-ares `status` without sending them, which moves it to the `completed`
+ * list. */
 static void skip_queries(struct lookup *lookup, int status)
 {
     on_response(&lookup->v4, status, 0, NULL);
@@ -368,6 +369,7 @@ static void start_lookup(struct resolver *r, struct host *host)
 
 /* ── event loop callbacks ── */
 
+/* Called when a socket of c-ares is ready. Lets c-ares read or write, and passes completed lookups to the cache. */
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct cares_socket *w = CONTAINER_OF(io, struct cares_socket, io);

@@ -210,7 +210,7 @@ static void only_the_own_probe_is_answered(void **state)
 static uint32_t servers_for(const char *query)
 {
     const struct forward_query q = packet_upstream_query(query);
-    return forward_servers_of(u.forward, &q, &u.o.table.routes[0]);
+    return forward_eligible_servers(u.forward, &q, &u.o.table.routes[0]);
 }
 
 static void looping_upstream_gets_only_probes_unless_it_is_the_last_resort(void **state)
@@ -232,7 +232,7 @@ static void looping_upstream_gets_only_probes_unless_it_is_the_last_resort(void 
     assert_int_equal(servers_for("www A"), 2);
     u.o.tries++;
     upstreams_configure(&u);
-    assert_true(forward_loops(u.forward) == 0 && forward_usable(u.forward) == 0);
+    assert_true(forward_looping_servers(u.forward) == 0 && forward_usable_servers(u.forward) == 0);
 }
 
 static void result_of_a_probe_concerns_only_its_upstream(void **state)
@@ -241,10 +241,10 @@ static void result_of_a_probe_concerns_only_its_upstream(void **state)
     upstreams_resolve(&u, OWN_PROBE " AAAA", 0);
     forward_loop_result(u.forward, 1, u.response, u.response_len);
     forward_loop_result(u.forward, 2, u.response, u.response_len);
-    assert_int_equal(forward_loops(u.forward), 3);
+    assert_int_equal(forward_looping_servers(u.forward), 3);
     u.response[u.response_len - 1] ^= 1; /* The address must contain the token. */
     forward_loop_result(u.forward, 1, u.response, u.response_len);
-    assert_int_equal(forward_loops(u.forward), 2);
+    assert_int_equal(forward_looping_servers(u.forward), 2);
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)

@@ -238,7 +238,7 @@ static void prefetch(unsigned i)
     char text[32];
     snprintf(text, sizeof(text), "n%u A", i);
     const struct forward_query q = packet_upstream_query(text);
-    forward_prefetch(u.forward, &q, &u.forward->options.table.routes[0], u.now_ms);
+    forward_start_background(u.forward, &q, &u.forward->options.table.routes[0], u.now_ms);
 }
 
 static void at_most_64_queries_run_in_the_background(void **state)
@@ -272,7 +272,7 @@ static void prefetch_outlives_a_client_that_joined_it(void **state)
     const struct forward_query q = packet_upstream_query("n1 A");
     setup(1, 4);
     u.servers[0].ttl_s = 60;
-    forward_prefetch(u.forward, &q, NULL, u.now_ms);
+    forward_start_background(u.forward, &q, NULL, u.now_ms);
     assert_int_equal(upstreams_counter(&u, prefetched), 0);
     prefetch(1);
     upstreams_resolve(&u, "n1 A", 0);

@@ -121,10 +121,10 @@ static void upstream_is_dead_after_three_quarters_of_the_timeout(void **state)
     setup();
     f->upstreams[A].waiting_since_ms[false] = u.now_ms;
     time_out(A, 1);
-    assert_false(forward_server_is_dead(f, A, false, u.now_ms + 3000));
+    assert_false(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
     time_out(A, 1);
-    assert_false(forward_server_is_dead(f, A, false, u.now_ms + 2999));
-    assert_true(forward_server_is_dead(f, A, false, u.now_ms + 3000));
+    assert_false(forward_server_is_long_down(f, A, false, u.now_ms + 2999));
+    assert_true(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
     respond(A, UDP_SOCKET, 0, 1);
     assert_int_equal(f->upstreams[A].waiting_since_ms[false], 0);
 }
@@ -133,12 +133,12 @@ static void recheck_backs_off_from_one_to_thirty_seconds(void **state)
 {
     static const uint64_t intervals_ms[] = {10000, 1000, 2000, 4000, 8000, 16000, 30000, 30000};
     setup();
-    assert_int_equal(forward_server_due(f, 6, 1), B);
+    assert_int_equal(forward_server_to_recheck(f, 6, 1), B);
     forward_server_queried(f, B, u.now_ms);
-    assert_int_equal(forward_server_due(f, 6, u.now_ms), C);
+    assert_int_equal(forward_server_to_recheck(f, 6, u.now_ms), C);
     for (size_t i = 0; i < sizeof(intervals_ms) / sizeof(intervals_ms[0]); i++) {
-        assert_int_equal(forward_server_due(f, 2, u.now_ms + intervals_ms[i] - 1), -1);
-        assert_int_equal(forward_server_due(f, 2, u.now_ms + intervals_ms[i]), B);
+        assert_int_equal(forward_server_to_recheck(f, 2, u.now_ms + intervals_ms[i] - 1), -1);
+        assert_int_equal(forward_server_to_recheck(f, 2, u.now_ms + intervals_ms[i]), B);
         time_out(B, 1);
     }
     forward_server_queried(f, C, u.now_ms + 5);
