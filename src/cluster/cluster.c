@@ -172,7 +172,7 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
         leader_begin(c->membership);
     cluster_store_run_tasks(c->store);
     etcd_members_begin(&c->etcd_members);
-    session_continue_leaving(c->membership, cluster_store_is_saving(c->store));
+    session_continue_leaving(c->membership, cluster_store_is_writing_kv(c->store));
 }
 
 uint64_t cluster_next_ms(const struct cluster *c)

@@ -68,6 +68,7 @@ void cluster_free(struct cluster *c);
 
 /* The cluster as a shared store for the core. The vtable's open, close and load are not used. */
 extern const struct store_vtable store_cluster;
+/* Returns the node as the shared store that the core uses with `store_cluster`. */
 struct store *cluster_store(struct cluster *c);
 
 /* Runs due work. Call it at the start of each event loop iteration, then poll the store before handling any request, to
@@ -136,6 +137,7 @@ struct cluster_status {
     const char *leader;           /* Name of the leader, or NULL if there is none. */
     char error[ERR_TEXT_MAX];     /* Current etcd error, or "" if etcd is healthy. */
 };
+/* Fills in the current state and counters of this node. out->leader is borrowed from the node table. */
 void cluster_status(const struct cluster *c, struct cluster_status *out);
 /* Gets the next node and advances *cursor, which starts as NULL. Returns false past the end. A dead node stays listed
  * for an hour, or as long as it owns instances. The strings are valid until the next event loop iteration. */
@@ -143,12 +145,13 @@ bool cluster_node_next(const struct cluster *c, const void **cursor, struct clus
 const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the lifetime of the cluster. */
 
 #define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */
-/* Status of an etcd member, polled about every 10 s. cluster_member_at returns false past the last member. */
+/* Status of an etcd member, polled about every 10 s. */
 struct cluster_member {
     char endpoint[128], version[16], error[ERR_TEXT_MAX];
     bool is_leader, has_no_space;
     int64_t db_bytes, db_in_use_bytes, revision;
 };
+/* Copies the latest polled status of the etcd member at `index` to `out`. Returns false past the last member. */
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out);
 /* Authenticates a peer: returns true if `token` is this process's token. Compares in constant time. */
 bool cluster_verify_token(const struct cluster *c, const char *token);

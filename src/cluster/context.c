@@ -62,7 +62,7 @@ void context_begin(struct cluster_context *ctx, uint64_t boot_ms, uint64_t wall_
     ctx->next_ms = UINT64_MAX;
 }
 
-bool context_is_due(struct cluster_context *ctx, uint64_t at_ms)
+bool context_due_or_schedule(struct cluster_context *ctx, uint64_t at_ms)
 {
     if (at_ms <= ctx->now_ms)
         return true;
@@ -70,7 +70,7 @@ bool context_is_due(struct cluster_context *ctx, uint64_t at_ms)
     return false;
 }
 
-uint64_t context_due_in(struct cluster_context *ctx, uint64_t ms)
+uint64_t context_schedule_in(struct cluster_context *ctx, uint64_t ms)
 {
     uint64_t at_ms = ctx->now_ms + ms;
     ctx->next_ms = MIN(ctx->next_ms, at_ms);
@@ -86,7 +86,7 @@ void retry_later(struct cluster_context *ctx, struct retry *r)
 {
     uint32_t longer_ms = MAX(2 * r->wait_ms, RETRY_MIN_MS);
     r->wait_ms = MIN(longer_ms, RETRY_MAX_MS);
-    r->at_ms = context_due_in(ctx, context_jitter(ctx, r->wait_ms));
+    r->at_ms = context_schedule_in(ctx, context_jitter(ctx, r->wait_ms));
 }
 
 void retry_reset(struct retry *r)

@@ -34,6 +34,7 @@ int context_init(struct cluster_context *ctx, const struct cluster_options *o, c
                  void (*on_recovered)(struct cluster_context *ctx)) MUST_CHECK;
 void context_fini(struct cluster_context *ctx);
 
+/* Passes an event to the log callback, if there is one. */
 void context_log(struct cluster_context *ctx, enum log_level level, const char *event, const char *subject,
                  const char *reason);
 void context_wake(struct cluster_context *ctx); /* Requests another event loop iteration. */
@@ -43,9 +44,9 @@ void context_wake(struct cluster_context *ctx); /* Requests another event loop i
 /* Starts an event loop iteration. It cancels all wakeups, so each part must schedule its own again. */
 void context_begin(struct cluster_context *ctx, uint64_t boot_ms, uint64_t wall_us);
 /* Returns true if `at_ms` has been reached. Otherwise schedules a wakeup for that time. */
-bool context_is_due(struct cluster_context *ctx, uint64_t at_ms);
+bool context_due_or_schedule(struct cluster_context *ctx, uint64_t at_ms);
 /* Schedules a wakeup `ms` from now, and returns its time. */
-uint64_t context_due_in(struct cluster_context *ctx, uint64_t ms);
+uint64_t context_schedule_in(struct cluster_context *ctx, uint64_t ms);
 /* Returns a random duration between 0.5 and 1.5 times `ms`. */
 uint64_t context_jitter(struct cluster_context *ctx, uint64_t ms);
 
@@ -72,6 +73,7 @@ size_t context_key(const struct cluster_context *ctx, const char *name, const ch
 
 /* ── maps by name ── */
 
+/* Hashes a name for this process's hash tables. The seed is per process, so the result differs between nodes. */
 uint64_t context_hash(const struct cluster_context *ctx, const char *name);
 
 #endif

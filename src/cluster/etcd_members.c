@@ -55,9 +55,9 @@ void etcd_members_begin(struct etcd_members *m)
     if (m->is_pending)
         return;
     if (m->current == 0) {
-        if (!context_is_due(m->ctx, m->round_ms))
+        if (!context_due_or_schedule(m->ctx, m->round_ms))
             return;
-        m->round_ms = context_due_in(m->ctx, POLL_MS);
+        m->round_ms = context_schedule_in(m->ctx, POLL_MS);
     }
     m->is_pending = true;
     m->sent_ms = m->ctx->now_ms;

@@ -188,7 +188,8 @@ static void report_change(struct core *c, const struct effect *x, const struct l
         c->callbacks.log(c->callbacks.arg, x);
 }
 
-/* Passes a changed setting to its callback and, unless the change is quiet, to the watchers and the log. */
+/* Passes a changed setting to its callback and, unless the change is hidden from watchers (is_quiet), to the watchers
+ * and the log. */
 static void apply_setting(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     if (c->callbacks.setting != NULL)
@@ -572,7 +573,8 @@ void core_begin(struct core *c, const struct loop_time *t)
     c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
 }
 
-/* Passes the inputs that have accumulated to the registry. Returns true if none remain. */
+/* Passes the accumulated inputs to the registry: closed sessions, rejected store operations, store updates and resolved
+ * host names. Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
 static bool process_inputs(struct core *c, const struct loop_time *t)
 {
     if (!report_closed_sessions(c, t))

@@ -54,8 +54,9 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     uint64_t first_revision; /* The value that was passed to registry_new. */
 };
 
-/* Creates a core, or returns ERR_NOMEM. core_free does not free the dependencies. */
+/* Creates a core. Returns 0 or ERR_NOMEM. */
 int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out) MUST_CHECK;
+/* Frees the core and drops undelivered replies. Does not free the dependencies. Accepts NULL. */
 void core_free(struct core *c);
 /* Registers one of at most CORE_HANDLERS_MAX reply handlers. Returns the tag that the caller must OR into
  * event.request; the first tag is 0. `arg` must stay valid while the core processes events. */
@@ -90,7 +91,8 @@ struct core_confirmer {
     bool (*intercept)(void *arg, const struct event *result); /* Returns true to withhold it from the registry. */
     void (*peer_probe_done)(void *arg, uint64_t probe, enum check_status status);
 };
-/* Lets a cluster node confirm probe results. core_start_probe runs its probes, which bypass the scheduler. */
+/* Installs a cluster node's callbacks. One may withhold this server's probe results until peers confirm them, and the
+ * other receives the results of the probes that run for peers. */
 void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
 /* Adds the resolved addresses of the instance to `job`, and starts the probe without the scheduler. */
 void core_start_probe(struct core *c, struct probe_job *job);
@@ -101,8 +103,9 @@ void core_tick(struct core *c, const struct loop_time *t);
 /* Returns the lease clock time at which core_tick next has work: 0 for immediately, or UINT64_MAX for never. */
 uint64_t core_next_ms(const struct core *c);
 const struct core_deps *core_deps(const struct core *c);
-/* Returns true if no reply or store operation is pending. Only then may core_set_store replace the store. */
+/* Returns true if no reply or store operation is pending. */
 bool core_is_idle(const struct core *c);
+/* Replaces the store, without closing the previous one. Aborts unless core_is_idle. */
 void core_set_store(struct core *c, const struct store_vtable *vtable, struct store *store);
 
 #endif

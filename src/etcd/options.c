@@ -261,6 +261,8 @@ static int verify_address(const struct ini_section *s, const struct config *c, s
     return 0;
 }
 
+/* Verifies that max_staleness is at most half of session, and that stale_after is 0 or at least max_staleness. Returns
+ * 0, or an error that names the option. */
 static int verify_times(const struct ini_section *s, const struct config_etcd *o, struct err *e)
 {
     char text[DURATION_TEXT_MAX];

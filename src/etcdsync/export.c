@@ -25,7 +25,7 @@ void export_key_queue(struct export *x, struct export_key *k)
     list_push(&x->pending, &k->link);
 }
 
-void export_key_synced(struct export *x, struct export_key *k)
+void export_key_mark_synced(struct export *x, struct export_key *k)
 {
     k->verified_ms = x->now_ms;
     list_remove(&k->link);
@@ -93,7 +93,8 @@ static void set_value(struct export *x, struct export_key *k, const struct servi
         export_key_queue(x, k);
 }
 
-/* Queues the deletion of a key, or frees it if it was never sent to etcd. */
+/* Queues the deletion of a key, unless that was already requested. A key that was never sent to etcd (its lease is 0)
+ * is freed instead. */
 static void clear_value(struct export *x, struct export_key *k)
 {
     if (k->lease == 0) {

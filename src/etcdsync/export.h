@@ -47,9 +47,11 @@ void export_free(struct export *x);
 /* Updates the desired keys for an EFFECT_CHANGE that the registry has applied. A change of a whole service schedules a
  * full scan. Does nothing unless this process is the writer. */
 void export_change(struct export *x, const struct effect *change);
-/* export_tick runs due work; `is_writer` is true if this process is the one that writes the keys. export_next_ms
- * returns the time of the next tick, or UINT64_MAX if none is needed before the `wake` callback. */
+/* Runs the due work: scans the registry, maintains the etcd lease and sends a batch of keys. `is_writer` is true if
+ * this process is the one that writes the keys. Becoming the writer starts a full scan, and ceasing to be it drops the
+ * local state. */
 void export_tick(struct export *x, bool is_writer, uint64_t now_ms);
+/* Returns when export_tick is next due: 0 for immediately, or UINT64_MAX if not before the `wake` callback. */
 uint64_t export_next_ms(const struct export *x);
 
 struct export_counts {

@@ -46,7 +46,7 @@ static size_t write_label(const char *id, char *out)
 static bool covers_service(const struct import_source *s, const struct service *service)
 {
     char name[IMPORT_KEY_MAX], folded[IMPORT_KEY_MAX];
-    if (!s->is_name)
+    if (!s->prefix_is_service)
         return true;
     memcpy(name, s->prefix, s->prefix_len);
     name[s->prefix_len] = '\0';
@@ -60,7 +60,7 @@ size_t export_key(const struct import_source *s, const struct service *service, 
         return 0;
     size_t len = s->prefix_len;
     memcpy(out, s->prefix, len);
-    if (!s->is_name) { /* Otherwise the prefix is the service name. */
+    if (!s->prefix_is_service) { /* Otherwise the prefix is the service name. */
         for (const char *at = service->name; *at != '\0'; at++) {
             char c = *at;
             if (s->form == IMPORT_SKYDNS) /* CoreDNS needs lower case. */

@@ -52,13 +52,18 @@ struct export
     struct import_source sources[];
 };
 
-/* export.c: queue a key for writing, mark it as verified, or unlink and free it. */
+/* Marks the key as not written, and moves it to the end of the queue of keys to write or delete. */
 void export_key_queue(struct export *x, struct export_key *k);
-void export_key_synced(struct export *x, struct export_key *k);
+/* Records that etcd has the desired state of the key now, and moves it to the end of the keys that await their periodic
+ * verification. */
+void export_key_mark_synced(struct export *x, struct export_key *k);
+/* Unlinks and frees the key. It is not deleted from etcd. */
 void export_key_free(struct export *x, struct export_key *k);
 
-/* export_write.c: export_write_due maintains the lease and sends a batch; export_write_ms says when it is next due. */
+/* Requests or renews the etcd lease, keeps a previous writer's lease alive during a takeover, and sends the next batch
+ * of keys, each if it is due. */
 void export_write_due(struct export *x);
+/* Returns when export_write_due next has a lease call or a batch to send, or UINT64_MAX if both wait for etcd. */
 uint64_t export_write_ms(const struct export *x);
 
 #endif

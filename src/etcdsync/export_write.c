@@ -46,7 +46,8 @@ static void note_success(struct export *x)
 
 /* ── the lease ── */
 
-/* Ends a grant or keepalive call, and schedules the next one. */
+/* Ends a grant or keepalive call, and schedules the next one: after a fraction of `ttl_s`, or after RETRY_MS if `code`
+ * is an error. */
 static void schedule_lease(struct export *x, int code, int64_t ttl_s)
 {
     x->is_leasing = false;
@@ -108,7 +109,8 @@ static void on_old_renewed(void *arg, int code, const char *reason, int64_t leas
     (void)arg, (void)code, (void)reason, (void)lease, (void)ttl_s; /* The keepalive is best effort. */
 }
 
-/* Keeps the previous writer's lease alive until the takeover is complete. Obsolete keys then expire with it. */
+/* Keeps the previous writer's lease alive until this writer has rewritten all keys, and notes that point in
+ * has_taken_over. Obsolete keys then expire with the old lease. */
 static void renew_old_lease(struct export *x)
 {
     if (list_is_empty(&x->pending) && !x->is_writing && !x->is_walking)
@@ -125,7 +127,7 @@ static void renew_old_lease(struct export *x)
 static void finish_delete(struct export *x, struct export_key *k)
 {
     if (x->now_ms < x->in_doubt_ms)
-        export_key_synced(x, k);
+        export_key_mark_synced(x, k);
     else
         export_key_free(x, k);
 }
@@ -152,7 +154,7 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
         x->old_lease = kv->lease;
     bool is_unchanged = kv->mod_revision == k->mod_revision;
     if (k->is_written && (is_unchanged || has_other_writer)) { /* The last writer keeps a shared key. */
-        export_key_synced(x, k);
+        export_key_mark_synced(x, k);
     } else if (!should_exist && has_other_writer) { /* The key is not ours to delete. */
         finish_delete(x, k);
     } else {
@@ -172,7 +174,7 @@ static void handle_written(struct export *x, struct export_key *k, bool is_put, 
         return;
     k->is_written = is_put;
     if (is_put)
-        export_key_synced(x, k);
+        export_key_mark_synced(x, k);
     else
         finish_delete(x, k);
 }
@@ -252,8 +254,9 @@ static struct export_key *first_key(const struct list *keys)
     return CONTAINER_OF(keys->next, struct export_key, link);
 }
 
-/* Returns the next key to write or verify, or NULL. Keys at half of VERIFY_MS join a batch that is being sent anyway,
- * so that verifications are grouped. */
+/* Returns the next key for a batch, without unlinking it, or NULL: a queued key, or else the one verified longest ago
+ * if that was VERIFY_MS ago. If the batch already has a key (`is_first` is false), half that age is enough, so that
+ * verifications are grouped. */
 static struct export_key *next_due(const struct export *x, bool is_first)
 {
     if (!list_is_empty(&x->pending))

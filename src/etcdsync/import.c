@@ -51,6 +51,8 @@ struct name {
     char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
 };
 
+/* Returns the key by which instances are compared: the service name, a NUL and the ID, in lower case and with '_' as
+ * '-'. */
 static struct name name_of(const char *service, const char *id)
 {
     struct name n;

@@ -25,8 +25,8 @@
 /* A range of etcd keys in which a service name follows the prefix: "/svc/" + "web/10.0.0.5:8080". */
 struct import_source {
     enum config_import_form form;
-    bool is_name;     /* `prefix` is itself the service name: "web" covers the keys "web" and "web/...". */
-    bool records_key; /* Each instance records its etcd key in the metadata META_ETCD_KEY. */
+    bool prefix_is_service; /* `prefix` is itself the service name: "web" covers the keys "web" and "web/...". */
+    bool records_key;       /* Each instance records its etcd key in the metadata META_ETCD_KEY. */
     uint16_t prefix_len;
     char prefix[IMPORT_KEY_MAX];
 };
@@ -74,13 +74,16 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
                struct import **out) MUST_CHECK;
 /* Cancels the watches and frees the importer. Callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void import_free(struct import *m);
-/* import_tick runs due work. import_next_ms returns the time of the next tick, or UINT64_MAX to wait for `wake`. */
+/* Runs the due work: retries rejected instances, and starts each source's next read, watch or audit. */
 void import_tick(struct import *m, uint64_t now_ms);
+/* Returns when import_tick is next due, or UINT64_MAX if not before the `wake` callback. */
 uint64_t import_next_ms(const struct import *m);
 
-/* import_find returns an imported instance or NULL; it ignores case and treats '_' as '-'. import_each iterates over
- * all of them, starting and ending with NULL. The results are valid until the next event loop iteration. */
+/* Returns an imported instance, or NULL. Ignores case and treats '_' as '-'. The result is valid until the next event
+ * loop iteration. */
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id);
+/* Returns the imported instance that follows `after`, the first one if `after` is NULL, or NULL past the end. The
+ * result is valid until the next event loop iteration. */
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after);
 
 struct import_counts {

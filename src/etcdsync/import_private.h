@@ -59,13 +59,19 @@ struct import {
     struct import_range ranges[];
 };
 
-/* import.c. These functions return 0 or ERR_NOMEM, after which the caller must resync. */
-int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;    /* Applies a new or changed key. */
-int import_delete(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* Applies a deletion. */
-int import_sweep(struct import_range *r) MUST_CHECK; /* Removes the keys that a completed resync did not find. */
+/* Applies a new or changed key, which may add, replace or remove its instance. Returns 0, or ERR_NOMEM, after which the
+ * caller must resync. */
+int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;
+/* Removes a deleted key and its instance, if the key is known. Returns 0, or ERR_NOMEM, after which the caller must
+ * resync. */
+int import_delete(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;
+/* Removes the keys that a completed resync did not find, and their instances. Returns 0, or ERR_NOMEM, after which the
+ * caller must resync. */
+int import_sweep(struct import_range *r) MUST_CHECK;
 
-/* import_sync.c. import_sync starts a source's next read, watch or audit when due; import_unwatch cancels its watch. */
+/* Starts the source's next read of a page, its watch or its audit, if that is due and no call is in flight. */
 void import_sync(struct import_range *r);
+/* Cancels the source's watch, if it has one. */
 void import_unwatch(struct import_range *r);
 
 #endif

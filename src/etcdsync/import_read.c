@@ -74,8 +74,9 @@ static size_t component_len(const char *text, size_t len)
     return (size_t)(slash - text);
 }
 
-/* Returns true if clients might query a name with this label, even though it cannot be served. The last component of a
- * key is often just a unique string, such as 10.0.0.5:80, which they do not query. */
+/* Returns true if clients might query a name with this label of a SkyDNS key, so that not serving it deserves a
+ * warning. That holds for any label but the last. The last is often just a unique string, such as 10.0.0.5:80, and
+ * counts only if it is a valid label or starts with '*' or '_'. */
 static bool may_be_queried(const char *label, bool is_last)
 {
     return !is_last || label[0] == '*' || label[0] == '_' || tag_is_label(label);
@@ -254,7 +255,7 @@ static bool is_in_source(const struct import_source *s, const struct etcd_kv *kv
 {
     if (kv->key_len < s->prefix_len || memcmp(kv->key, s->prefix, s->prefix_len) != 0)
         return false;
-    if (!s->is_name)
+    if (!s->prefix_is_service)
         return true;
     return kv->key_len == s->prefix_len || kv->key[s->prefix_len] == '/';
 }
@@ -270,7 +271,7 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
         return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
     const char *end = kv->key + kv->key_len;
     const char *name = kv->key;
-    if (!s->is_name)
+    if (!s->prefix_is_service)
         name += s->prefix_len;
     size_t name_len = component_len(name, (size_t)(end - name));
     const char *rest = name + name_len;
@@ -323,13 +324,14 @@ int import_read(const struct import_source *s, const struct etcd_kv *kv, struct 
 /* ── sources ── */
 
 /* Creates a source. Unless `prefix` is a service name, it is normalised to end with exactly one slash. */
-static struct import_source make_source(const struct config_import *c, const char *prefix, size_t len, bool is_name)
+static struct import_source make_source(const struct config_import *c, const char *prefix, size_t len,
+                                        bool prefix_is_service)
 {
-    struct import_source s = {.form = c->form, .is_name = is_name};
-    while (!is_name && len > 0 && prefix[len - 1] == '/')
+    struct import_source s = {.form = c->form, .prefix_is_service = prefix_is_service};
+    while (!prefix_is_service && len > 0 && prefix[len - 1] == '/')
         len--;
     memcpy(s.prefix, prefix, len);
-    if (!is_name)
+    if (!prefix_is_service)
         s.prefix[len++] = '/';
     s.prefix_len = (uint16_t)len;
     return s;
@@ -386,7 +388,7 @@ int import_sources(const struct config_import *imports, size_t n, const struct d
     size_t total = 0, at = 0;
     for (size_t i = 0; i < n; i++)
         total += expand_element(&imports[i], domains, n_domains, NULL);
-    *out = calloc(total + 1, sizeof(**out));
+    *out = calloc(total + 1, sizeof(**out)); /* A size of 0 could yield NULL. */
     if (*out == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < n; i++)

@@ -26,7 +26,7 @@ static size_t range_start_len(const struct import_range *r)
 static size_t range_end(const struct import_range *r, char *end)
 {
     const struct import_source *s = &r->source;
-    if (!s->is_name)
+    if (!s->prefix_is_service)
         return etcd_prefix_end(s->prefix, s->prefix_len, end);
     memcpy(end, s->prefix, s->prefix_len);
     end[s->prefix_len] = '/' + 1; /* The first key after all "name/..." keys. */
@@ -43,6 +43,7 @@ static void track_outage(struct import *m, int code, const char *reason)
     m->sink.report(m->sink.arg, NULL, is_failing ? reason : NULL);
 }
 
+/* Makes the source's next step due in `ms`, and wakes the event loop. */
 static void schedule_in(struct import_range *r, uint64_t ms)
 {
     r->due_ms = r->import->now_ms + ms;
@@ -122,6 +123,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
         schedule_in(r, 0);
 }
 
+/* Requests the first page of a resync, or the next one at the revision of the first. page_done receives it. */
 static void read_page(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];

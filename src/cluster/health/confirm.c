@@ -89,8 +89,9 @@ static uint64_t fingerprint(const struct instance *i, const struct check_spec *s
     return hash;
 }
 
-/* Returns true if the check would test something else on another node. */
-static bool is_local(const struct instance *i, const struct check_spec *spec)
+/* Returns true if the check would test something else on another node, because it is a script or its target is a
+ * loopback address. A Consul check of a loopback host counts as a check of the instance's own address. */
+static bool is_node_specific(const struct instance *i, const struct check_spec *spec)
 {
     char address[ADDRESS_TEXT_MAX];
     if (spec->type == CHECK_SCRIPT)
@@ -104,7 +105,7 @@ static bool is_local(const struct instance *i, const struct check_spec *spec)
 /* ── the owner ── */
 
 /* Returns the confirmation that is in progress for a check, or NULL. */
-static struct confirmation *find(const struct confirmer *c, uint64_t check_fingerprint)
+static struct confirmation *find_confirmation(const struct confirmer *c, uint64_t check_fingerprint)
 {
     return map_entry(map_first(&c->confirmations, check_fingerprint), offsetof(struct confirmation, by_check));
 }
@@ -133,7 +134,7 @@ static void discard(struct confirmer *c, struct confirmation *x)
 static bool may_move(const struct confirmer *c, struct instance *i)
 {
     for (uint16_t k = 0; k < i->checks->n; k++)
-        if (is_local(i, &i->checks->specs[k]))
+        if (is_node_specific(i, &i->checks->specs[k]))
             return false;
     return instance_is_movable(i, c->deps.time->now_ms);
 }
@@ -162,8 +163,8 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     x->is_early = is_early;
     x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
     x->may_move = may_move(c, i);
-    if (context_is_due(c->ctx, c->batch_ms))
-        c->batch_ms = context_due_in(c->ctx, BATCH_MS);
+    if (context_due_or_schedule(c->ctx, c->batch_ms))
+        c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
     map_insert(&c->confirmations, &x->by_check, check_fingerprint);
     fair_push(x->share, &x->link);
 }
@@ -189,7 +190,7 @@ static bool intercept(void *arg, const struct event *ev)
     struct instance *i = registry_find(c->registry, ev->service, ev->id);
     const struct check_spec *spec = &i->checks->specs[ev->u.probe.check];
     uint64_t check_fingerprint = fingerprint(i, spec, ev->u.probe.check);
-    struct confirmation *x = find(c, check_fingerprint);
+    struct confirmation *x = find_confirmation(c, check_fingerprint);
     if (x != NULL) {
         bool has_check_restarted = x->result.u.probe.epoch != ev->u.probe.epoch;
         if (!is_unreachable || has_check_restarted) {
@@ -197,7 +198,7 @@ static bool intercept(void *arg, const struct event *ev)
             x = NULL;
         }
     }
-    if (!is_unreachable || is_local(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
+    if (!is_unreachable || is_node_specific(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
         return false;
 
     const struct check_result result = instance_probe_result(i, ev);
@@ -258,7 +259,7 @@ static void refute(struct confirmer *c, struct confirmation *x, const struct pro
 
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
 {
-    struct confirmation *x = find(c, q->value);
+    struct confirmation *x = find_confirmation(c, q->value);
     if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
         return;
     bool has_succeeded = q->status != CHECK_NONE && q->status != CHECK_CRITICAL;
@@ -303,9 +304,9 @@ void confirm_begin(struct confirmer *c)
     }
     if (c->confirmations.len == 0)
         return;
-    if (!context_is_due(c->ctx, c->batch_ms))
+    if (!context_due_or_schedule(c->ctx, c->batch_ms))
         return;
-    c->batch_ms = context_due_in(c->ctx, BATCH_MS);
+    c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
     LIST_FOR_EACH_SAFE (struct confirmation, x, &c->running, link)
         if (x->due_ms <= now_ms)
             finish(c, x);
@@ -344,8 +345,9 @@ static void send_verdict(struct confirmer *c, const struct node *to, const struc
     message_send(c->deps.membership, to, verdict);
 }
 
-/* Returns the instance's check with this fingerprint if a peer can run it, or NULL. The check comes from the replica,
- * so a peer cannot make this node probe anything that is not registered. */
+/* Returns the check with this fingerprint if a peer can run it, or NULL. An instance without checks of its own has the
+ * service's default. The check comes from the replica, so a peer cannot make this node probe anything that is not
+ * registered. */
 static const struct check_spec *find_check(const struct instance *i, uint64_t check_fingerprint)
 {
     const struct check_spec *specs = i->service->policy.check;
@@ -355,7 +357,7 @@ static const struct check_spec *find_check(const struct instance *i, uint64_t ch
         n_specs = i->spec->n_checks;
     }
     for (uint16_t k = 0; k < n_specs; k++) {
-        bool can_run_here = specs[k].type != CHECK_TTL && !is_local(i, &specs[k]);
+        bool can_run_here = specs[k].type != CHECK_TTL && !is_node_specific(i, &specs[k]);
         if (can_run_here && fingerprint(i, &specs[k], k) == check_fingerprint)
             return &specs[k];
     }
@@ -399,7 +401,7 @@ static bool start_peer_probe(struct confirmer *c, const struct node *from, const
         return false;
     }
     size_t slot = 0;
-    while (c->probes[slot].from != NULL)
+    while (c->probes[slot].from != NULL) /* take_slot guarantees a free one. */
         slot++;
     struct peer_probe *p = &c->probes[slot];
     *p = (struct peer_probe){.from = from, .spec = spec_ref(i->spec), .check = copy, .share = share, .request = *q};

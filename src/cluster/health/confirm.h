@@ -19,6 +19,7 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
  * any. The last unsuccessful verdict confirms the failure. A verdict that matches no running confirmation is
  * ignored. */
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q);
+/* Fills in `confirmations`, `refuted` and `partition`. */
 void confirm_status(const struct confirmer *c, struct cluster_status *out);
 
 #endif

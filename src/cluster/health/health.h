@@ -22,9 +22,11 @@ struct shared_health *shared_health_new(const struct shared_health_deps *deps);
 void shared_health_free(struct shared_health *h); /* Must follow the last callback of a probe. Accepts NULL. */
 
 void shared_health_confirm(struct shared_health *h); /* Starts and ends the confirmations that are due. */
-/* Runs the overlay. `have_nodes_changed` is the result of heartbeat_begin. */
+/* Advances the scan that shares and applies the check results that etcd cannot deliver (the overlay). If
+ * `have_nodes_changed`, the result of heartbeat_begin, the next scan starts without the usual delay. */
 void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed);
-/* Handles a message other than PEER_LEASE, PEER_PING and PEER_FAILED. */
+/* Passes a peer's probe request or verdict to the confirmer, and any other message to the overlay. The message must not
+ * be a PEER_LEASE, PEER_PING or PEER_FAILED. */
 void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q);
 /* Keeps an instance critical as the local snapshot had it, although etcd has the record `r`. */
 void shared_health_restore_failure(struct shared_health *h, const struct store_record *r);

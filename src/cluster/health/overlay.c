@@ -57,7 +57,7 @@ struct overlay {
     bool is_scanning;
     bool is_refresh;
     bool has_survivor;         /* The cursor's service has a healthy instance. */
-    bool is_applied;           /* A later scan has something to undo: an overlaid state, or checks of a stand-in. */
+    bool has_effects_to_undo;  /* A later scan must undo an overlaid state or the checks of a stand-in. */
     uint64_t scan_revision;    /* Registry revision at the start of this scan. */
     uint64_t scanned_revision; /* The same for the previous scan. */
 };
@@ -116,7 +116,7 @@ static struct overlay_result *find_by_path(const struct overlay *o, const char *
 }
 
 /* Returns the recorded check result of the instance, even if it is outdated, or NULL. */
-static struct overlay_result *find(const struct overlay *o, const struct instance *i)
+static struct overlay_result *find_result(const struct overlay *o, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
     if (o->results.len == 0)
@@ -126,9 +126,9 @@ static struct overlay_result *find(const struct overlay *o, const struct instanc
 }
 
 /* Returns the instance's result, or NULL if there is none or a newer write has made it void. */
-static const struct overlay_result *find_valid(const struct overlay *o, const struct instance *i)
+static const struct overlay_result *find_valid_result(const struct overlay *o, const struct instance *i)
 {
-    const struct overlay_result *r = find(o, i);
+    const struct overlay_result *r = find_result(o, i);
     if (r == NULL || cluster_revision_is_newer(i->revision, r->revision))
         return NULL;
     return r;
@@ -142,7 +142,7 @@ static void discard(struct overlay *o, struct overlay_result *r)
 
 /* Stores the check result in a PEER_STATE or PEER_STAND_IN, and schedules a wakeup for the scan that applies it. Does
  * nothing if out of memory, or if the stored result is for a newer write of the instance than the revision q->value. */
-static void record(struct overlay *o, const struct proxy_request *q)
+static void record_result(struct overlay *o, const struct proxy_request *q)
 {
     char path[RECORD_PATH_MAX];
     size_t len = record_path(q->service, q->id, path);
@@ -162,14 +162,14 @@ static void record(struct overlay *o, const struct proxy_request *q)
     r->kind = q->failure;
     r->is_from_stand_in = q->kind == PEER_STAND_IN;
     r->received_ms = o->ctx->now_ms;
-    (void)context_due_in(o->ctx, SCAN_MS);
+    (void)context_schedule_in(o->ctx, SCAN_MS);
 }
 
 void overlay_restore_failure(struct overlay *o, const struct store_record *r)
 {
     const struct proxy_request q = {
         .kind = PEER_STATE, .service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
-    record(o, &q);
+    record_result(o, &q);
 }
 
 /* Discards the results that have not been repeated although etcd has been writable for a while. If the owner died,
@@ -261,7 +261,7 @@ static void receive_result(struct overlay *o, const struct proxy_request *q)
         return;
     if (q->kind == PEER_STAND_IN && !owner_of(o, i)->heartbeat.has_failed)
         return;
-    record(o, q);
+    record_result(o, q);
 }
 
 void overlay_receive(struct overlay *o, const struct node *from, const struct proxy_request *q)
@@ -314,18 +314,19 @@ static void update_stand_in(struct overlay *o, struct instance *i)
     if (ev.u.stands_in != stood_in)
         core_event(o->deps.core, &ev, o->deps.time);
     if (instance_n_checks(i) > 0)
-        o->is_applied = true; /* A later scan must stop the checks. */
+        o->has_effects_to_undo = true; /* A later scan must stop the checks. */
     if (owner_of(o, i)->heartbeat.has_failed)
         return;
-    struct overlay_result *r = find(o, i);
+    struct overlay_result *r = find_result(o, i);
     if (r != NULL && r->is_from_stand_in)
         discard(o, r);
 }
 
 /* ── sending results ── */
 
-/* Returns the state that a check result gives the instance. Results do not override draining or an expired lease, and a
- * failure changes only a state that is served. CHECK_NONE gives the stored state. */
+/* Returns the state that the check result `status` would give the instance, starting from its state in etcd. That
+ * stored state remains for CHECK_NONE, for an instance that is draining or whose lease has expired, and for a failure
+ * of an instance that is not served anyway. */
 static enum instance_state state_with(const struct instance *i, enum check_status status)
 {
     enum instance_state stored = instance_stored_state(i);
@@ -369,12 +370,12 @@ static bool record_own_result(struct overlay *o, const struct instance *i, const
         bool will_be_saved = i->owner == NULL && cluster_store_can_write(o->deps.store);
         if (!differs_from_etcd || will_be_saved)
             return false;
-        record(o, q);
+        record_result(o, q);
         return true;
     }
     bool has_changed = previous->status != q->status;
     if (has_changed || differs_from_etcd)
-        record(o, q);
+        record_result(o, q);
     return has_changed || o->is_refresh;
 }
 
@@ -395,7 +396,7 @@ static void announce(struct overlay *o, struct instance *i)
     enum instance_state state = instance_checked_state(i, o->deps.time->now_ms);
     if (state == STATE_STARTING)
         return; /* There is no result yet. */
-    const struct overlay_result *previous = find_valid(o, i);
+    const struct overlay_result *previous = find_valid_result(o, i);
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
     const struct proxy_request q = result_message(o, i, state);
@@ -418,7 +419,7 @@ static enum instance_state latest_state(const struct overlay *o, const struct in
     bool is_on_silent_host = owner_of(o, i)->heartbeat.is_silent && is_bound(o, i);
     if (is_on_silent_host && instance_may_fail_fast(i, FAILURE_TIMEOUT))
         return state_with(i, CHECK_CRITICAL);
-    const struct overlay_result *r = find_valid(o, i);
+    const struct overlay_result *r = find_valid_result(o, i);
     if (r == NULL)
         return instance_stored_state(i);
     if (r->is_fast_failure && !instance_may_fail_fast(i, r->kind))
@@ -426,12 +427,12 @@ static enum instance_state latest_state(const struct overlay *o, const struct in
     return state_with(i, r->status);
 }
 
-/* Returns true if the results leave the service an instance to serve. A fast failure does not count, because it applies
- * only while other instances remain. */
+/* Returns true if the service still has an instance to serve once the recorded check results are applied. A fast
+ * failure (an adaptive check's early verdict) is ignored, because it applies only while other instances remain. */
 static bool has_survivor(const struct overlay *o, const struct service *s)
 {
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
-        const struct overlay_result *r = find_valid(o, i);
+        const struct overlay_result *r = find_valid_result(o, i);
         enum instance_state state = instance_stored_state(i);
         if (r != NULL && !r->is_fast_failure)
             state = state_with(i, r->status);
@@ -441,14 +442,15 @@ static bool has_survivor(const struct overlay *o, const struct service *s)
     return false;
 }
 
-/* Gives the instance its latest state on this node only, unless its host is drained. If it would be critical and the
- * service has no other instance to serve, it gets its stored state, so that the last to fail does not get all the
- * traffic. */
+/* Gives the instance the state from latest_state on this node only, without a write to etcd. If that state is critical
+ * and the service has no other instance to serve, it gets its state in etcd instead, so that the last to fail does not
+ * get all the traffic. Does nothing if its host is drained. */
 static void apply_result(struct overlay *o, struct instance *i)
 {
     if (i->is_host_drained)
         return;
     enum instance_state state = latest_state(o, i);
+    /* n_served includes this instance if it is healthy. */
     bool is_no_other_served = i->service->n_served == (uint32_t)instance_is_healthy(i);
     if (state == STATE_CRITICAL && (is_no_other_served || !o->has_survivor))
         state = instance_stored_state(i);
@@ -457,7 +459,7 @@ static void apply_result(struct overlay *o, struct instance *i)
         core_event(o->deps.core, &ev, o->deps.time);
     }
     if (i->overlaid != STATE_NONE)
-        o->is_applied = true; /* A later scan must restore the stored state. */
+        o->has_effects_to_undo = true; /* A later scan must restore the stored state. */
 }
 
 /* ── the scan ── */
@@ -479,7 +481,7 @@ static bool has_unresponsive_owner(const struct overlay *o)
  * this node cannot write, a peer is behind, or an owner is unresponsive. */
 static bool needs_scan(const struct overlay *o)
 {
-    if (o->results.len > 0 || o->is_applied)
+    if (o->results.len > 0 || o->has_effects_to_undo)
         return true;
     bool has_lagging_peer = o->lagging_until_ms > o->ctx->now_ms;
     return !cluster_store_can_write(o->deps.store) || has_lagging_peer || has_unresponsive_owner(o);
@@ -493,7 +495,7 @@ static void start_scan(struct overlay *o)
     bool is_behind = age_ms != UINT64_MAX && age_ms >= o->ctx->options.max_staleness_ms;
     registry_walk(o->registry, NULL, &o->cursor);
     o->is_scanning = true;
-    o->is_applied = false;
+    o->has_effects_to_undo = false;
     o->scanned_revision = o->scan_revision;
     o->scan_revision = registry_revision(o->registry);
     o->is_refresh = o->ctx->now_ms >= o->refresh_ms || is_behind != o->was_behind;
@@ -526,7 +528,7 @@ static void scan_step(struct overlay *o)
     }
     registry_walk_end(&o->cursor);
     o->is_scanning = false;
-    o->scan_ms = context_due_in(o->ctx, SCAN_MS);
+    o->scan_ms = context_schedule_in(o->ctx, SCAN_MS);
 }
 
 void overlay_begin(struct overlay *o)
@@ -534,7 +536,7 @@ void overlay_begin(struct overlay *o)
     if (!o->is_scanning) {
         if (!needs_scan(o))
             return;
-        if (!context_is_due(o->ctx, o->scan_ms))
+        if (!context_due_or_schedule(o->ctx, o->scan_ms))
             return;
         start_scan(o);
     }
@@ -544,5 +546,5 @@ void overlay_begin(struct overlay *o)
         scan_step(o);
     }
     if (o->is_scanning)
-        (void)context_due_in(o->ctx, 1);
+        (void)context_schedule_in(o->ctx, 1);
 }

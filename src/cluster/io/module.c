@@ -128,7 +128,8 @@ static int load(struct config *c, void **files, struct err *e)
     return etcd_load_credentials(etcd_config(c), files, e);
 }
 
-/* Determines the address, the IP address and the name under which other nodes know this one. */
+/* Sets the address, the IP address and the name under which other nodes know this one. Unless they are configured, the
+ * address is that of a [registry] listener, and the name is the host name. */
 static void set_identity(struct local_node *n)
 {
     if (n->config->address != NULL)
@@ -162,6 +163,8 @@ static void read_own_addresses(struct local_node *n)
     (void)!netconf_networks(add_own_address, &n->own_addresses); /* On failure, the configured addresses remain. */
 }
 
+/* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0 or the
+ * error of cluster_new. */
 static int make_cluster(struct local_node *n, struct err *e)
 {
     const struct cluster_options o = {
@@ -394,6 +397,8 @@ static uint64_t next_ms(const void *self)
     return cluster_next_ms(n->cluster);
 }
 
+/* Adds this node's state to `out`, which all modules share: why it is not ready, if so, and whether it is joining,
+ * leaving or stalled. */
 static void status(const void *self, struct module_status *out)
 {
     const struct local_node *n = self;

@@ -115,7 +115,8 @@ static struct peer_call *alloc_slot(struct peer_pool *p)
     return q;
 }
 
-/* Returns the request number: the generation of the slot, followed by its index. */
+/* Returns the request number, which has the index of the slot in its low SLOT_BITS and the generation of the slot above
+ * them. */
 static uint32_t number_of(const struct peer_pool *p, const struct peer_call *q)
 {
     return (uint32_t)(q - p->slots) | (uint32_t)q->generation << SLOT_BITS;
@@ -349,7 +350,8 @@ static int read_replies(struct peer *peer, struct err *reason)
     return parse_replies(peer, reason);
 }
 
-/* Handles the outcome of the non-blocking connect. */
+/* Handles the outcome of the non-blocking connect: marks the connection as open, or closes it and fails its requests.
+ * Also records whether the host was silent, that is, neither accepted nor refused it. */
 static void finish_connecting(struct peer *peer)
 {
     int error = 0;

@@ -95,8 +95,6 @@ static void report_outage(struct local_node *n, const struct cluster_status *sta
     alerting_report(n->late.alerting, &outage);
 }
 
-/* The following functions raise an alert, or resolve it by reporting it without a reason. */
-
 /* Raises an alert if an etcd member is near its storage quota. Otherwise resolves it, by reporting no reason. */
 static void check_quota(struct local_node *n)
 {

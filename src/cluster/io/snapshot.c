@@ -69,6 +69,8 @@ static void load(struct local_node *n)
               "DNS is served from the snapshot until etcd is reachable", NULL);
 }
 
+/* Returns true if the snapshot file should be read now: snapshots are enabled, no attempt has been made, no upgrade is
+ * in progress, and etcd is failing before the initial load. */
 static bool should_load(const struct local_node *n)
 {
     if (!n->snapshot.is_enabled || n->snapshot.was_read)
@@ -111,7 +113,8 @@ static void begin_save(struct local_node *n)
     s->setting_cursor = 0;
 }
 
-/* Collects the next setting. Returns false at the end, or if out of memory. */
+/* Appends a row with a copy of the next setting, and advances the cursor. Returns false if no setting is left, or if
+ * out of memory, which sets s->rows.failed. */
 static bool collect_setting(struct local_snapshot *s)
 {
     const struct registry_setting *setting = registry_next_setting(s->cursor.registry, &s->setting_cursor);
@@ -180,7 +183,7 @@ static void start_writing(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
     size_t n_rows = s->rows.len / sizeof(struct sqlite_copy_row);
-    s->earliest_ms = n->time->mono_ms + INTERVAL_MS + n_rows;
+    s->earliest_ms = n->time->mono_ms + INTERVAL_MS + n_rows; /* Each row adds 1 ms. */
     s->refresh_ms = s->earliest_ms + n->config->snapshot_max_age_ms / REFRESHES;
     s->is_written = false;
     int error = ENOMEM;

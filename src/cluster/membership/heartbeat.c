@@ -62,7 +62,7 @@ static uint64_t watched_distance(const struct membership *m)
 static void report_failure(struct membership *m, const struct node *failed)
 {
     const struct proxy_request q = {
-        .kind = PEER_FAILED, .service = "", .id = failed->name, .value = failed->heartbeat.is_timed_out};
+        .kind = PEER_FAILED, .service = "", .id = failed->name, .value = failed->heartbeat.is_silent_to_self};
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)
         if (is_responsive_in_ring(n))
             message_send(m, n, q);
@@ -97,21 +97,22 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
         beat->unreachable_since_ms = 0;
     else if (beat->unreachable_since_ms == 0)
         beat->unreachable_since_ms = beat->sent_ms;
-    beat->is_timed_out = is_host_unreachable && ctx->now_ms - beat->unreachable_since_ms >= SILENT_MS;
+    beat->is_silent_to_self = is_host_unreachable && ctx->now_ms - beat->unreachable_since_ms >= SILENT_MS;
     if (beat->has_failed)
         context_wake(ctx);
 }
 
+/* Pings the node every INTERVAL_MS, unless a ping is still in flight. on_reply receives the outcome. */
 static void ping_if_due(struct membership *m, struct node *n)
 {
     struct heartbeat *beat = &n->heartbeat;
-    if (!context_is_due(m->ctx, beat->sent_ms + INTERVAL_MS))
+    if (!context_due_or_schedule(m->ctx, beat->sent_ms + INTERVAL_MS))
         return;
     if (beat->is_pending)
         return;
     beat->is_pending = true;
     beat->sent_ms = m->ctx->now_ms;
-    (void)context_due_in(m->ctx, INTERVAL_MS);
+    (void)context_schedule_in(m->ctx, INTERVAL_MS);
     node_ping(n, on_reply, n);
 }
 
@@ -125,7 +126,7 @@ static bool is_host_silent(const struct node *n, bool is_unresponsive, uint64_t 
         return beat->is_silent;
     if (!is_unresponsive)
         return false;
-    bool is_silent_to_two = beat->is_timed_out && now_ms < beat->reported_silent_until_ms;
+    bool is_silent_to_two = beat->is_silent_to_self && now_ms < beat->reported_silent_until_ms;
     return beat->is_silent || is_silent_to_two;
 }
 
@@ -163,7 +164,7 @@ static void monitor(struct membership *m, struct node *n, uint64_t watched)
         ping_if_due(m, n);
     } else {
         beat->has_failed = false;
-        beat->is_timed_out = false;
+        beat->is_silent_to_self = false;
         beat->unreachable_since_ms = 0;
     }
 }

@@ -100,7 +100,7 @@ void leader_begin(struct membership *m)
         retry_reset(&l->retry);
     if (l->node != NULL || l->is_campaigning)
         return;
-    if (context_is_due(m->ctx, l->retry.at_ms))
+    if (context_due_or_schedule(m->ctx, l->retry.at_ms))
         campaign(m);
 }
 

@@ -93,9 +93,9 @@ static void try_to_reach(struct membership *m, struct node *n)
             n->was_reached = false;
         node_restart_grace(n);
     }
-    if (!context_is_due(m->ctx, n->ping_ms))
+    if (!context_due_or_schedule(m->ctx, n->ping_ms))
         return;
-    n->ping_ms = context_due_in(m->ctx, context_jitter(m->ctx, interval_ms));
+    n->ping_ms = context_schedule_in(m->ctx, context_jitter(m->ctx, interval_ms));
     if (m->ctx->now_ms >= n->grace_from_ms + interval_ms) /* One peer's success spares the others their pings. */
         node_ping(n, on_ping_reply, n);
 }
@@ -110,7 +110,7 @@ static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd
         else if (n->n_instances > 0 && n->address != NULL)
             try_to_reach(m, n);
     }
-    return context_is_due(m->ctx, n->grace_from_ms + m->ctx->options.grace_ms);
+    return context_due_or_schedule(m->ctx, n->grace_from_ms + m->ctx->options.grace_ms);
 }
 
 /* Updates whether the node is live, down and listed. For a node without a session, this runs its grace period, which

@@ -22,10 +22,10 @@ struct heartbeat {
     uint64_t reported_until_ms;        /* Expiry of the latest PEER_FAILED. */
     uint64_t reported_silent_until_ms; /* Expiry of the latest one that called the host silent. */
     bool is_pending, needs_report;
-    bool has_failed;      /* The latest ping got no reply. */
-    bool is_timed_out;    /* unreachable_since_ms is too long ago for a pause. */
-    bool is_unresponsive; /* has_failed, and a peer agrees. */
-    bool is_silent;       /* is_timed_out, and a peer agrees. */
+    bool has_failed;        /* The latest ping got no reply. */
+    bool is_silent_to_self; /* The host has ignored this node's connection attempts for longer than a pause lasts. */
+    bool is_unresponsive;   /* has_failed, and a peer agrees. */
+    bool is_silent;         /* is_silent_to_self, and a peer agrees. */
 };
 
 /* A cluster node, possibly this one. Freed only with the membership, because the registry holds pointers to `owner`.
@@ -75,7 +75,9 @@ bool node_is_listed(const struct node *n);
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 uint64_t node_incarnation(const struct etcd_kv *kv); /* Returns 0 if `kv` is not a valid node key. */
+/* Counts one more instance as owned by the node. */
 void node_add_instance(struct node *n);
+/* Counts one instance fewer as owned by the node. */
 void node_remove_instance(struct node *n);
 /* Sets the IP address of the node's host, unless one is already known. */
 void node_assume_host(struct node *n, const char *host);
@@ -87,8 +89,9 @@ void session_begin(struct membership *m); /* Opens or renews the session and wri
 int64_t session_fence(const struct membership *m);
 /* Returns the condition that the node key still has the revision `fence`. It points to `key`. */
 struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX]);
-/* Schedules a rewrite of the node key, so that no write that compares `fence` can commit afterwards. Does nothing if
- * the key has changed since. FENCE_CURRENT always causes a rewrite. Until the rewrite, this node cannot write. */
+/* Schedules a rewrite of the node key, so that no write that compares the key's revision `fence` can commit afterwards.
+ * Does nothing if the key has changed since. FENCE_CURRENT always causes a rewrite. Until the rewrite, this node cannot
+ * write. */
 void session_advance_fence(struct membership *m, int64_t fence);
 #define FENCE_CURRENT INT64_MAX
 void session_reset_key(struct membership *m); /* Forgets the node key's revisions after etcd was replaced. */
@@ -103,8 +106,12 @@ struct session_status {
 };
 const struct session_status *session_status(const struct membership *m);
 
-/* See cluster_reclaim_name and cluster_leave. */
+/* Takes back the node name after another process that had taken it has exited. This process gets a new incarnation
+ * (identity) from the wall clock `wall_us`, is no longer superseded, and rewrites its node key at the next
+ * session_begin. */
 void session_reclaim_name(struct membership *m, uint64_t wall_us);
+/* Begins to leave the cluster: stops renewing the session, and lets session_continue_leaving revoke it and call `done`
+ * within one second. Without a session, `done` is due at once. */
 void session_leave(struct membership *m, void (*done)(void *arg), void *arg);
 /* Advances session_leave, if it was called: revokes the session, and calls `done` when etcd has responded or the time
  * is up. A pending write gets some time to finish first, because it would fail without the session. */
@@ -122,7 +129,9 @@ const struct node *leader_node(const struct membership *m); /* Returns NULL if t
 bool leader_is_self(const struct membership *m);            /* This process leads and can write. */
 /* Returns the condition that the key `leader` has not changed. It points to `key`. */
 struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX]);
-bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg); /* See cluster_resign. */
+/* Starts to delete the key `leader` if it belongs to this process's session, and returns true; `done` later receives
+ * the result. Otherwise returns false without calling `done`. */
+bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg);
 
 /* ── failed nodes ── */
 
@@ -136,7 +145,8 @@ struct replica_progress {
  * raises the version of the node list, and updates its revision once the registry has caught up. */
 void liveness_begin(struct membership *m, struct replica_progress replica);
 const struct node_list *liveness_node_list(const struct membership *m);
-void node_restart_grace(struct node *n); /* A peer has reached the node. */
+/* Restarts the grace period after which a node without a session counts as down. */
+void node_restart_grace(struct node *n);
 
 /* Sends the due pings and reports. Returns true if is_unresponsive or is_silent has changed for any node. */
 bool heartbeat_begin(struct membership *m);
@@ -152,6 +162,7 @@ void heartbeat_receive(struct membership *m, const struct proxy_request *q);
 void message_send(struct membership *m, const struct node *to, struct proxy_request q);
 /* Sends a message to up to MESSAGE_WITNESSES random working peers, and returns their number. */
 unsigned message_send_to_witnesses(struct membership *m, struct proxy_request q);
+/* Returns the number of health messages that have been sent and have neither been acknowledged nor failed. */
 size_t messages_unanswered(const struct membership *m);
 /* Returns true if this node is known not to be isolated, now or recently. Only then may `remove=` delete an instance.
  * Pings peers if necessary, so that a later call can succeed. */

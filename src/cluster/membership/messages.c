@@ -61,6 +61,7 @@ size_t messages_unanswered(const struct membership *m)
     return m->contact.n_unanswered;
 }
 
+/* Returns true if another node is listed: it has a session, owns instances, or has left recently. */
 static bool has_peers(const struct membership *m)
 {
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)

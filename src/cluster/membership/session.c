@@ -162,7 +162,9 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
     s->key_revision = result->header.revision;
 }
 
-/* Writes the node key if it is as this process last saw it, and otherwise reads it. */
+/* Sends a transaction that writes this node's key, attached to the session, if the key still has the revision that this
+ * process last saw, and otherwise reads it. on_key_written receives the result. If out of memory, only schedules a
+ * retry. */
 static void write_node_key(struct membership *m)
 {
     struct etcd_session *s = &m->session;
@@ -228,6 +230,8 @@ static void on_renewed(void *arg, int code, const char *reason, int64_t lease, i
         drop_session(s);
 }
 
+/* Sends a keepalive for the session's etcd lease if there is one, a renewal is due and none is in flight. Schedules the
+ * next renewal. */
 static void renew_if_due(struct membership *m)
 {
     struct etcd_session *s = &m->session;
@@ -235,10 +239,10 @@ static void renew_if_due(struct membership *m)
     uint32_t interval_ms = m->ctx->options.session_ms / RENEWALS_PER_TTL;
     if (s->lease == 0 || s->is_renewing)
         return;
-    if (!context_is_due(m->ctx, s->renew_ms))
+    if (!context_due_or_schedule(m->ctx, s->renew_ms))
         return;
     s->is_renewing = true;
-    s->renew_ms = context_due_in(m->ctx, interval_ms);
+    s->renew_ms = context_schedule_in(m->ctx, interval_ms);
     etcd->vtable->keepalive(etcd, s->lease, interval_ms, on_renewed, m);
 }
 
@@ -253,7 +257,7 @@ void session_begin(struct membership *m)
     renew_if_due(m);
     if (s->has_key || s->is_pending)
         return;
-    if (!context_is_due(m->ctx, s->retry.at_ms))
+    if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
     if (s->lease != 0) {
         write_node_key(m);
@@ -273,7 +277,7 @@ void session_leave(struct membership *m, void (*done)(void *arg), void *arg)
     d->arg = arg;
     d->done_ms = m->ctx->now_ms;
     if (m->session.lease != 0)
-        d->done_ms = context_due_in(m->ctx, LEAVE_MS);
+        d->done_ms = context_schedule_in(m->ctx, LEAVE_MS);
     context_wake(m->ctx);
 }
 
@@ -293,7 +297,7 @@ static void revoke_if_due(struct membership *m, bool has_pending_write)
     struct etcd *etcd = m->ctx->deps.etcd;
     if (d->is_revoking || m->session.lease == 0)
         return;
-    if (has_pending_write && !context_is_due(m->ctx, d->done_ms - LEAVE_MS / 2))
+    if (has_pending_write && !context_due_or_schedule(m->ctx, d->done_ms - LEAVE_MS / 2))
         return;
     d->is_revoking = true;
     etcd->vtable->revoke(etcd, m->session.lease, LEAVE_MS, on_revoked, m);
@@ -306,7 +310,7 @@ void session_continue_leaving(struct membership *m, bool has_pending_write)
     if (done == NULL)
         return;
     revoke_if_due(m, has_pending_write);
-    if (!context_is_due(m->ctx, d->done_ms))
+    if (!context_due_or_schedule(m->ctx, d->done_ms))
         return;
     d->done = NULL;
     done(d->arg);

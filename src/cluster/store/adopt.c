@@ -34,7 +34,8 @@ static uint64_t weight(const struct node *n, const char *path)
     return hash_bytes(path, strlen(path), n->name_hash);
 }
 
-/* Returns true if no working peer other than `owner` has a higher weight than this node. */
+/* Returns true if this node is the first in line to adopt the instance at `path`: no working peer other than `owner`
+ * has a higher rendezvous hash (weight) for it. */
 static bool ranks_first(const struct cluster_store *s, const struct node *owner, const char *path)
 {
     uint64_t own_weight = weight(s->keys.self->node, path);
@@ -52,9 +53,9 @@ bool cluster_store_ranks_first(const struct cluster_store *s, const struct node 
     return ranks_first(s, owner, path);
 }
 
-/* Returns the time from which the first-ranked node may act on the instances of a node without a session. For a node
- * that is down, this is the end of its grace period. Otherwise it is the end of its session, or later after an
- * outage. */
+/* Returns the time from which the node that is first in line may adopt the instances of `owner`, which has no session.
+ * If `owner` is down, this is the end of its grace period. Otherwise it is the end of its session, postponed after an
+ * etcd outage so that the owner has time to return. */
 static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *owner)
 {
     const struct node *self = s->keys.self->node;
@@ -102,10 +103,11 @@ int cluster_store_take_over(struct cluster_store *s, const char *service, const 
 {
     char path[RECORD_PATH_MAX];
     (void)record_path(service, id, path);
-    return updates_add_orphan(s, path);
+    return updates_request_rewrite(s, path);
 }
 
-/* Returns true if `owner` has so many more instances than this node that this node should take some over. */
+/* Returns true if this node should take over instances from `owner`, because `owner` has more than 1.5 times as many
+ * plus the allowed imbalance, and rebalancing is not suspended. */
 static bool should_relieve(const struct cluster_store *s, const struct node *owner)
 {
     if (s->adoption.is_rebalancing_suspended)
@@ -131,18 +133,18 @@ static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
 {
     if (!should_relieve(s, owner->node))
         return;
-    if (!context_is_due(s->ctx, s->adoption.rebalance_ms))
+    if (!context_due_or_schedule(s->ctx, s->adoption.rebalance_ms))
         return;
     uint64_t n_to_scan = MIN(owner->node->n_instances, REBALANCE_SCAN);
     for (uint64_t i = 0; i < n_to_scan; i++) {
         const struct key *k = rotate_keys(owner);
         if (k->is_imported && write_find(s, k->path) == NULL && ranks_first(s, owner->node, k->path)) {
-            (void)!updates_add_orphan(s, k->path); /* If out of memory, the next attempt picks another instance. */
-            s->adoption.rebalance_ms = context_due_in(s->ctx, REBALANCE_MS);
+            (void)!updates_request_rewrite(s, k->path); /* If out of memory, the next attempt picks another instance. */
+            s->adoption.rebalance_ms = context_schedule_in(s->ctx, REBALANCE_MS);
             return;
         }
     }
-    s->adoption.rebalance_ms = context_due_in(s->ctx, ROUND_MS);
+    s->adoption.rebalance_ms = context_schedule_in(s->ctx, ROUND_MS);
 }
 
 /* ── adoption ── */
@@ -170,10 +172,10 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
     if (owner->node->n_instances == 0)
         return;
     if (owner->scan_left == 0) {
-        if (!context_is_due(s->ctx, owner->scan_ms))
+        if (!context_due_or_schedule(s->ctx, owner->scan_ms))
             return;
         owner->scan_left = owner->node->n_instances;
-        owner->scan_ms = context_due_in(s->ctx, ROUND_MS);
+        owner->scan_ms = context_schedule_in(s->ctx, ROUND_MS);
     }
     if (*budget == 0)
         return;
@@ -182,7 +184,7 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
         owner->scan_left--;
         if (!should_adopt(s, k))
             continue;
-        if (updates_add_orphan(s, k->path) != 0) {
+        if (updates_request_rewrite(s, k->path) != 0) {
             *budget = 0; /* Out of memory: the next scan retries. */
             return;
         }
@@ -197,7 +199,7 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
 static void purge_lost(struct cluster_store *s)
 {
     static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
-    s->adoption.purge_ms = context_due_in(s->ctx, s->ctx->options.session_ms);
+    s->adoption.purge_ms = context_schedule_in(s->ctx, s->ctx->options.session_ms);
     MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
         if (!k->is_lost || path_is_setting(k->path))
             continue;
@@ -221,8 +223,9 @@ static void hasten_scans_of_down_nodes(struct cluster_store *s)
     }
 }
 
-/* Records that etcd is usable. An outage of half a session may have ended the sessions of live owners, even if this
- * node's own has survived, so adoption then waits for them to return. The time before startup counts as one. */
+/* Records that etcd is usable now. If it has not been for half a session duration, which includes the time before
+ * startup, live owners may have lost their sessions. Adoption is then postponed by one session duration, so that they
+ * can return. */
 static void record_usable(struct cluster_store *s)
 {
     struct adoption *a = &s->adoption;
@@ -237,9 +240,9 @@ void adopt_begin(struct cluster_store *s)
     if (!cluster_store_is_current(s))
         return;
     record_usable(s);
-    if (s->keys.n_lost > 0 && context_is_due(s->ctx, s->adoption.purge_ms))
+    if (s->keys.n_lost > 0 && context_due_or_schedule(s->ctx, s->adoption.purge_ms))
         purge_lost(s);
-    if (s->ctx->full_ms != 0 && !context_is_due(s->ctx, s->ctx->full_ms + FULL_MS))
+    if (s->ctx->full_ms != 0 && !context_due_or_schedule(s->ctx, s->ctx->full_ms + FULL_MS))
         return;
     size_t budget = PENDING_MAX - MIN(s->writes.by_path.len, PENDING_MAX);
     if (s->keys.n_lost > 0)

@@ -115,6 +115,8 @@ static bool verify_keys(struct cluster_store *s, int code, const char *reason, c
     return do_match;
 }
 
+/* Verifies the instance keys that an audit has read. If they match the replica, the audit continues with the
+ * settings. */
 static void on_instances_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
 {
     struct cluster_store *s = arg;
@@ -180,10 +182,10 @@ void audit_begin(struct cluster_store *s)
         read_nodes(s);
         return;
     }
-    if (!context_is_due(s->ctx, audit->due_ms))
+    if (!context_due_or_schedule(s->ctx, audit->due_ms))
         return;
     bool is_just_loaded = audit->due_ms == 0;
-    audit->due_ms = context_due_in(s->ctx, context_jitter(s->ctx, interval_ms(s)));
+    audit->due_ms = context_schedule_in(s->ctx, context_jitter(s->ctx, interval_ms(s)));
     if (!is_just_loaded)
         start_audit(s);
 }

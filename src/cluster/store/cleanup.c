@@ -22,14 +22,14 @@ static void compact_if_due(struct cluster_store *s)
     struct cleanup *c = &s->cleanup;
     struct etcd *etcd = s->ctx->deps.etcd;
     bool is_first_run = c->compact_to == 0;
-    if (!is_first_run && !context_is_due(s->ctx, c->compact_at_ms))
+    if (!is_first_run && !context_due_or_schedule(s->ctx, c->compact_at_ms))
         return;
     if (c->compact_to > c->compacted) {
         etcd->vtable->compact(etcd, c->compact_to, CALL_MS, on_compacted, s);
         c->compacted = c->compact_to;
     }
     c->compact_to = s->replica.received;
-    c->compact_at_ms = context_due_in(s->ctx, s->ctx->options.compact_ms);
+    c->compact_at_ms = context_schedule_in(s->ctx, s->ctx->options.compact_ms);
 }
 
 /* Submits a delete of the key, whose result the registry does not wait for. Returns 0 or ERR_NOMEM. */
@@ -39,8 +39,10 @@ static int delete_key(struct cluster_store *s, const struct key *k)
     size_t len = strcspn(k->path, "/");
     memcpy(service, k->path, len);
     service[len] = '\0';
-    const struct store_op op = {
-        .kind = STORE_DELETE, .service = service, .id = k->path + len + 1, .base = epoch_public(s, k->revision, 0)};
+    const struct store_op op = {.kind = STORE_DELETE,
+                                .service = service,
+                                .id = k->path + len + 1,
+                                .base = epoch_public_revision(s, k->revision, 0)};
     return writes_submit(s, &op);
 }
 
@@ -66,8 +68,8 @@ void cleanup_begin(struct cluster_store *s)
         return;
     if (s->ctx->options.compact_ms > 0)
         compact_if_due(s);
-    if (context_is_due(s->ctx, s->cleanup.sweep_ms)) {
-        s->cleanup.sweep_ms = context_due_in(s->ctx, SWEEP_MS);
+    if (context_due_or_schedule(s->ctx, s->cleanup.sweep_ms)) {
+        s->cleanup.sweep_ms = context_schedule_in(s->ctx, SWEEP_MS);
         delete_expired_blocks(s);
     }
 }

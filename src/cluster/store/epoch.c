@@ -25,12 +25,12 @@ static const struct record_field rows[] = {
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
-uint64_t epoch_public(const struct cluster_store *s, int64_t revision, size_t position)
+uint64_t epoch_public_revision(const struct cluster_store *s, int64_t revision, size_t position)
 {
     return s->epoch.offset + (uint64_t)revision * TXN_POSITIONS + MIN(position, TXN_POSITIONS - 1);
 }
 
-int64_t epoch_revision(const struct cluster_store *s, uint64_t public)
+int64_t epoch_etcd_revision(const struct cluster_store *s, uint64_t public)
 {
     if (public <= s->epoch.offset)
         return 0;
@@ -47,7 +47,7 @@ static uint64_t highest_issued(const struct cluster_store *s)
 {
     if (s->epoch.offset == 0)
         return 0;
-    return epoch_public(s, s->replica.received, TXN_POSITIONS - 1);
+    return epoch_public_revision(s, s->replica.received, TXN_POSITIONS - 1);
 }
 
 struct epoch epoch_parse(const struct etcd_kv *kv)
@@ -70,7 +70,9 @@ static const struct etcd_kv *find_epoch_key(const struct cluster_store *s, const
     return NULL;
 }
 
-/* Returns true if public revisions cannot go back under the stored epoch. `header` describes the etcd that holds it. */
+/* Returns true if the epoch stored in etcd can be used without making public revisions go back. It must belong to the
+ * etcd cluster in `header`. An offset that is new to this node must exceed all revisions that it has issued; with an
+ * unchanged offset, etcd must not have lost any write. */
 static bool is_usable(const struct cluster_store *s, const struct epoch *stored, const struct etcd_header *header)
 {
     if (stored->offset == 0 || stored->cluster != header->cluster)

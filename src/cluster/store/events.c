@@ -66,7 +66,7 @@ static const char *find_actor(struct transaction *txn, const char *path)
 
 /* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. If out of
  * memory, it leaves the change to the resync that follows. Returns 0 or ERR_NOMEM. */
-static int report(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
+static int queue_change(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
 {
     r->actor = find_actor(txn, path);
     int rc = updates_add(s, path, r, txn->revision, txn->position);
@@ -78,12 +78,12 @@ static int report(struct cluster_store *s, const char *path, struct store_record
 
 /* Queues the removal of an instance or a setting for the registry, with the transaction's reason. A manual delete in
  * etcd has no reason and counts as a deregistration. Returns 0 or ERR_NOMEM. */
-static int report_removed(struct cluster_store *s, const char *path, struct transaction *txn)
+static int queue_removal(struct cluster_store *s, const char *path, struct transaction *txn)
 {
     struct store_record removal = {.reason = CHANGE_DEREGISTERED};
     if (txn->last.reason != 0)
         removal.reason = (uint8_t)txn->last.reason;
-    return report(s, path, &removal, txn);
+    return queue_change(s, path, &removal, txn);
 }
 
 /* Tracks a re-registration block and queues it for the registry. One that has expired but is still stored is reported
@@ -94,7 +94,7 @@ static int apply_block(struct cluster_store *s, struct key *k, const struct reco
     if (r->blocked_until_ms > s->ctx->wall_ms)
         block.hold_ms = r->blocked_until_ms - s->ctx->wall_ms;
     track_key(s, k, NULL, r->blocked_until_ms, txn);
-    return report(s, k->path, &block, txn);
+    return queue_change(s, k->path, &block, txn);
 }
 
 /* Tracks an instance and queues it for the registry. Another process has written it, or this one with a write that it
@@ -126,7 +126,7 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
     k->is_inherited = owner == s->keys.self && !session_status(s->membership)->had_key;
     if (owner != s->keys.self || k->is_inherited)
         instance.owner = &owner->node->owner;
-    return report(s, k->path, &instance, txn);
+    return queue_change(s, k->path, &instance, txn);
 }
 
 /* Applies a new value of an instance key: an instance or a re-registration block. An invalid value is logged and
@@ -144,7 +144,7 @@ static int apply_value(struct cluster_store *s, const char *path, const struct e
     if (rc != 0) {
         context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
         track_key(s, k, NULL, 0, txn);
-        return report_removed(s, path, txn);
+        return queue_removal(s, path, txn);
     }
     if (r.spec == NULL)
         return apply_block(s, k, &r, txn);
@@ -170,9 +170,9 @@ static int apply_setting(struct cluster_store *s, const char *path, const struct
     k->is_recoverable = setting_decode(&setting, &value, &e) == 0;
     if (!k->is_recoverable) {
         context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
-        return report_removed(s, path, txn);
+        return queue_removal(s, path, txn);
     }
-    return report(s, path, &(struct store_record){.setting = &setting}, txn);
+    return queue_change(s, path, &(struct store_record){.setting = &setting}, txn);
 }
 
 /* Updates the key table after one of this node's own writes, and counts an instance that it has taken over from a live
@@ -199,7 +199,8 @@ static int track_own_write(struct cluster_store *s, const struct write *w, const
     return 0;
 }
 
-/* Returns the write to `path` that this node sent in the transaction, if the registry waits for its result. */
+/* Returns this node's pending write to `path` if it was sent in this transaction and the registry waits for its result
+ * (it has a ticket). Otherwise returns NULL. */
 static struct write *find_own_write(const struct cluster_store *s, const char *path, const struct transaction *txn)
 {
     struct write *w = write_find(s, path);
@@ -225,7 +226,7 @@ static int track_invalid_key(struct cluster_store *s, const char *path, const st
 static int apply_delete(struct cluster_store *s, const char *path, struct transaction *txn)
 {
     if (key_path_is_valid(path)) {
-        int rc = report_removed(s, path, txn);
+        int rc = queue_removal(s, path, txn);
         if (rc != 0)
             return rc;
     }
@@ -273,7 +274,7 @@ int event_for_node(struct cluster_store *s, const char *name, const struct etcd_
     if (!node_has_session(owner->node))
         owner->scan_ms = s->ctx->now_ms;
     if (owner == s->keys.self)
-        writes_fenced(s);
+        writes_requeue_in_flight(s);
     return 0;
 }
 
@@ -285,7 +286,7 @@ static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, b
     if (rc != 0)
         return rc;
     s->cleanup.compact_to = 0;
-    cluster_kv_on_leader(s);
+    cluster_kv_drop_if_other_leads(s);
     return 0;
 }
 
@@ -314,9 +315,9 @@ static bool has_prefix(const char *name, const char *prefix)
     return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
-/* Copies the key without the cluster prefix to `out` as a string. A key that is too long, contains a NUL, or is below
- * instances/ but has the path of a setting gets the name "". audit.c counts such keys below instances/ and settings/,
- * so those get a hash as a substitute name. */
+/* Copies the key without the cluster prefix to `out` as a string. A key is unusable if it is too long, contains a NUL
+ * or starts with "instances//". Below instances/ or settings/, where the audit counts all keys, an unusable key is
+ * named by its directory and a hash. Any other gets the name "". */
 static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, char out[KEY_MAX])
 {
     static const char *const counted[] = {KEY_INSTANCES, KEY_SETTINGS "/"};
@@ -336,7 +337,8 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
             (void)snprintf(out, KEY_MAX, "%s%016" PRIx64, counted[i], hash_bytes(name, len, s->ctx->options.seed));
 }
 
-/* Returns the path within a name below instances/ or settings/, or NULL for any other name. */
+/* Returns the path within a key name: "web/a" for "instances/web/a", and "/KIND/KEY", with its leading slash, for
+ * "settings/KIND/KEY". Returns NULL for any other name. */
 static const char *path_of(const char *name)
 {
     if (has_prefix(name, KEY_INSTANCES))

@@ -195,7 +195,8 @@ static void expire_syncs(struct cluster_store *s, struct list *syncs)
     }
 }
 
-/* Returns true if the read has seen a write, and the watch has since delivered nothing for max_staleness_ms. */
+/* Returns true if the read has seen a write that the replica still lacks, and the watch has since delivered nothing for
+ * max_staleness_ms. */
 static bool shows_stalled_watch(const struct cluster_store *s, const struct freshness_read *read)
 {
     if (read->stage != READ_ANSWERED || read->revision <= s->replica.received)
@@ -215,8 +216,9 @@ void freshness_begin(struct cluster_store *s)
             context_wake(s->ctx);
         }
     }
-    if (context_is_due(s->ctx, f->read_ms)) { /* This timer also ensures that all other deadlines are checked. */
-        f->read_ms = context_due_in(s->ctx, s->ctx->options.max_staleness_ms / PERIODIC_READS);
+    if (context_due_or_schedule(s->ctx,
+                                f->read_ms)) { /* This timer also ensures that all other deadlines are checked. */
+        f->read_ms = context_schedule_in(s->ctx, s->ctx->options.max_staleness_ms / PERIODIC_READS);
         if (!s->replica.needs_resync)
             start_read(s);
     }

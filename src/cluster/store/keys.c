@@ -139,7 +139,7 @@ bool key_path_is_valid(const char *path)
 void key_invalidate(struct key *k)
 {
     if (k != NULL)
-        k->revision = -1;
+        k->revision = -1; /* No etcd revision equals this. */
 }
 
 void keys_mark_lost(struct cluster_store *s)
@@ -166,7 +166,7 @@ enum key_binding key_binding_of(const struct cluster_store *s, const struct inst
 {
     if (spec == NULL || !is_host_bound(s, spec))
         return KEY_MOVABLE;
-    if (state < STATE_CRITICAL)
+    if (state < STATE_CRITICAL) /* Not yet critical, draining, held or lost. */
         return KEY_BOUND;
     return KEY_BOUND_INACTIVE;
 }

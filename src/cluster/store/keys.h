@@ -61,9 +61,11 @@ void keys_free(struct cluster_store *s);
 struct key_owner *key_owner_find(const struct cluster_store *s, const char *name);  /* NULL if there is none. */
 struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name); /* NULL if out of memory. */
 
-/* `path` is SERVICE/ID, or the path of a setting. */
-struct key *key_find(const struct cluster_store *s, const char *path);  /* NULL if there is none. */
-struct key *key_find_or_add(struct cluster_store *s, const char *path); /* NULL if out of memory. */
+/* Returns the tracked key at `path`, which is SERVICE/ID or the path of a setting, or NULL if there is none. */
+struct key *key_find(const struct cluster_store *s, const char *path);
+/* Returns the tracked key at `path`, after adding one without an owner or a revision if necessary. Returns NULL if out
+ * of memory. */
+struct key *key_find_or_add(struct cluster_store *s, const char *path);
 /* Records a write of the key. `owner` is NULL if the value is not an instance. Moves the key to its owner's list,
  * updates the nodes' instance counts, and notes the time if the write adopts the instance from a node without a
  * session. */
@@ -72,11 +74,13 @@ void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the 
 bool key_path_is_valid(const char *path);              /* False if the registry cannot know a key with this path. */
 /* Forgets the key's revision, so that a resync delivers it to the registry again. Accepts NULL. */
 void key_invalidate(struct key *k);
-/* Marks all keys as lost, and invalidates them. */
+/* Marks all keys as missing from a replaced or restored etcd, and forgets their revisions. */
 void keys_mark_lost(struct cluster_store *s);
 
 /* Classifies a stored instance. `spec` is NULL for any other value. */
 enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, uint8_t state);
-bool key_is_bound(const struct cluster_store *s, const char *path); /* False if there is no such key. */
+/* Returns true if the key at `path` holds a host-bound instance, which no other node may own. Returns false if there is
+ * no such key. */
+bool key_is_bound(const struct cluster_store *s, const char *path);
 
 #endif

@@ -71,14 +71,14 @@ int cluster_store_save_reached(struct cluster_store *s, const struct node *n)
     return cluster_kv_put(&s->interface, key, self, strlen(self));
 }
 
-bool cluster_store_is_saving(const struct cluster_store *s)
+bool cluster_store_is_writing_kv(const struct cluster_store *s)
 {
     return s->kv.is_pending;
 }
 
 /* ── writing ── */
 
-void cluster_kv_on_leader(struct cluster_store *s)
+void cluster_kv_drop_if_other_leads(struct cluster_store *s)
 {
     if (!is_led_by_other(s))
         return;
@@ -110,7 +110,7 @@ static void on_written(void *arg, int code, const char *reason, const struct etc
         kv->stale_fence = kv->fence;
     }
     kv_merge_older(&kv->unsaved, &kv->sending);
-    cluster_kv_on_leader(s);
+    cluster_kv_drop_if_other_leads(s);
     retry_later(s->ctx, &kv->retry);
 }
 
@@ -168,7 +168,7 @@ void cluster_kv_begin(struct cluster_store *s)
     int64_t fence = session_fence(s->membership);
     if (fence == 0 || fence == kv->stale_fence)
         return;
-    if (!context_is_due(s->ctx, kv->retry.at_ms))
+    if (!context_due_or_schedule(s->ctx, kv->retry.at_ms))
         return;
     fill_batch(s);
     if (!list_is_empty(&kv->sending.values))

@@ -123,7 +123,8 @@ int proxy_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 /* While the replica is current, asks the registry to adopt the instances of nodes without a session, to take imported
  * ones from overloaded nodes, and to rewrite or remove what an etcd restore has lost. */
 void adopt_begin(struct cluster_store *s);
-/* Returns true if this node should take over an instance from `owner` on this renewal, and counts that it does. */
+/* Returns true if this node should take over an instance from `owner` on this renewal, because `owner` is overloaded
+ * and the rate limit allows it. A result of true counts against that limit. */
 bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner);
 
 /* ── cleanup.c, audit.c ── */
@@ -137,13 +138,18 @@ void audit_begin(struct cluster_store *s);
 
 int cluster_kv_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
 void cluster_kv_free(struct cluster_store *s);
-/* Implement store_vtable.kv_put and kv_load. Leader-only keys fail with ERR_UNAVAILABLE if another node leads. */
+/* Implements store_vtable.kv_put: queues the value for a later write to etcd. Returns 0, the error of kv_set, or
+ * ERR_UNAVAILABLE if only the leader may write the key and another node leads. */
 int cluster_kv_put(struct store *interface, const char *key, const void *value, size_t len);
+/* Implements store_vtable.kv_load: visits the values in etcd, then those in flight, then the queued ones, so a key may
+ * be visited again with a newer value. Stops at the first error of `each` and returns it. */
 int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struct err *e);
 /* Sends the next batch of unsaved values, unless one is in flight, a retry is not due, or the node cannot write. */
 void cluster_kv_begin(struct cluster_store *s);
-void cluster_kv_on_leader(struct cluster_store *s); /* Drops unsaved leader-only values if another node leads. */
-/* Applies an event for `key` below KEY_STATE. Returns 0 or ERR_NOMEM. */
+/* Drops the unsaved values that only the leader may write, if another node leads. */
+void cluster_kv_drop_if_other_leads(struct cluster_store *s);
+/* Applies an event for `key` below KEY_STATE to the replica, and reports a changed value to the kv_changed callback. An
+ * empty value counts as a delete, and an oversized one is ignored. Returns 0 or ERR_NOMEM. */
 int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 void cluster_kv_sweep(struct cluster_store *s); /* Removes the values that a completed resync did not find. */
 

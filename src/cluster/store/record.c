@@ -153,7 +153,8 @@ static int check_names(const struct record_header *h, const char *path, struct e
     return 0;
 }
 
-/* Builds the instance from its header and the text of its attributes. */
+/* Validates the header and the text of the attributes, and builds the instance in `out`. Returns 0 or an error. After a
+ * success, the caller owns the reference in out->spec. */
 static int read_instance(struct record_reader *r, const struct record_header *h, char *attributes, struct record *out,
                          struct err *e)
 {

@@ -125,7 +125,7 @@ static void begin_resync(struct cluster_store *s, int64_t revision)
     replica->last_write = 0;
     replica->had_node_key = session_status(s->membership)->had_key;
     replica->generation++;
-    settings_on_resync(s);
+    settings_end_recovery_if_late(s);
     leader_forget(s->membership);
     s->cleanup = (struct cleanup){0};
 }
@@ -170,7 +170,7 @@ static void retry_resync(struct cluster_store *s, int etcd_code)
     bool is_initial_load = s->counts.resyncs == 0;
     bool was_too_large = etcd_code == ERR_NOMEM;
     if (was_too_large && (PAGE >> replica->page_shift) > PAGE_MIN)
-        replica->page_shift += 2;
+        replica->page_shift += 2; /* A quarter of the size. */
     /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
     replica->is_serializable = etcd_code == ERR_UNAVAILABLE && is_initial_load && !replica->is_serializable;
     replica->resync_revision = 0;
@@ -262,8 +262,9 @@ static void start_watch(struct cluster_store *s)
         context_wake(s->ctx); /* Queued writes may be waiting for the watch. */
 }
 
-/* A page waits until the registry has the previous one. The first also waits for an attempt to write the node key,
- * because a load before that must be repeated. */
+/* Returns true if the next page of a resync may be requested. The registry must have received all queued events. This
+ * process must also have written its node key or failed to open a session, because a load before the key is written
+ * must be repeated. */
 static bool may_read_page(const struct cluster_store *s)
 {
     const struct session_status *session = session_status(s->membership);
@@ -279,7 +280,7 @@ void replica_begin(struct cluster_store *s)
         replica_resync(s, "this process took over the node name and must load the node's instances");
     if (replica->watcher != NULL || replica->is_pending)
         return;
-    if (!context_is_due(s->ctx, replica->retry.at_ms))
+    if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
         return;
     if (replica->format != FORMAT_ACCEPTED)
         format_check(s);

@@ -63,7 +63,8 @@ void replica_end_watch(struct cluster_store *s);
 /* ── events.c ── */
 /* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
 int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv) MUST_CHECK;
-/* For the audit: returns true if the replica has missed this version of an instance or setting key. */
+/* For the audit: returns true if the replica has an older version of this instance or setting key, or lacks it although
+ * no key was deleted during the audit. Returns false for any other kind of key. */
 bool event_is_missing(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Applies a change of the key nodes/NAME to the membership; an invalid name is ignored. If the node has no session, its
  * instances are due for an adoption scan. If it is this node, in-flight writes are requeued. Returns 0 or ERR_NOMEM. */
@@ -76,11 +77,14 @@ void events_received(void *arg, const struct etcd_header *header, const struct e
 #define TXN_POSITIONS 128 /* Number of public revisions per etcd revision. */
 /* Parses the key `epoch`. Members that are missing or invalid are 0. */
 struct epoch epoch_parse(const struct etcd_kv *kv);
-/* Convert between etcd revisions and the public revisions that clients see. */
-uint64_t epoch_public(const struct cluster_store *s, int64_t revision, size_t position);
-int64_t epoch_revision(const struct cluster_store *s, uint64_t public); /* Returns 0 for 0 or an earlier epoch. */
-/* Accepts the epoch in the first page of a resync if etcd is unchanged, or if its offset exceeds all revisions issued
- * so far. Otherwise returns false, and starts to write a higher offset unless the format is unknown. */
+/* Returns the public revision, which clients see, of the change at `position` in the transaction with this etcd
+ * revision. Positions beyond TXN_POSITIONS - 1 share the last one. */
+uint64_t epoch_public_revision(const struct cluster_store *s, int64_t revision, size_t position);
+/* Returns the etcd revision that a public revision belongs to, or 0 if `public` is 0 or from an earlier epoch. */
+int64_t epoch_etcd_revision(const struct cluster_store *s, uint64_t public);
+/* Checks the epoch (the offset of public revisions) in the first page of a resync. Returns true if it is usable; a new
+ * one is then adopted, which marks all keys as lost until they are read again. Otherwise returns false, and starts to
+ * write a higher offset unless the data's format is unknown. */
 bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_page);
 /* Returns how long after an etcd restore the lost keys may be written again. */
 uint64_t epoch_recovery_ms(const struct cluster_store *s);

@@ -43,11 +43,12 @@ int settings_preload(struct cluster_store *s, const struct store_record *saved)
     return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
 }
 
-/* A node that resyncs late in an epoch may have missed a deletion, which it must not undo. The nodes that were in time
- * have recovered the settings by then. An epoch's offset is the wall clock at its start, in microseconds. */
-void settings_on_resync(struct cluster_store *s)
+/* A node that learns late of a restore may have missed the deletion of a setting, and writing it again would undo that.
+ * The nodes that were in time have recovered the settings by then. */
+void settings_end_recovery_if_late(struct cluster_store *s)
 {
-    bool is_in_time = s->ctx->wall_us < s->epoch.offset + epoch_recovery_ms(s) * 1000;
+    uint64_t epoch_start_us = s->epoch.offset; /* An epoch's offset is the wall clock at its start. */
+    bool is_in_time = s->ctx->wall_us < epoch_start_us + epoch_recovery_ms(s) * 1000;
     if (is_in_time)
         return;
     LIST_FOR_EACH (struct key, k, &s->keys.settings, link)
@@ -57,16 +58,16 @@ void settings_on_resync(struct cluster_store *s)
 
 void settings_rewrite_lost(struct cluster_store *s, size_t max)
 {
-    if (!context_is_due(s->ctx, s->adoption.rewrite_ms))
+    if (!context_due_or_schedule(s->ctx, s->adoption.rewrite_ms))
         return;
-    s->adoption.rewrite_ms = context_due_in(s->ctx, REWRITE_MS);
+    s->adoption.rewrite_ms = context_schedule_in(s->ctx, REWRITE_MS);
     size_t n_started = 0;
     LIST_FOR_EACH (const struct key, k, &s->keys.settings, link) {
         if (n_started == max)
             return;
         if (!k->is_lost || write_find(s, k->path) != NULL)
             continue;
-        if (updates_add_orphan(s, k->path) != 0)
+        if (updates_request_rewrite(s, k->path) != 0)
             return; /* The next attempt may have the memory. */
         n_started++;
     }

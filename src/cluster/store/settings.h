@@ -14,15 +14,17 @@ static inline bool path_is_setting(const char *path)
     return path[0] == '/';
 }
 
+/* Writes the path of the setting, "/KIND/KEY", to `out`. */
 void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
-/* Describes the deletion of the setting at `path`. The key points into `path`. Returns false if no setting can have
- * this path. */
+/* Parses the path "/KIND/KEY" into a setting without a value, which stands for its deletion. out->key points into
+ * `path`. Returns false if no setting can have this path. */
 bool setting_path_parse(const char *path, struct registry_setting *out);
 
 /* Queues a setting of the local snapshot for the registry. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int settings_preload(struct cluster_store *s, const struct store_record *saved) MUST_CHECK;
-/* Decides, when a resync begins, whether this node may still write again the settings that etcd has lost. */
-void settings_on_resync(struct cluster_store *s);
+/* Called when a resync begins. If the recovery period after an etcd restore is over, marks the settings that etcd has
+ * lost as not recoverable, so that this node removes them instead of writing them again. Otherwise does nothing. */
+void settings_end_recovery_if_late(struct cluster_store *s);
 /* Asks the registry to write up to `max` lost settings again, if that is due. */
 void settings_rewrite_lost(struct cluster_store *s, size_t max);
 

@@ -135,7 +135,7 @@ static int submit(struct store *interface, const struct store_op *op)
 static uint64_t received_revision(const struct store *interface)
 {
     const struct cluster_store *s = CONTAINER_OF((uintptr_t)interface, struct cluster_store, interface);
-    return epoch_public(s, s->replica.received, 0);
+    return epoch_public_revision(s, s->replica.received, 0);
 }
 
 /* Returns the offset at which the public revisions of the current epoch start, or 0 before the initial load. */
@@ -187,12 +187,12 @@ bool cluster_store_can_write(const struct cluster_store *s)
 
 uint64_t cluster_store_delivered_revision(const struct cluster_store *s)
 {
-    return epoch_public(s, updates_delivered(s), 0);
+    return epoch_public_revision(s, updates_delivered(s), 0);
 }
 
 uint64_t cluster_store_last_write_revision(const struct cluster_store *s)
 {
-    return epoch_public(s, s->replica.last_write, 0);
+    return epoch_public_revision(s, s->replica.last_write, 0);
 }
 
 struct replica_progress cluster_store_progress(const struct cluster_store *s)
@@ -208,7 +208,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
     out->age_ms = cluster_store_age_ms(s);
     out->applied_revision = 0;
     if (!s->replica.needs_resync)
-        out->applied_revision = epoch_public(s, updates_delivered(s), TXN_POSITIONS - 1);
+        out->applied_revision = epoch_public_revision(s, updates_delivered(s), TXN_POSITIONS - 1);
     out->etcd_revision = MAX(s->freshness.etcd_revision, s->replica.received);
     out->lag = MAX(s->freshness.last_write - s->replica.received, 0);
     out->writes = s->counts.writes;

@@ -37,14 +37,19 @@ bool cluster_store_is_ready(const struct cluster_store *s); /* The initial load 
 /* Returns true if the replica is fresh and watched, and the node holds its key, so that it may act on the replica. */
 bool cluster_store_is_current(const struct cluster_store *s);
 bool cluster_store_can_write(const struct cluster_store *s); /* etcd is expected to accept a write. */
-bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms); /* See cluster_is_stalled. */
+/* Returns true if the replica was fresh in this event loop iteration but has reached max_staleness_ms by `boot_ms`, a
+ * new clock reading. Nothing may then be acknowledged. */
+bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms);
 /* Returns the age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
 uint64_t cluster_store_age_ms(const struct cluster_store *s);
 struct replica_progress cluster_store_progress(const struct cluster_store *s);
 /* Fills in the members that concern the replica and the writes. */
 void cluster_store_status(const struct cluster_store *s, struct cluster_status *out);
 
-bool cluster_store_may_preload(const struct cluster_store *s); /* See cluster_may_preload and cluster_preload. */
+/* Returns true if etcd is failing and the initial load has not begun, so that a local snapshot may be served. */
+bool cluster_store_may_preload(const struct cluster_store *s);
+/* Queues an instance or a setting from the local snapshot for the registry. It lasts until the initial load, and is
+ * never written to etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
                           uint64_t snapshot_revision) MUST_CHECK;
 
@@ -68,7 +73,10 @@ void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspende
 
 /* ── key-value state ── */
 
-int cluster_store_save_reached(struct cluster_store *s, const struct node *n); /* See membership_reached_fn. */
-bool cluster_store_is_saving(const struct cluster_store *s);                   /* A key-value write is in flight. */
+/* Queues a write to etcd that tells all nodes that `n` has replied to a ping although it has no session, which restarts
+ * its grace period. Returns 0 or an error. */
+int cluster_store_save_reached(struct cluster_store *s, const struct node *n);
+/* Returns true while a transaction of key-value state is in flight. */
+bool cluster_store_is_writing_kv(const struct cluster_store *s);
 
 #endif

@@ -152,9 +152,10 @@ static bool is_deletion(const struct store_record *r)
     return r->spec == NULL && r->hold_ms == 0;
 }
 
-/* Cancels a pending write to the key if it is based on an older revision than the update `i`. A create survives a
- * deletion, because the key is still absent. The registry applies the same rule. */
-static void check_conflict(struct cluster_store *s, const char *path, const struct item *i)
+/* Cancels the pending write to `path` if it is based on an older revision than the update `i`. The exception is a write
+ * that creates the key when the update is a deletion, because the key is then still absent. The registry applies the
+ * same rule. */
+static void cancel_conflicting_write(struct cluster_store *s, const char *path, const struct item *i)
 {
     struct write *w = write_find(s, path);
     if (w == NULL || w->base >= i->update.revision)
@@ -180,7 +181,7 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
     struct item *i = item_for_path(UPDATE_REPLICATED, path, r);
     if (i == NULL)
         return ERR_NOMEM;
-    i->record.revision = epoch_public(s, revision, position);
+    i->record.revision = epoch_public_revision(s, revision, position);
     i->update.revision = i->record.revision;
     i->record.has_failed_since = false;
     if (has_saved_failure(s, path, &i->record))
@@ -190,11 +191,11 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
     if (s->replica.needs_resync)
         i->revision = s->replica.resync_revision;
     list_push(&s->updates.events, &i->link);
-    check_conflict(s, path, i);
+    cancel_conflicting_write(s, path, i);
     return 0;
 }
 
-int updates_add_orphan(struct cluster_store *s, const char *path)
+int updates_request_rewrite(struct cluster_store *s, const char *path)
 {
     enum store_update_kind kind = key_is_bound(s, path) ? UPDATE_STRANDED : UPDATE_ORPHANED;
     struct item *i = item_for_path(kind, path, &(struct store_record){0});
@@ -206,18 +207,19 @@ int updates_add_orphan(struct cluster_store *s, const char *path)
 
 /* ── delivery ── */
 
-/* Repeats the conflict check for a write that was submitted after the event was queued. */
+/* If `i` is a change from etcd, cancels a pending write that conflicts with it. Such a write may have been submitted
+ * after the change was queued. */
 static void recheck_conflict(struct cluster_store *s, const struct item *i)
 {
     char path[RECORD_PATH_MAX];
     if (i->update.kind != UPDATE_REPLICATED || s->writes.by_path.len == 0)
         return;
     if (i->setting != NULL) {
-        check_conflict(s, i->text, i);
+        cancel_conflicting_write(s, i->text, i);
         return;
     }
     (void)record_path(i->record.service, i->record.id, path);
-    check_conflict(s, path, i);
+    cancel_conflicting_write(s, path, i);
 }
 
 /* Frees the update from the previous poll. Checks for conflicts again, because a registry that was out of memory may

@@ -41,9 +41,10 @@ int64_t updates_delivered(const struct cluster_store *s);
  * write that conflicts with it is cancelled. */
 int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
                 size_t position) MUST_CHECK;
-/* Queues an update that makes the registry take ownership of the instance, unless it is host-bound, or write a
- * lost setting again. Returns 0 or ERR_NOMEM. */
-int updates_add_orphan(struct cluster_store *s, const char *path) MUST_CHECK;
+/* Queues an update that makes the registry write the key at `path` again: a movable instance with this node as its
+ * owner, a host-bound instance (UPDATE_STRANDED) without a change of owner, or a lost setting. Returns 0 or
+ * ERR_NOMEM. */
+int updates_request_rewrite(struct cluster_store *s, const char *path) MUST_CHECK;
 /* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. A change between paused
  * and resumed goes first. If no update is left, sends the queued writes to etcd and returns 0. */
 size_t updates_poll(struct store *interface, struct store_update *out, size_t cap);

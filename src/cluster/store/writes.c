@@ -90,7 +90,7 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
     unlink_write(s, w);
     w->item.revision = revision;
     w->item.update.kind = UPDATE_DONE;
-    w->item.update.revision = epoch_public(s, revision, position);
+    w->item.update.revision = epoch_public_revision(s, revision, position);
     list_push(&s->updates.events, &w->item.link);
     s->counts.writes++;
 }
@@ -289,10 +289,11 @@ static void fail_rest_and_resolve(struct cluster_store *s, struct batch *b, enum
     resolve_batch(s, b);
 }
 
-/* Returns the etcd revision that the key must have for the write to commit, or 0 if the key must be absent. */
+/* Returns the etcd revision that the key must have for the write to commit, or 0 if the key must be absent. It is that
+ * of the instance on which the registry based the write or, without one, that of a key that holds no instance. */
 static int64_t expected_revision(const struct cluster_store *s, const struct write *w)
 {
-    int64_t base = epoch_revision(s, w->base);
+    int64_t base = epoch_etcd_revision(s, w->base);
     if (base != 0)
         return base;
     /* The registry knows of no instance, but the key may hold an expired re-registration block or an invalid value. */
@@ -355,7 +356,7 @@ static void on_batch_done(void *arg, int code, const char *reason, const struct 
     context_wake(s->ctx);
 }
 
-void writes_fenced(struct cluster_store *s)
+void writes_requeue_in_flight(struct cluster_store *s)
 {
     struct list resend;
     list_init(&resend);
@@ -412,7 +413,7 @@ static void complete_needless_delete(struct cluster_store *s, struct write *w)
 {
     key_free(s, key_find(s, w->path));
     unlink_write(s, w);
-    w->item.update.revision = epoch_public(s, s->replica.received, 0);
+    w->item.update.revision = epoch_public_revision(s, s->replica.received, 0);
     item_complete(s, &w->item, UPDATE_DONE, 0, NULL);
 }
 
@@ -496,7 +497,7 @@ static void send_batch(struct cluster_store *s, struct batch *b)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
     struct guarded_write guarded[BATCH_OPS];
-    struct etcd_op ops[1 + BATCH_OPS + 1];
+    struct etcd_op ops[1 + BATCH_OPS + 1]; /* `last`, the writes and `actors`. */
     char node_key[KEY_MAX], last_key[KEY_MAX], actors_key[KEY_MAX];
     size_t last_len = format_last_and_actors(s, b);
     size_t n_ops = 0;

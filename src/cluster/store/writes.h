@@ -53,30 +53,37 @@ struct last_writer {
 int writes_init(struct write_queue *q) MUST_CHECK; /* After ERR_NOMEM, only writes_free may be called. */
 void writes_free(struct write_queue *q);
 
-/* These encode and queue a write of an instance or a setting. They return 0 or ERR_NOMEM. */
+/* Encodes a put or delete of an instance and queues it for writes_send. Cancels an earlier pending write to the same
+ * key. Returns 0 or ERR_NOMEM. */
 int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+/* Queues a put or delete of a setting for writes_send. Cancels an earlier pending write to the same key. Returns 0 or
+ * ERR_NOMEM. */
 int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 /* Sends the queued writes in batches, up to a limit of batches in flight. Does nothing unless this node holds its node
  * key and the watch is running. */
 void writes_send(struct cluster_store *s);
-void writes_expire(struct cluster_store *s); /* Reports the writes that have timed out. */
+/* Ends the writes that have timed out: a queued one is reported as failed, and one in flight as having an unknown
+ * outcome. */
+void writes_expire(struct cluster_store *s);
 
 struct write *write_find(const struct cluster_store *s, const char *path); /* Returns the pending write, or NULL. */
 bool writes_has_abandoned(const struct cluster_store *s); /* True if an abandoned create may still commit. */
 /* Cancels a write that lost a conflict. The registry receives the conflicting change instead of a result. The write is
  * freed, except for an in-flight create, which may still commit and is kept until its batch is resolved. */
 void write_abandon(struct cluster_store *s, struct write *w);
-/* Completes a write whose watch event arrived at etcd revision `revision`. */
+/* Ends a pending write whose watch event arrived at `position` in etcd revision `revision`, and queues its success for
+ * the registry in order with the other events. */
 void write_committed(struct cluster_store *s, struct write *w, int64_t revision, size_t position);
 
-/* Parses the value of the key `last`. The result has no `node`, and is all zero if the value is invalid. */
+/* Parses the value of the key `last`, which identifies the writer of a transaction. In the result, `node` is always
+ * NULL, and `batch` is 0 unless this process was the writer. An invalid value gives all zeros. */
 struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Resolves this node's batch `number` after its watch events were applied; does nothing if it is not in flight. Writes
  * that are still in the batch had no event, so they failed their comparison. Each is requeued if the revision to
  * compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. */
 void batch_committed(struct cluster_store *s, uint64_t number);
 /* Requeues all in-flight writes after the node key has changed, because their transactions can no longer commit. */
-void writes_fenced(struct cluster_store *s);
+void writes_requeue_in_flight(struct cluster_store *s);
 /* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. If an abandoned
  * create is in flight, also schedules a rewrite of the node key. */
 void writes_mark_unknown(struct cluster_store *s);

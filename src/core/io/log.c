@@ -73,7 +73,8 @@ static void log_policy(const struct effect *x)
     }
 }
 
-/* Protection mode ends because a reload disabled it, the service recovered, or protect_time elapsed. */
+/* Returns why the service's protection mode has ended: a reload disabled it, the healthy share is back at
+ * protect_threshold (a percentage), or protect_time elapsed. */
 static const char *protection_end_reason(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;

@@ -32,7 +32,7 @@ struct probes {
 
 /* One cause usually affects many probes, so the warnings are rate limited. Returns true, and records the time in
  * *warned_ms, if a warning may be logged now. */
-static bool may_warn(const struct probes *p, uint64_t *warned_ms)
+static bool claim_warning_slot(const struct probes *p, uint64_t *warned_ms)
 {
     uint64_t now_ms = p->deps.time->mono_ms;
     if (*warned_ms != 0 && now_ms - *warned_ms < PROBE_WARN_MS)
@@ -41,9 +41,11 @@ static bool may_warn(const struct probes *p, uint64_t *warned_ms)
     return true;
 }
 
+/* Warns, at a limited rate, that a probe could not start. The logged count includes this probe, which the scheduler has
+ * not counted yet. */
 static void warn_not_started(struct probes *p, const char *reason)
 {
-    if (!may_warn(p, &p->probe_warned_ms))
+    if (!claim_warning_slot(p, &p->probe_warned_ms))
         return;
     struct health_counts n;
     health_counts(p->health, &n);
@@ -78,7 +80,7 @@ static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
 /* Warns, at a limited rate, that the job's service or token has used up its share of the concurrent probes. */
 static void warn_share_reached(struct probes *p, const struct probe_job *job)
 {
-    if (!may_warn(p, &p->share_warned_ms))
+    if (!claim_warning_slot(p, &p->share_warned_ms))
         return;
     const char *token = spec_token(job->spec);
     const char *token_key = token != NULL ? "token" : NULL; /* NULL ends the list of fields. */
@@ -88,7 +90,7 @@ static void warn_share_reached(struct probes *p, const struct probe_job *job)
 
 static void warn_late(struct probes *p, const struct probe_job *job, const struct health_counts *n)
 {
-    if (!may_warn(p, &p->late_warned_ms))
+    if (!claim_warning_slot(p, &p->late_warned_ms))
         return;
     const char *reason = "health checks became due faster than the server could start them";
     if (job->fills_share)

@@ -165,6 +165,8 @@ static const char *without_endpoint(const char *reason, const char *endpoint)
     return reason + len + strlen(": ");
 }
 
+/* Completes a status call. The callback receives the member's status, only its endpoint after an error, or NULL if
+ * there is no such member. */
 static void finish_status(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_status s = {.endpoint = NULL};

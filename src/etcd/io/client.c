@@ -48,8 +48,9 @@ static void use_endpoint(struct etcd_client *c, struct etcd_endpoint *p)
     log_event(LOG_LEVEL_INFO, "etcd_endpoint_selected", "endpoint", p->text, NULL);
 }
 
-/* Goes through the members that are not backing off, up to the first that is ready or has no connection. Selects it if
- * it is ready, and otherwise starts to connect to it. Without a selection, schedules the next attempt. */
+/* Tries to select the member that serves all calls. Skips members that are backing off or still connecting. The first
+ * other one is selected if it is ready; if it has no connection, one is started. Without a selection, schedules the
+ * next attempt, unless all members are already connecting. */
 static void select_endpoint(struct etcd_client *c)
 {
     uint64_t now_ms = clock_mono_ms();

@@ -54,8 +54,9 @@ static int pack(struct arena *arena, const ProtobufCMessage *m, struct etcd_byte
     return 0;
 }
 
-/* Returns the memory limit for unpacking a message of `len` bytes. Keys without values expand 8 times. Responses to
- * puts expand 40 times, but there are few of them. */
+/* Returns the memory limit for unpacking a message of `len` bytes: 64 times its size plus 16 KiB, but at most 4 times
+ * its size plus 64 MiB. The first limit allows for responses to puts, which are small but expand greatly. The second
+ * applies above about 1 MiB, and keeps a large response from exhausting memory. */
 static size_t unpacked_max(size_t len)
 {
     size_t small_limit = 16384 + 64 * len;

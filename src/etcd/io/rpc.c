@@ -210,7 +210,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     list_push(&c->sent, &r->link);
 }
 
-/* Here and below, the calls pass through a temporary list one by one, because a callback may start or cancel others. */
+/* The calls pass through a temporary list one by one, because a callback may start or cancel others. */
 void etcd_rpc_send_waiting(struct etcd_client *c)
 {
     struct list all;

@@ -21,6 +21,7 @@ void exports_tick(struct exports *x);
 uint64_t exports_next_ms(const struct exports *x);
 /* Returns the etcd error that stalls the export, or "" if there is none. */
 const char *exports_error(const struct exports *x);
+/* Fills in the exporter's counters, or zeros if `x` is NULL. */
 void exports_counts(const struct exports *x, struct export_counts *out);
 
 #endif

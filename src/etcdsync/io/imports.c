@@ -13,8 +13,8 @@
 
 #define STARTUP_MS 5000 /* Maximum time that startup waits for the initial import. */
 
-/* Passes the effects to the core. The initial import is quiet: it would flood the log, and no client is watching
- * yet. */
+/* Passes the accumulated effects to the core, and clears them. During the initial import, changes are hidden from the
+ * log and the watchers (is_quiet): they would flood the log, and no client is watching yet. */
 static void apply_effects(struct imports *m)
 {
     for (size_t i = 0; i < m->effects.n; i++)

@@ -24,6 +24,7 @@ uint64_t imports_next_ms(const struct imports *m);
 bool imports_is_ready(const struct imports *m); /* True once startup no longer waits for the import. */
 /* Returns the etcd error that stalls the import, or "" if there is none. */
 const char *imports_error(const struct imports *m);
+/* Fills in the importer's counters, or zeros if `m` is NULL. */
 void imports_counts(const struct imports *m, struct import_counts *out);
 
 /* In a cluster, receives the core's reply to a request of the import. An error is logged, at a limited rate, and

@@ -213,7 +213,7 @@ static struct timespec next_heartbeat(void)
     return t;
 }
 
-/* The caller holds s->lock. */
+/* Returns true if writes are pending or key-value changes are due. The caller holds s->lock. */
 static bool has_work(const struct sqlite_store *s)
 {
     return s->pending.n > 0 || s->is_kv_due;
@@ -316,6 +316,8 @@ static void sqlite_close(struct store *store)
     free(s);
 }
 
+/* Opens or creates the database, and starts the store thread, which calls `wake` when writes have finished. Returns 0,
+ * or an error after which nothing remains to be closed. */
 static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
     struct sqlite_store *s = calloc(1, sizeof(*s));
@@ -386,7 +388,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
     if (op->spec != NULL)
         spec_check_tags(op->spec, tags);
     size_t len = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes);
-    struct sqlite_write *w = malloc(sizeof(*w) + len + N_STRINGS);
+    struct sqlite_write *w = malloc(sizeof(*w) + len + N_STRINGS); /* One NUL for each string. */
     if (w == NULL)
         return NULL;
     *w = (struct sqlite_write){

@@ -191,7 +191,8 @@ int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row 
 
 /* ── reading ── */
 
-/* Sets the time and the revision of `c`, or both to 0 and fails if the file has another source. */
+/* Sets the time and the revision of `c` from the file, and returns 0. If the header is unreadable or names a source
+ * other than c->source, sets both to 0 and returns ERR_FORMAT. */
 static int read_header(sqlite3 *db, struct sqlite_copy *c, struct err *e)
 {
     sqlite3_stmt *row;

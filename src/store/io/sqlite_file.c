@@ -203,7 +203,7 @@ static bool is_moved(const struct sqlite_file *f)
     return st.st_dev != f->device || st.st_ino != f->inode;
 }
 
-/* Leaves f->boot_id, which the caller has zeroed, empty if the kernel provides none. */
+/* Reads the kernel's boot ID into f->boot_id, which must be zeroed. It stays empty if the kernel provides none. */
 static void read_boot_id(struct sqlite_file *f)
 {
     int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
@@ -446,7 +446,8 @@ int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, str
  *
  * The functions that write a row return an SQLite result code. */
 
-/* Executes a statement with the parameters that are bound to it. */
+/* Executes a statement with the parameters that are bound to it, and resets it. Returns SQLITE_OK or another SQLite
+ * result code. */
 static int run(struct sqlite_file *f, enum statement which)
 {
     sqlite3_stmt *s = f->statements[which];
@@ -517,6 +518,7 @@ static int write_delete(struct sqlite_file *f, const struct sqlite_write *w)
     return run(f, S_HOLD);
 }
 
+/* Updates an instance's state, draining flag and check tags. Returns an SQLite result code. */
 static int write_state(struct sqlite_file *f, const struct sqlite_write *w)
 {
     bind_state(bind_name(f, S_STATE, w), 3, w);
@@ -534,6 +536,7 @@ static int write_static_health(struct sqlite_file *f, const struct sqlite_write 
     return run(f, S_STATIC_PUT);
 }
 
+/* Inserts or updates a setting, or deletes it if its value is NULL. Returns an SQLite result code. */
 static int write_setting(struct sqlite_file *f, const struct registry_setting *setting)
 {
     enum statement which = setting->value != NULL ? S_SETTING_PUT : S_SETTING_DELETE;
@@ -591,6 +594,8 @@ static int end_transaction(struct sqlite_file *f, int code, struct err *e)
     return rc;
 }
 
+/* Begins a write transaction. Returns 0, an SQLite failure as ERR_*, or ERR_IO if the path no longer refers to the open
+ * file. */
 static int begin_transaction(struct sqlite_file *f, struct err *e)
 {
     if (is_moved(f))

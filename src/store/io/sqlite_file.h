@@ -63,8 +63,8 @@ int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, str
 /* Commits the list of writes and all entries of `kv` atomically. If it returns 0, the transaction is on disk. */
 int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv,
                        struct err *e) MUST_CHECK;
-/* Records the current time and the registry's current `revision`. Does nothing before the first load or commit.
- * Heartbeats survive kill -9, but the latest may be lost on power failure. */
+/* Commits the current time and the registry's current `revision`, and purges expired re-registration blocks if many
+ * have been added. Does nothing before the first load or commit. Returns 0 or an error. */
 int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
 
 #endif

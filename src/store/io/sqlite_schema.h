@@ -16,7 +16,8 @@
 /* Creates the tables in an empty database. Otherwise checks its version and its integrity (at about 1 GB/s). Returns
  * ERR_FORMAT, without writing, unless it is an intact rollcall database of this version. */
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e) MUST_CHECK;
-/* Returns ERR_FORMAT if `db` is a rollcall database of another version, and 0 for anything else, even if damaged. */
+/* Returns ERR_FORMAT, with `advice` at the end of the message, if `db` is a rollcall database of another version.
+ * Returns 0 for anything else, even a damaged file. */
 int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advice, struct err *e) MUST_CHECK;
 /* Prepares `sql` and steps to its first row. Returns SQLITE_ROW, SQLITE_DONE or an SQLite error code. The caller must
  * finalize *out in every case. */
