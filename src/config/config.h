@@ -180,8 +180,9 @@ const struct config_values *config_values(const struct config *c, const struct c
 /* Appends a comma-separated list ("section.key") of the options that differ and need a restart to take effect. */
 void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out);
 
-/* Generate the commented sample configuration, and the OPTIONS section of rollcalld.conf(5) in mdoc format. */
+/* Appends the sample configuration, in which every option is documented and commented out. */
 void config_write_sample(const struct config_schema *schema, struct buf *out);
+/* Appends the OPTIONS section of rollcalld.conf(5) in mdoc format. */
 void config_write_man(const struct config_schema *schema, struct buf *out);
 
 /* Parses a listening address. Returns 0 or ERR_BADARG. */

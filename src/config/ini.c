@@ -170,7 +170,8 @@ static int section_get(struct ini_file *file, const struct config_section *secti
     return position;
 }
 
-/* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". */
+/* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". Returns 0,
+ * ERR_NOMEM, or ERR_BADARG for an invalid heading or too many sections. */
 static int section_open(struct ini_file *file, const char *heading, unsigned line, struct ini_section **out,
                         struct err *e)
 {

@@ -317,6 +317,7 @@ void option_texts_clear(const struct option *row, void *base)
     }
 }
 
+/* Parses a list of paths into owned strings. No count is stored, because they match another list by position. */
 static int files_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
@@ -373,6 +374,7 @@ int option_host(const char *text, size_t *len, uint16_t *port)
 
 /* ── string lists ── */
 
+/* Stores a copy of element `i` of a list of strings, which must have 1 to row->max bytes. */
 static int text_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     char **texts = option_field(row, base);
@@ -406,6 +408,7 @@ static int address_each(const struct option *row, const char *element, size_t i,
     return 0;
 }
 
+/* Parses [dns] ns_address. The IPv4 and IPv6 arrays have their own counts, so the total is discarded. */
 static int addresses_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
@@ -434,6 +437,7 @@ static int client_each(const struct option *row, const char *element, size_t i, 
     return option_network(element, &c->networks[c->n++], e);
 }
 
+/* Parses a list of client networks. client_each counts them itself, because the keyword "local" is not one. */
 static int clients_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;

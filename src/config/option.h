@@ -93,26 +93,30 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
 /* The `clear` callback for an option that owns one string. */
 void option_text_clear(const struct option *row, void *base);
 
-/* option_list() splits a comma-separated value and calls `each` with every element and its index. Returns 0 and sets
- * *count, or returns the first error. */
+/* Parses and stores element `i` of a list. Returns 0 or an error. */
 typedef int option_each(const struct option *row, const char *element, size_t i, void *base, struct err *e);
+/* Splits a comma-separated value and calls `each` with every trimmed element and its index. Returns 0 and sets *count,
+ * or returns the first error. Too many or overlong elements yield ERR_BADARG. */
 int option_list(const struct option *row, const char *value, void *base, option_each *each, size_t *count,
                 struct err *e) MUST_CHECK;
-/* These parsers return 0 or ERR_BADARG. A network is an address with an optional /prefix. */
+/* Parses an address with an optional /prefix. Returns 0, or ERR_BADARG if it is invalid or has host bits set. */
 int option_network(const char *text, struct config_network *out, struct err *e) MUST_CHECK;
-int option_port(const char *text, uint16_t *out) MUST_CHECK; /* decimal digits only, 0 to 65535 */
+/* Parses a decimal number from 0 to 65535, such as a port. Returns 0 or ERR_BADARG. */
+int option_port(const char *text, uint16_t *out) MUST_CHECK;
 /* Parses HOST[:PORT], such as "etcd-1.example:2379" or "[2001:db8::5]". Sets *len to the length of the host part, and
  * leaves *port unchanged if there is no port. Returns 0 or ERR_BADARG. */
 int option_host(const char *text, size_t *len, uint16_t *port) MUST_CHECK;
 int option_domain_parse(const char *text, struct dns_name *out, struct err *e) MUST_CHECK; /* converts to lower case */
-/* Helpers for list types: the address of the element count, and callbacks for arrays of owned strings. */
+/* Returns the address of a list option's element count in `base`. */
 size_t *option_list_count(const struct option *row, void *base);
+/* The `clear` callback for an option that owns an array of strings. Frees them and sets the entries to NULL. */
 void option_texts_clear(const struct option *row, void *base);
+/* Returns true if an option that is an array of strings has the same entries in the section structs `a` and `b`. */
 bool option_texts_is_equal(const struct option *row, const void *a, const void *b);
 extern const struct option_type option_listen, option_networks, option_domains, option_files, option_addresses,
     option_texts, option_check, option_regions, option_clients, option_clusters;
 
-/* Return the address of the option's field in `base`. */
+/* Returns the address of the option's field in the section struct `base`. */
 static inline void *option_field(const struct option *row, void *base)
 {
     return (char *)base + row->offset;

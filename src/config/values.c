@@ -149,6 +149,8 @@ static uint64_t size_unit(char letter)
     }
 }
 
+/* Parses a number of bytes with an optional k, m or g suffix. Returns ERR_BADARG if it is invalid or outside the
+ * option's range. */
 static int size_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
 {
     static const char expected[] = "a number of bytes (4096, 64k, 8m, 2g)";
@@ -327,6 +329,7 @@ static bool is_equal_text(const struct option *row, const void *a, const void *b
     return strcmp(x, y) == 0;
 }
 
+/* Validates a region name and stores a copy. The field stays NULL for an empty value. */
 static int region_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] == '\0')

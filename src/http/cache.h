@@ -18,7 +18,8 @@ bool http_cache_find(struct http_call *call, uint64_t version);
 /* Adds call->response, which holds at most the first slice of a list, to the cache and evicts the entry in its slot.
  * Does nothing if the cache key is too long or the body is incomplete for lack of memory. */
 void http_cache_put(struct http_call *call, uint64_t version);
-/* Returns true if `r` was added to the cache and its body may grow. Evicts unused responses to make room. */
+/* Returns true if `r` counts towards this cache and its body may still grow. While the cache exceeds its size limit,
+ * first evicts responses that no request is using. */
 bool http_cache_has_room(struct http_cache *c, const struct http_response *r);
 
 #endif

@@ -88,9 +88,11 @@ struct http_response {
     struct list_writer *writer; /* owned; continues a list that exceeds its first slice (list.c), otherwise NULL */
 };
 
-/* Add and drop a reference. Dropping the last one frees the response. */
+/* Adds a reference, and returns `r`. */
 struct http_response *http_response_ref(struct http_response *r);
-void http_response_unref(struct http_response *r); /* accepts NULL */
+/* Drops a reference. Dropping the last one frees the response and subtracts its body from *total_bytes. Accepts
+ * NULL. */
+void http_response_unref(struct http_response *r);
 /* Adds a header; `name` must be static. Long values are truncated, and headers beyond the limit are dropped. */
 void http_response_header(struct http_response *r, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
@@ -198,14 +200,14 @@ struct http_call {
     char check_number[sizeof("65535")]; /* storage for event.u.report.check */
     struct http_wait wait;              /* the condition to wait for after HTTP_WAIT */
     unsigned step;                      /* number of event results received so far */
-    unsigned n_writes;                  /* completed runs of consul_write, for a request that needs several */
-    const struct effect *result;        /* result of the previous event; valid only while the handler runs */
-    bool is_consul;                     /* the route is in http_consul_routes, so responses get Consul's headers */
-    bool is_timed_out;                  /* the wait expired without a change */
-    bool is_synced;                     /* for ?consistent: this node has caught up with earlier cluster writes */
-    size_t filter_cost; /* time spent on ?filter, as the number of bytes that could be written instead */
-    unsigned list_pass; /* for the callbacks of a list: the number of services that it has left behind */
-    void *state;        /* handler data that persists between runs */
+    unsigned n_writes;           /* completed runs of consul_run_registration, for a request that needs several */
+    const struct effect *result; /* result of the previous event; valid only while the handler runs */
+    bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */
+    bool is_timed_out;           /* the wait expired without a change */
+    bool is_synced;              /* for ?consistent: this node has caught up with earlier cluster writes */
+    size_t filter_cost;          /* time spent on ?filter, as the number of bytes that could be written instead */
+    unsigned list_pass;          /* for the callbacks of a list: the number of services that it has left behind */
+    void *state;                 /* handler data that persists between runs */
     void (*free_state)(void *state);
 };
 
@@ -231,8 +233,8 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
  * an override, returns HTTP_EVENT with an EVENT_SYNC instead. Until a cluster node has loaded the registry, the routes
  * with blocking queries and most Consul routes get 503. */
 enum http_outcome http_call_run(struct http_call *call, const struct effect *result, bool is_timed_out);
-/* Checks the call against the current tokens, for example after a reload. If access is denied, returns false and sets a
- * 403 response, unless the call is already streaming. */
+/* Looks up the request's token again, updates call->access, and returns true if it permits the route. Otherwise returns
+ * false and sets a 403 response, unless the call is already streaming. */
 bool http_call_authorize(struct http_call *call) MUST_CHECK;
 /* Releases the response, the stream and the handler's state. */
 void http_call_fini(struct http_call *call);
@@ -255,7 +257,7 @@ uint64_t http_client_index(const struct http_call *call);
 /* Implements a blocking query. Returns true, with call->wait prepared, if the handler must return HTTP_WAIT because
  * `index`, the last change of the requested data, is not newer than ?index. Returns false once the wait has timed out,
  * and for an ?index that is 0 or ahead of this server. http_call_begin has already validated ?index and ?wait. */
-bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index);
+bool http_wait_if_unchanged(struct http_call *call, enum http_topic topic, const char *service, uint64_t index);
 /* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. The
  * first call sets the deadline from ?wait, with jitter, unless the handler has set one. */
 bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char *service);

@@ -36,7 +36,7 @@ struct list_stream {
 /* ── writing ── */
 
 /* Starts the walk at the first instance of `s`, which may be NULL, and notes its newest instance in w->last_order. */
-static void visit(struct list_writer *w, struct registry *r, struct service *s)
+static void start_service_walk(struct list_writer *w, struct registry *r, struct service *s)
 {
     registry_walk(r, s, &w->walk);
     w->last_order = 0;
@@ -74,7 +74,7 @@ static bool enter_chosen_service(struct list_writer *w, struct http_call *call)
     if (s == NULL)
         return false;
     registry_walk_end(&w->walk);
-    visit(w, call->server->deps->registry, s);
+    start_service_walk(w, call->server->deps->registry, s);
     return true;
 }
 
@@ -86,7 +86,7 @@ static bool enter_next_service(struct list_writer *w, struct http_call *call)
     call->list_pass++;
     if (s == NULL)
         return false;
-    bool is_wanted = s->n_registered > 0 || w->kind->has_empty;
+    bool is_wanted = s->n_registered > 0 || w->kind->lists_empty_services;
     if (!is_wanted || !http_is_allowed(call, RIGHT_READ, s->name))
         registry_walk_skip(&w->walk);
     else if (w->kind->service != NULL)
@@ -214,8 +214,6 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
-/* Returns HTTP_RESPONDED if call->response holds a complete, short list, or if memory runs out. Otherwise replaces it
- * with a response that has the same headers and streams the body, and returns HTTP_STREAM. */
 enum http_outcome http_list_respond(struct http_call *call)
 {
     struct http_response *head = call->response;
@@ -250,7 +248,7 @@ enum http_outcome http_list(struct http_call *call, const struct http_list_kind 
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s)
 {
     struct list_writer w = {.kind = kind, .lists_chosen_services = true};
-    visit(&w, call->server->deps->registry, s);
+    start_service_walk(&w, call->server->deps->registry, s);
     write_first(call, &w);
 }
 

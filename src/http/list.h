@@ -10,8 +10,8 @@
 #include "http/http.h"
 
 struct http_list_kind {
-    char bracket;   /* '[' or '{' */
-    bool has_empty; /* includes configured services without instances */
+    char bracket;              /* '[' or '{' */
+    bool lists_empty_services; /* includes configured services without instances */
     /* Callbacks that write zero or more elements for each service and then for each of its instances. Either may be
      * NULL. */
     void (*service)(struct http_call *call, struct json *j, struct service *s);
@@ -25,13 +25,19 @@ struct http_list_kind {
     bool (*other)(struct http_call *call, struct json *j, uint64_t *cursor);
 };
 
-/* These write a list as the body of call->response, which must exist, and return HTTP_RESPONDED or HTTP_STREAM.
- * http_list visits all services that the token may read. http_list_service visits `s`, which may be NULL. */
+/* Writes a list over all services that the token may read as the body of call->response, which must exist. Returns
+ * HTTP_RESPONDED, or HTTP_STREAM if the list is long and must be streamed. */
 enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind);
+/* Writes a list over the instances of `s`, which may be NULL, and of the services that kind->next chooses, as the body
+ * of call->response, which must exist. Returns HTTP_RESPONDED, or HTTP_STREAM if the list must be streamed. */
 enum http_outcome http_list_service(struct http_call *call, const struct http_list_kind *kind, struct service *s);
-/* The two halves of http_list_service. Between them, call->response may enter or come from the cache, and equivalent
- * requests then share the work. The callbacks may receive the call of any of them, so they must not use call->state. */
+/* Writes the first slice of a list over the instances of `s` to call->response; http_list_respond must follow. In
+ * between, the response may be cached, and equivalent requests then share the work. The callbacks may receive the call
+ * of any of them, so they must not use call->state. */
 void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s);
+/* Completes a call whose response comes from http_list_begin or the cache. Returns HTTP_RESPONDED if it holds a whole,
+ * short list, or if memory runs out. Otherwise replaces it with a response that has the same headers and streams the
+ * body, and returns HTTP_STREAM. */
 enum http_outcome http_list_respond(struct http_call *call);
 void http_list_writer_free(struct list_writer *w); /* accepts NULL */
 

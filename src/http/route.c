@@ -180,7 +180,7 @@ bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char
     return true;
 }
 
-bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index)
+bool http_wait_if_unchanged(struct http_call *call, enum http_topic topic, const char *service, uint64_t index)
 {
     uint64_t known = http_client_index(call);
     if (known == 0 || index > known)
@@ -222,7 +222,7 @@ static void append_method(char *out, size_t cap, unsigned methods, unsigned meth
 
 /* Responds to a method that the path does not support, with an Allow header that lists `methods` and OPTIONS. The
  * status is 200 for an OPTIONS request, and otherwise 405. */
-static void refuse_method(struct http_call *call, unsigned methods)
+static void respond_with_allowed_methods(struct http_call *call, unsigned methods)
 {
     char allow[64] = "";
     append_method(allow, sizeof(allow), methods, HTTP_DELETE, "DELETE");
@@ -280,7 +280,7 @@ static bool find_route(struct http_call *call)
     if (call->route != NULL && call->request->method != HTTP_OPTIONS)
         return true;
     if (methods != 0)
-        refuse_method(call, methods);
+        respond_with_allowed_methods(call, methods);
     else
         refuse_path(call);
     return false;

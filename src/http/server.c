@@ -17,6 +17,7 @@ uint64_t http_index(const struct http_server *s, uint64_t revision)
         first = deps->store_vtable->first_revision(deps->store);
     uint64_t base = first / US_PER_INDEX % INDEX_BASE_MAX;
     uint64_t n_revisions = MAX(revision, first) - first;
+    /* The step of 2 leaves a value below each index for protection mode (consul_index). The 1 keeps it positive. */
     return base + 2 * n_revisions + 1;
 }
 

@@ -34,29 +34,30 @@ static const struct command table[] = {
      "removes an instance; HOLD blocks re-registration of the id for that duration", command_deregister},
     {"DRAIN", 3, 4, RIGHT_WRITE, 0, "<service> <id> [OFF]",
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
-    {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC,
+    {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[<service> [<id> [WEIGHT n] [PRIORITY n] [FORCE] | ANSWER mode [FORCE] | [<id>] RESET]]",
      "overrides a weight, a priority or a service's answer mode; without a value, lists overrides", command_override},
-    {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "<address> [DRAIN [reason]|OFF]",
+    {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<address> [DRAIN [reason]|OFF]",
      "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
     {"REPORT", 4, 7, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
-    {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
+    {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
-    {"LIST", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service> [SECRETS]] [CONSISTENT]",
+    {"LIST", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<service> [SECRETS]] [CONSISTENT]",
      "lists all services, or the instances of one service", command_list},
-    {"EXPLAIN", 1, 2, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<name>]",
+    {"EXPLAIN", 1, 2, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<name>]",
      "explains a name, or lists the services whose instances all expired", command_explain},
-    {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
+    {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>",
      "shows which regions serve the clients of each region", command_regions},
     {"NODES", 1, 1, RIGHT_ANY, COMMAND_READS, "", "lists the nodes of the cluster", command_nodes},
-    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS|AUDIT] [FROM revision]",
+    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "[<service>|*] [EVENTS|AUDIT] [FROM revision]",
      "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
-    {"SUBSCRIBE", 2, ANY_NUMBER, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>|* ...",
+    {"SUBSCRIBE", 2, ANY_NUMBER, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>|* ...",
      "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
     {"UNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions",
      command_unsubscribe},
-    {"PSUBSCRIBE", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_SYNC, "<pattern> ...",
+    {"PSUBSCRIBE", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<pattern> ...",
      "subscribes to changes of services whose name matches a pattern", command_psubscribe},
     {"PUNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
      command_punsubscribe},
@@ -123,7 +124,7 @@ bool command_takes_text(const struct command *cmd)
     return cmd == NULL || (cmd->flags & COMMAND_BINARY) == 0;
 }
 
-bool command_number(const struct resp_arg *a, uint64_t *out)
+bool command_parse_number(const struct resp_arg *a, uint64_t *out)
 {
     uint64_t value = 0;
 
@@ -280,7 +281,7 @@ static bool may_run(const struct command *cmd, struct command_call *call)
     }
     if (!command_authorize(call, cmd->right, service))
         return false;
-    if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting) {
+    if ((cmd->flags & COMMAND_NEEDS_REGISTRY) != 0 && call->server->is_starting) {
         (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
         return false;
     }

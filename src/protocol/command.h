@@ -65,7 +65,7 @@ struct command_server {
     void *collect_arg;
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct command_notifiers *notifiers;
-    bool is_starting; /* the registry is still loading, so COMMAND_NEEDS_SYNC commands are rejected */
+    bool is_starting; /* the registry is still loading, so COMMAND_NEEDS_REGISTRY commands are rejected */
 };
 
 /* Per-connection protocol state. */
@@ -83,15 +83,17 @@ struct command_client {
     char name[CLIENT_NAME_MAX];
 };
 
-void command_client_init(struct command_client *c, uint64_t id); /* Initializes the state of one connection. */
-void command_client_fini(struct command_client *c);              /* Releases that state, but does not free `c`. */
+/* Initializes the state of one connection. */
+void command_client_init(struct command_client *c, uint64_t id);
+/* Frees the connection's watch and unfinished listing, but not `c` itself. */
+void command_client_fini(struct command_client *c);
 
 enum command_flag {
-    COMMAND_READS = 1 << 0,      /* runs only after the connection's earlier writes have been answered */
-    COMMAND_HIDDEN = 1 << 1,     /* omitted from HELP's list: for Redis compatibility or internal use */
-    COMMAND_BINARY = 1 << 2,     /* arguments may contain NUL bytes */
-    COMMAND_NEEDS_SYNC = 1 << 3, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
-    COMMAND_URGENT = 1 << 4,     /* keeps an instance alive, so it does not wait behind the requests of other clients */
+    COMMAND_READS = 1 << 0,          /* runs only after the connection's earlier writes have been answered */
+    COMMAND_HIDDEN = 1 << 1,         /* omitted from HELP's list: for Redis compatibility or internal use */
+    COMMAND_BINARY = 1 << 2,         /* arguments may contain NUL bytes */
+    COMMAND_NEEDS_REGISTRY = 1 << 3, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
+    COMMAND_URGENT = 1 << 4, /* keeps an instance alive, so it does not wait behind the requests of other clients */
 };
 
 struct command_call {
@@ -136,7 +138,7 @@ enum command_outcome command_run(const struct command *cmd, struct command_call 
 /* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, and for
  * an OVERRIDE or HOST that writes, from a client that has some right and is not a cluster node. Reads only server,
  * client, argv and argc from `call`; the arguments need not be NUL-terminated. */
-bool command_is_consistent(const struct command *cmd, const struct command_call *call);
+bool command_must_sync(const struct command *cmd, const struct command_call *call);
 /* The result of NOTIFY TEST, which command_write_test writes as the reply. */
 struct command_test {
     const char *name; /* the notifier's name */
@@ -144,12 +146,13 @@ struct command_test {
     uint32_t duration_ms;
     const char *reason, *remedy, *transcript; /* see struct notifier_result */
 };
+/* Writes the reply to NOTIFY TEST: a map with the outcome of the delivery. */
 void command_write_test(struct resp_writer *out, const struct command_test *t);
 /* Returns the context in which objects are rendered for a client. It borrows from both arguments. */
 struct render_context command_render_context(const struct command_server *s, const struct access_client *client);
 /* Releases the references held by the event that a command returned with COMMAND_EVENT. */
 void command_event_release(struct event *ev);
-/* Encodes the registry's reply to an event of the given type as RESP. */
+/* Encodes the registry's reply to an event of the given type as RESP. Writes nothing for a successful EVENT_SYNC. */
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w);
 /* Encodes the reply to a proxied request (PEER). It carries the request number, so replies may be sent in any order. */
 void command_proxy_reply(uint32_t number, const struct effect *reply, struct resp_writer *w);

@@ -36,6 +36,7 @@ static bool authenticate(struct command_call *call, const struct resp_arg *user,
     return true;
 }
 
+/* AUTH [name] <token>: gives the connection the rights of that token and replies with OK, or replies with an error. */
 enum command_outcome command_auth(struct command_call *call)
 {
     const struct resp_arg *user = call->argc == 3 ? &call->argv[1] : NULL;
@@ -135,6 +136,7 @@ static bool has_subcommand(const struct command_call *call, const char *name, si
     return call->argc == 2 + n_args && command_is(&call->argv[1], name);
 }
 
+/* CLIENT: returns the connection's ID, gets or sets its name, or acknowledges a Redis setting that has no effect. */
 enum command_outcome command_client(struct command_call *call)
 {
     const char *name = call->client->name;

@@ -26,7 +26,7 @@ enum command_outcome command_events(struct command_call *call)
         size_t at = call->argc - 2;
         if (!command_is(&call->argv[at], "COUNT"))
             return command_bad_arg(call, at, "COUNT, followed by a number");
-        if (!command_number(&call->argv[at + 1], &count))
+        if (!command_parse_number(&call->argv[at + 1], &count))
             return command_bad_arg(call, at + 1, "a number");
     }
     if (has_service && !command_check_readable(call, service))
@@ -37,8 +37,9 @@ enum command_outcome command_events(struct command_call *call)
 
 /* ── QUERIES ── */
 
-/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor]: replies with entries of the DNS query log, or with its
- * rankings. */
+/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor]: polls the DNS query log. Without CURSOR, creates a reader that
+ * collects matching queries, which may evict another reader. Replies with the reader's cursor and either its entries,
+ * which are thereby consumed, or with TOP its rankings. */
 enum command_outcome command_queries(struct command_call *call)
 {
     const struct command_server *s = call->server;

@@ -13,7 +13,7 @@
 #define INFO_TEXT_MAX 65536
 
 /* Reports an unknown INFO section and lists the available ones, which depend on the configuration. */
-static void no_section(struct command_call *call, const struct buf *sections)
+static void reply_unknown_section(struct command_call *call, const struct buf *sections)
 {
     const char *requested = call->argc > 1 ? call->argv[1].text : "all";
     char list[256] = "";
@@ -55,7 +55,7 @@ enum command_outcome command_info(struct command_call *call)
     if (text.failed)
         (void)command_fail_nomem(call);
     else if (text.len == 0)
-        no_section(call, sections);
+        reply_unknown_section(call, sections);
     else
         resp_bulk(&call->reply, (const char *)text.data, text.len);
     for (size_t i = 0; i < INFO_SECTIONS; i++)
@@ -97,6 +97,7 @@ static bool is_hidden(const struct command *cmd)
     return (cmd->flags & COMMAND_HIDDEN) != 0;
 }
 
+/* HELP [command]: replies with one line for each command that is not hidden, or with the usage of the named one. */
 enum command_outcome command_help(struct command_call *call)
 {
     size_t n_shown = 0;

@@ -65,8 +65,8 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
 {
     const struct resp_arg *argv = call->argv;
     struct proxy_request message = {.kind = kind, .service = argv[3].text, .id = argv[4].text, .from = argv[5].text};
-    bool has_serial = command_number(&argv[6], &message.serial);
-    bool has_value = command_number(&argv[7], &message.value);
+    bool has_serial = command_parse_number(&argv[6], &message.serial);
+    bool has_value = command_parse_number(&argv[7], &message.value);
 
     if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
@@ -110,7 +110,7 @@ enum command_outcome command_peer(struct command_call *call)
 
     if (!call->client->is_node)
         return command_fail(call, ERR_NOAUTH, "PEER is reserved for cluster nodes authenticated with NODE");
-    bool is_number = command_number(&call->argv[1], &number);
+    bool is_number = command_parse_number(&call->argv[1], &number);
     if (!is_number || number > PROXY_NUMBER_MAX)
         return command_bad_arg(call, 1, "a number of at most 24 bits");
     resp_array(&call->reply, 2);
@@ -128,5 +128,5 @@ void command_proxy_reply(uint32_t number, const struct effect *reply, struct res
 {
     resp_array(w, 2);
     resp_int(w, number);
-    command_reply(EVENT_RENEW, reply, w);
+    command_reply(EVENT_RENEW, reply, w); /* A proxied REPORT is answered in the same format. */
 }

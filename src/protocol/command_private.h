@@ -31,15 +31,19 @@ command_handler command_notify;
 /* command_help.c */
 command_handler command_info, command_help, command_command, command_config;
 
-/* These write an error reply ("-PREFIX message", for a code from base/err.h) or "+OK", and return COMMAND_REPLIED. */
+/* Writes the error reply "-PREFIX message" for a code from base/err.h. Returns COMMAND_REPLIED. */
 enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
+/* Writes `e` as an error reply. Returns COMMAND_REPLIED. */
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e);
+/* Writes an out-of-memory error reply. Returns COMMAND_REPLIED. */
 enum command_outcome command_fail_nomem(struct command_call *call);
+/* Writes the reply "+OK". Returns COMMAND_REPLIED. */
 enum command_outcome command_ok(struct command_call *call);
 /* Replies with an error saying that argv[at] is invalid and what was expected instead. */
 enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected);
 
-/* Returns the result of access_allows. If it is false, writes a -NOAUTH or -NOPERM reply. */
+/* Returns true if the client has `right` for `service`, or for all services if that is NULL. Otherwise writes a -NOPERM
+ * reply, or -NOAUTH if the client has not authenticated. */
 bool command_authorize(struct command_call *call, enum access_right right, const char *service) MUST_CHECK;
 
 /* Returns true if `service` is a valid name that the client may read. Otherwise writes an error reply. */
@@ -51,6 +55,6 @@ bool command_accepts_argc(const struct command *cmd, size_t argc); /* `argc` inc
 /* Returns true if the argument equals the keyword, ignoring case. */
 bool command_is(const struct resp_arg *a, const char *keyword);
 /* Parses an unsigned 64-bit decimal number. Returns false if the argument is invalid or overflows. */
-bool command_number(const struct resp_arg *a, uint64_t *out);
+bool command_parse_number(const struct resp_arg *a, uint64_t *out);
 
 #endif

@@ -48,7 +48,8 @@ static const char *picked_address(const struct registry *r, const struct publish
     return spec_target(pick->instance->spec, registry_addresses(r, pick->instance), out);
 }
 
-/* PICK <service> [TAG t] [PORT name]: selects one instance as DNS would, and replies with its address, port and ID. */
+/* PICK <service> [TAG t] [PORT name]: selects one instance as DNS would, and replies with its address, port and ID.
+ * Each call advances the load balancing, so the next may select another instance. */
 enum command_outcome command_pick(struct command_call *call)
 {
     struct pick_request request = {
@@ -88,7 +89,7 @@ static bool needs_current_registry(const struct command *cmd, const struct comma
     return can_override && call->argc > 2;
 }
 
-bool command_is_consistent(const struct command *cmd, const struct command_call *call)
+bool command_must_sync(const struct command *cmd, const struct command_call *call)
 {
     if (!needs_current_registry(cmd, call))
         return false;
@@ -134,6 +135,7 @@ enum command_outcome command_list(struct command_call *call)
 
 /* ── REGIONS ── */
 
+/* REGIONS <service>: replies with the regions that serve each region's clients. An unknown service has none. */
 enum command_outcome command_regions(struct command_call *call)
 {
     const struct render_context context = command_context(call);

@@ -42,7 +42,7 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
         (void)command_bad_arg(call, at, "FROM, followed by a revision");
         return false;
     }
-    if (!command_number(&call->argv[at + 1], &out->from)) {
+    if (!command_parse_number(&call->argv[at + 1], &out->from)) {
         (void)command_bad_arg(call, at + 1, "the revision number of the last change received");
         return false;
     }

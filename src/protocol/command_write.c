@@ -27,7 +27,7 @@ static const char *list_separator(size_t i, size_t n)
 }
 
 /* Replies that argv[at] is not an option of REGISTER, and suggests the closest one or lists all. */
-static enum command_outcome register_unknown(struct command_call *call, size_t at)
+static enum command_outcome reply_unknown_option(struct command_call *call, size_t at)
 {
     struct nearest near;
     char names[ERR_TEXT_MAX] = "";
@@ -62,7 +62,7 @@ static size_t n_values_of(const struct attribute *option)
 {
     if (option->type == ATTR_FLAG)
         return 0;
-    return option->type == ATTR_MAP ? 2 : 1;
+    return option->type == ATTR_MAP ? 2 : 1; /* A map entry has a key and a value. */
 }
 
 /* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
@@ -73,7 +73,7 @@ static bool register_parse(struct command_call *call, struct register_args *args
     for (size_t i = 4; i < call->argc;) {
         enum attribute_id id = find_option(&call->argv[i]);
         if (id == N_REGISTER_OPTIONS) {
-            (void)register_unknown(call, i);
+            (void)reply_unknown_option(call, i);
             return false;
         }
         const struct attribute *option = &attribute_table[id];
@@ -96,7 +96,7 @@ static bool register_parse(struct command_call *call, struct register_args *args
 }
 
 /* Sets the lease duration from TTL or the default. On failure, writes an error reply and returns false. */
-static bool register_lease(struct command_call *call, struct register_args *args)
+static bool parse_lease(struct command_call *call, struct register_args *args)
 {
     const struct registry_options *o = call->server->options;
     char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
@@ -133,7 +133,7 @@ enum command_outcome command_register(struct command_call *call)
     args.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
     if (!register_parse(call, &args))
         return COMMAND_REPLIED;
-    if (!register_lease(call, &args))
+    if (!parse_lease(call, &args))
         return COMMAND_REPLIED;
     args.in.author = access_author(&call->client->access, args.in.author, author);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
@@ -162,6 +162,7 @@ static void init_event(struct command_call *call, enum event_type type)
     call->event.actor = call->client->access.actor;
 }
 
+/* RENEW <service> <id>: prepares the event that extends an instance's lease. The caller submits it and replies. */
 enum command_outcome command_renew(struct command_call *call)
 {
     init_event(call, EVENT_RENEW);
@@ -191,6 +192,8 @@ enum command_outcome command_deregister(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* DRAIN <service> <id> [OFF]: prepares the event that takes an instance out of DNS responses or, with OFF, ends
+ * that. */
 enum command_outcome command_drain(struct command_call *call)
 {
     if (call->argc > 3 && !command_is(&call->argv[3], "OFF"))
@@ -271,6 +274,7 @@ enum command_outcome command_override(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* HOST <address>: starts the reply that lists the readable instances on that host, or replies with an error. */
 static enum command_outcome list_host(struct command_call *call)
 {
     const struct render_context context = command_context(call);

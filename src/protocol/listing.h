@@ -13,21 +13,27 @@
 #include "registry/override/override.h"
 #include "render/event_cursor.h"
 
+/* A listing copies its render context, and borrows what that points to. */
 struct listing;
 
-/* These create a listing of what the client may read, or return NULL if out of memory. They copy `context`, and
- * borrow what it points to. A listing of an unknown service is empty. */
+/* Creates a listing of the services that the client may read. Returns NULL if out of memory. */
 struct listing *listing_of_services(const struct render_context *context);
+/* Creates a listing of a service's instances, which is empty for an unknown service. The caller checks the client's
+ * rights. Returns NULL if out of memory. */
 struct listing *listing_of_instances(const struct render_context *context, const char *service);
+/* Creates a listing of the instances on `host` that the client may read. Returns NULL if out of memory. */
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
-/* Lists the overrides of `service` and its instances, or all overrides and host drains if it is NULL. */
+/* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
+ * drains if it is NULL. Returns NULL if out of memory. */
 struct listing *listing_of_overrides(const struct render_context *context, const char *service);
-/* Lists the latest `count` events of a new cursor. */
+/* Creates a listing of the latest `count` events of a new cursor, which is copied. Returns NULL if out of memory. */
 struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
                                   uint64_t count);
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
 
-/* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
+/* Writes about `budget` more bytes of the array; `budget` must be nonzero. Nulls replace items that were removed after
+ * the length was announced. Returns true when the list is complete or the buffer failed, and false if it must be called
+ * again. */
 bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget);
 
 #endif

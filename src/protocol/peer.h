@@ -55,6 +55,7 @@ struct proxy_request {
  * with ERR_IO if the peer's host neither accepts nor refuses the connection. */
 typedef void peer_done_fn(void *arg, int code, uint32_t lease_ms, const char *text);
 
+/* Returns true if the `code` of a peer_done_fn shows that the peer is available, even if it rejected the request. */
 static inline bool peer_has_replied(int code)
 {
     return code != ERR_UNAVAILABLE && code != ERR_IO;

@@ -120,7 +120,7 @@ static const char *read_line(struct reader *r, size_t *len)
     }
     *len = (size_t)(lf - begin);
     r->at = lf + 1;
-    if (*len < 2 || lf[-1] != '\r') {
+    if (*len < 2 || lf[-1] != '\r') { /* A line has at least one byte before its CR. */
         r->code = ERR_FORMAT;
         return NULL;
     }
@@ -130,7 +130,7 @@ static const char *read_line(struct reader *r, size_t *len)
 
 /* Parses the decimal number that follows the line's RESP type byte. Returns 0 and sets r->code if it is invalid or
  * exceeds 32 bits. */
-static uint32_t line_number(struct reader *r, const char *line, size_t len)
+static uint32_t parse_integer(struct reader *r, const char *line, size_t len)
 {
     uint64_t n = 0;
 
@@ -156,7 +156,7 @@ static uint32_t read_number(struct reader *r, char type)
         r->code = ERR_FORMAT;
         return 0;
     }
-    return line_number(r, line, len);
+    return parse_integer(r, line, len);
 }
 
 /* Parses an error line such as "-MOVED message". An unknown prefix maps to ERR_UNAVAILABLE. */
@@ -208,7 +208,7 @@ static void read_result(struct reader *r, struct proxy_reply *out)
     if (line[0] == '-') {
         parse_error(line, len, &out->error);
     } else if (line[0] == ':') {
-        uint64_t ms = (uint64_t)line_number(r, line, len) * MS_PER_S;
+        uint64_t ms = (uint64_t)parse_integer(r, line, len) * MS_PER_S;
         out->lease_ms = (uint32_t)MIN(ms, UINT32_MAX);
     } else {
         r->code = ERR_FORMAT;

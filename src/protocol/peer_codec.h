@@ -24,8 +24,10 @@
 
 extern const char *const peer_kind_names[PEER_KINDS];
 
-/* These append a NODE or PEER command. `token` is the receiver's; `number` is at most PROXY_NUMBER_MAX. */
+/* Appends the NODE command, with which this node authenticates itself by presenting the receiver's `token`. */
 void proxy_write_node(struct buf *out, const char *own_name, const char *token);
+/* Appends a PEER command with a health message, a REPORT or a RENEW, depending on `q`. The reply echoes `number`, which
+ * is at most PROXY_NUMBER_MAX. */
 void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q);
 
 struct proxy_reply {

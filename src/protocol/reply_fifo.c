@@ -42,7 +42,7 @@ void reply_fifo_fini(struct reply_fifo *f)
 }
 
 /* Doubles the ring if it is full, repositioning the slots by sequence number. */
-static int grow(struct reply_fifo *f)
+static int grow_if_full(struct reply_fifo *f)
 {
     struct reply_fifo larger = {
         .cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .buffered = f->buffered};
@@ -62,7 +62,7 @@ static int grow(struct reply_fifo *f)
 int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq)
 {
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow(f) != 0)
+    if (grow_if_full(f) != 0)
         return ERR_NOMEM;
     *seq = f->tail & SEQ_MASK;
     *slot(f, f->tail++) = (struct reply_slot){.type = (uint8_t)type};
@@ -86,7 +86,7 @@ static int buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *
 int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
 {
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow(f) != 0)
+    if (grow_if_full(f) != 0)
         return ERR_NOMEM;
     if (buffer_bytes(f, slot(f, f->tail), data, len) != 0)
         return ERR_NOMEM;
@@ -125,7 +125,7 @@ static int buffer_reply(struct reply_fifo *f, struct reply_slot *s, const struct
 }
 
 /* Sets *ahead to the distance of request `seq` from the head. Returns false if that request is not pending. */
-static bool find(const struct reply_fifo *f, uint32_t seq, uint32_t *ahead)
+static bool find_pending(const struct reply_fifo *f, uint32_t seq, uint32_t *ahead)
 {
     *ahead = (seq - f->head) & SEQ_MASK;
     return *ahead < f->tail - f->head && slot(f, f->head + *ahead)->text == NULL;
@@ -135,7 +135,7 @@ int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, 
 {
     uint32_t ahead;
 
-    if (!find(f, seq, &ahead))
+    if (!find_pending(f, seq, &ahead))
         return 0;
     if (buffer_bytes(f, slot(f, f->head + ahead), data, len) != 0)
         return ERR_NOMEM;
@@ -147,7 +147,7 @@ int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *rep
 {
     uint32_t ahead;
 
-    if (!find(f, seq, &ahead))
+    if (!find_pending(f, seq, &ahead))
         return 0;
     if (ahead > 0)
         return buffer_reply(f, slot(f, f->head + ahead), reply, out);

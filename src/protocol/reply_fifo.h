@@ -48,7 +48,8 @@ int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len) MU
  * after it are written to `out`. Otherwise it is buffered. On ERR_NOMEM, the caller must close the connection. */
 int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *reply, struct resp_writer *out) MUST_CHECK;
 
-/* Like reply_fifo_fill, but takes a reply that is already encoded. */
+/* Completes request `seq` with a copy of an encoded reply; an unknown `seq` is ignored. Then writes the completed
+ * replies at the head of the queue to `out`. On ERR_NOMEM, the caller must close the connection. */
 int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len,
                           struct resp_writer *out) MUST_CHECK;
 

@@ -88,6 +88,7 @@ static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max
     }
     if (r != 0 || n < 0)
         return err_set(e, ERR_FORMAT, "framing: '$' must be followed by the argument length and CR LF");
+    /* The 2 bytes after the string are its CR LF. */
     if ((size_t)n + 2 > max || *at > max - (size_t)n - 2)
         return too_long(max, e);
     if (len - *at < (size_t)n + 2) {

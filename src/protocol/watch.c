@@ -113,7 +113,7 @@ int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
     if (channels == NULL)
         return ERR_NOMEM;
     w->channels = channels;
-    char *text = malloc(2 * len);
+    char *text = malloc(2 * len); /* holds the name and then its normalized form */
     if (text == NULL)
         return ERR_NOMEM;
     memcpy(text, name, len);
@@ -193,6 +193,7 @@ static void write_live_frame(void *framer, uint64_t number)
     resp_int(f->out, number);
 }
 
+/* Returns true if the subscription covers the service whose name, normalized by label_fold, is `folded`. */
 static bool channel_matches(const struct subscription *c, const char *folded)
 {
     if (c->is_pattern)

@@ -45,7 +45,9 @@ void change_cursor_snapshot(struct change_cursor *c, struct registry *r);
 bool change_cursor_is_lost(const struct change_cursor *c, const struct changelog *changelog);
 /* Returns true if the cursor selects the service and the client may read it. */
 bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service);
-/* Sends one slice. Returns true if the client is up to date. The cursor must not be lost. */
+/* Advances the cursor within the budget of `sink`: passes it the rest of any snapshot, then the changes that the client
+ * may see, and calls sink->live on first catching up. Returns true if the client is up to date. The change log must
+ * still have the next change (see change_cursor_is_lost). */
 bool change_cursor_pump(struct change_cursor *c, const struct render_context *context, const struct change_sink *sink);
 
 #endif

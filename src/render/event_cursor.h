@@ -21,11 +21,14 @@ struct event_cursor {
 void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit);
 /* Moves a new cursor before the latest `count` events. Returns how many there are, which may be fewer. */
 uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_context *context, uint64_t count);
-/* Moves a new cursor behind the event for which event_cursor_number returned `number`. */
+/* Moves a new cursor behind the event for which event_cursor_number returned `number`. For an audit, that number gives
+ * the position in both the alert history and the change log. */
 void event_cursor_resume(struct event_cursor *c, const struct render_context *context, uint64_t number);
-/* Advances to the next event. Returns false at the end. */
+/* Advances to the next event that the cursor selects and the client may read. Returns false at the end. */
 bool event_cursor_next(struct event_cursor *c, const struct render_context *context);
-uint64_t event_cursor_number(const struct event_cursor *c); /* the number from which a client can resume */
+/* Returns the cursor's position as one number, from which a client can resume. An audit follows both the alert history
+ * and the change log, so it returns the later position, with the revision scaled to an alert number. */
+uint64_t event_cursor_number(const struct event_cursor *c);
 /* Writes the event that event_cursor_next has just found. */
 void event_cursor_write(const struct event_cursor *c, struct writer *w);
 

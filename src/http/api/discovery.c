@@ -167,9 +167,9 @@ static struct service *find_readable(const struct http_call *call, const char *n
     return s;
 }
 
-/* Writes the instance if it has this pass's priority, and first opens that priority's group if necessary. A higher
- * priority value is only noted for the next pass, except at the last rank, which takes all that remain. Instances
- * without a port or an IP address are omitted. */
+/* Envoy needs endpoints grouped by priority, so each priority takes one pass over the service. Writes the instance if
+ * it belongs to this pass, and first opens the group if necessary. A higher value is only noted for the next pass,
+ * except in the last group that Envoy allows (RANK_MAX). Instances without a port or an IP address are omitted. */
 static void list_endpoint(struct http_call *call, struct json *j, struct instance *i)
 {
     struct discovery *d = call->state;

@@ -42,7 +42,9 @@ enum http_outcome api_history(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
-/* GET /v1/queries: responds with entries of the DNS query log or, with ?top, with its rankings. */
+/* GET /v1/queries: polls the DNS query log for ?name. Without ?cursor, creates a reader that collects matching queries,
+ * which may evict another reader. Responds with the reader's cursor and either its entries, which are thereby consumed,
+ * or with ?top its rankings. */
 enum http_outcome api_queries(struct http_call *call)
 {
     const char *name = http_param(call, "name");

@@ -85,7 +85,7 @@ static void write_operation(struct json *j, const char *method, const struct htt
 }
 
 /* Returns true if no earlier route has the same pattern. OpenAPI lists each path once, with all its methods. */
-static bool is_first(const struct http_route *row)
+static bool is_first_with_pattern(const struct http_route *row)
 {
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++)
@@ -150,7 +150,7 @@ static enum http_outcome openapi(struct http_call *call)
     json_open(&j, "paths", '{');
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++)
-            if (is_first(r))
+            if (is_first_with_pattern(r))
                 write_path_item(&j, r);
     }
     json_close(&j, '}');

@@ -107,6 +107,7 @@ static enum http_outcome explain(struct http_call *call, const char *const notes
     }
 }
 
+/* GET /v1/explain/NAME: responds with the reasons why the name does or does not resolve. */
 enum http_outcome api_explain(struct http_call *call)
 {
     struct json j;

@@ -47,10 +47,12 @@ static void list_vanished(struct http_call *call, struct json *j)
     render_vanished_services(&w, &context);
 }
 
+/* GET /v1/services: lists the readable services, including those without instances and those that have vanished because
+ * their last instance failed. */
 enum http_outcome api_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {
-        .bracket = '[', .service = list_service, .last = list_vanished, .has_empty = true};
+        .bracket = '[', .service = list_service, .last = list_vanished, .lists_empty_services = true};
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
@@ -91,7 +93,7 @@ enum http_outcome api_service(struct http_call *call)
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     uint64_t index = consul_index(call->server, s);
     struct json j;
-    if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
+    if (http_wait_if_unchanged(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
@@ -161,7 +163,7 @@ static uint16_t status_of(int code)
 /* Runs a write in two steps. The first checks the client's rights and returns HTTP_EVENT to submit `ev`. The second
  * responds with the error, with the seconds until it is safe to stop ("safe_s"), or with whether something was
  * removed. */
-static enum http_outcome modify(struct http_call *call, struct event ev)
+static enum http_outcome run_write(struct http_call *call, struct event ev)
 {
     struct json j;
     if (call->step == 0) {
@@ -209,7 +211,7 @@ enum http_outcome api_set_answer(struct http_call *call)
     if (reset != NULL && strcmp(reset, "yes") != 0)
         return http_fail(call, 400, "invalid reset parameter: expected reset=yes");
     const struct override_request q = {.answer = http_param(call, "answer"), .is_off = reset != NULL};
-    return modify(call, (struct event){.type = EVENT_OVERRIDE, .service = call->args[0], .u.override = q});
+    return run_write(call, (struct event){.type = EVENT_OVERRIDE, .service = call->args[0], .u.override = q});
 }
 
 /* Parses ?drain=yes or ?drain=no. Returns false with an error response. */
@@ -245,10 +247,11 @@ static enum http_outcome override_instance(struct http_call *call)
     struct event ev = {.type = EVENT_OVERRIDE, .service = call->args[0], .id = call->args[1]};
     ev.u.override = (struct override_request){
         .weight = http_param(call, "weight"), .priority = http_param(call, "priority"), .is_off = reset != NULL};
-    return modify(call, ev);
+    return run_write(call, ev);
 }
 
-/* Drains an instance, or overrides its weight and priority. */
+/* PUT /v1/instances/SERVICE/ID: starts or ends an instance's drain, or sets or removes the override of its weight and
+ * priority. Returns HTTP_EVENT for a valid request, and responds when it runs again with the result. */
 enum http_outcome api_modify_instance(struct http_call *call)
 {
     static const char *const known[] = {"drain", "weight", "priority", "reset", "token", "pretty", NULL};
@@ -261,7 +264,7 @@ enum http_outcome api_modify_instance(struct http_call *call)
     if (!read_drain(call, &is_off))
         return HTTP_RESPONDED;
     ev.u.drain.off = is_off;
-    return modify(call, ev);
+    return run_write(call, ev);
 }
 
 /* PUT /v1/hosts/HOST: starts or ends the drain of a host, which the registry stores as an override without a
@@ -278,10 +281,12 @@ enum http_outcome api_drain_host(struct http_call *call)
     if (!read_drain(call, &is_off))
         return HTTP_RESPONDED;
     ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
-    return modify(call, ev);
+    return run_write(call, ev);
 }
 
+/* DELETE /v1/instances/SERVICE/ID: returns HTTP_EVENT to deregister the instance, and responds when it runs again with
+ * the result. */
 enum http_outcome api_deregister(struct http_call *call)
 {
-    return modify(call, (struct event){.type = EVENT_DEREGISTER, .service = call->args[0], .id = call->args[1]});
+    return run_write(call, (struct event){.type = EVENT_DEREGISTER, .service = call->args[0], .id = call->args[1]});
 }

@@ -15,17 +15,17 @@ static void write_service_members(struct json *j, const struct instance *i)
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);
-    consul_tags(j, "Tags", i);
-    consul_meta(j, "Meta", i, false);
+    consul_write_tags(j, "Tags", i);
+    consul_write_meta(j, "Meta", i, false);
     json_uint(j, "Port", i->spec->port);
     /* Nomad registers a service without a port again and again unless its address is empty. */
     if (spec_meta(i->spec, META_NO_ADDRESS) != NULL)
         json_text(j, "Address", "");
     else
         json_text(j, "Address", consul_address(i, address));
-    consul_tagged_addresses(j, "TaggedAddresses", i);
-    consul_weights(j, "Weights", i);
-    consul_locality(j, i);
+    consul_write_tagged_addresses(j, "TaggedAddresses", i);
+    consul_write_weights(j, "Weights", i);
+    consul_write_locality(j, i);
     json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
 }
 
@@ -46,7 +46,7 @@ static void list_service(struct http_call *call, struct json *j, struct instance
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
     write_service(call, j, NULL, i);
-    consul_filter(call, j, &mark);
+    consul_keep_if_matching(call, j, &mark);
 }
 
 enum http_outcome consul_agent_services(struct http_call *call)
@@ -98,8 +98,8 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
         return;
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
-        consul_check(j, check.id, call, i, &check, 0);
-        consul_filter(call, j, &mark);
+        consul_write_check(j, check.id, call, i, &check, 0);
+        consul_keep_if_matching(call, j, &mark);
     }
 }
 
@@ -128,7 +128,7 @@ static void write_health_entry(struct json *j, const struct http_call *call, con
     write_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
-        consul_check(j, NULL, call, i, &check, 0);
+        consul_write_check(j, NULL, call, i, &check, 0);
     json_close(j, ']');
     json_close(j, '}');
 }

@@ -12,24 +12,24 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     struct http_mark mark = http_filter_mark(j);
     json_open(j, NULL, '{');
-    consul_node_members(j, call->server, i, NULL);
-    consul_node_meta(j, "NodeMeta", i);
+    consul_write_node_members(j, call->server, i, NULL);
+    consul_write_node_meta(j, "NodeMeta", i);
     json_text(j, "ServiceKind", "");
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
-    consul_tags(j, "ServiceTags", i);
+    consul_write_tags(j, "ServiceTags", i);
     json_text(j, "ServiceAddress", consul_address(i, address));
-    consul_tagged_addresses(j, "ServiceTaggedAddresses", i);
-    consul_weights(j, "ServiceWeights", i);
-    consul_meta(j, "ServiceMeta", i, false);
+    consul_write_tagged_addresses(j, "ServiceTaggedAddresses", i);
+    consul_write_weights(j, "ServiceWeights", i);
+    consul_write_meta(j, "ServiceMeta", i, false);
     json_uint(j, "ServicePort", i->spec->port);
     json_text(j, "ServiceSocketPath", "");
     json_bool(j, "ServiceEnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
-    consul_proxy(j, "ServiceProxy", "ServiceConnect");
+    consul_write_proxy(j, "ServiceProxy", "ServiceConnect");
     json_uint(j, "CreateIndex", http_index(call->server, i->revision));
     json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
     json_close(j, '}');
-    return consul_filter(call, j, &mark);
+    return consul_keep_if_matching(call, j, &mark);
 }
 
 /* Writes the instance if it passes ?tag, ?node-meta and ?filter, and belongs to the current pass of ?near. */
@@ -42,7 +42,7 @@ static void list_instance(struct http_call *call, struct json *j, struct instanc
 enum http_outcome consul_catalog_service(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = list_instance, .next = consul_next_pass};
-    return consul_instances(call, &kind);
+    return consul_list_instances(call, &kind);
 }
 
 /* ── services: their names, and the tags of all their instances ── */
@@ -108,7 +108,7 @@ enum http_outcome consul_catalog_services(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '{', .service = next_service, .instance = list_tags, .last = close_tags};
     uint64_t index = http_index(call->server, call->server->catalog_revision);
-    if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
+    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }
@@ -121,8 +121,8 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
     if (!consul_has_node_meta(call, i))
         return;
     struct http_mark mark = http_filter_mark(j);
-    consul_node(j, NULL, call->server, i, name);
-    consul_filter(call, j, &mark);
+    consul_write_node(j, NULL, call->server, i, name);
+    consul_keep_if_matching(call, j, &mark);
 }
 
 /* Writes the instance's external node (from catalog/register), unless a cluster node has that name. Such nodes exist
@@ -156,7 +156,7 @@ enum http_outcome consul_catalog_nodes(struct http_call *call)
     if (s->nodes != NULL)
         revision = MAX(revision, s->nodes->revision);
     uint64_t index = http_index(s, revision);
-    if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
+    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }
@@ -176,8 +176,8 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
     struct http_mark mark = http_filter_mark(j);
     if (!lists_services_in_array(call))
         json_name(j, http_service_id(i, id));
-    consul_service(j, NULL, call->server, i);
-    consul_filter(call, j, &mark);
+    consul_write_service(j, NULL, call->server, i);
+    consul_keep_if_matching(call, j, &mark);
 }
 
 /* Writes the node that the path names, and opens its list of services. */
@@ -187,9 +187,9 @@ static void open_node(struct http_call *call, struct json *j)
     const struct instance *external = http_ids_node_instance(s->ids, call->args[0]);
     const struct owner *member = consul_cluster_node(s, call->args[0]);
     if (member != NULL)
-        consul_node(j, "Node", s, NULL, member->name);
+        consul_write_node(j, "Node", s, NULL, member->name);
     else
-        consul_node(j, "Node", s, external, s->node);
+        consul_write_node(j, "Node", s, external, s->node);
     json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
 }
 
@@ -212,7 +212,7 @@ enum http_outcome consul_catalog_node(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
     uint64_t index = http_latest_index(call->server);
-    if (http_must_wait(call, TOPIC_ALL, NULL, index))
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     if (node_exists(call->server, call->args[0]))
         return consul_list(call, index, &kind);

@@ -15,7 +15,7 @@ static enum http_outcome respond_with_result(struct http_call *call)
 {
     if (call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
-    return consul_done(call, false);
+    return consul_respond_ok(call, false);
 }
 
 /* ── agent/service ── */
@@ -28,7 +28,7 @@ enum http_outcome consul_deregister(struct http_call *call)
         return respond_with_result(call);
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i == NULL)
-        return consul_done(call, false);
+        return consul_respond_ok(call, false);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return consul_deny(call);
     prepare_event(call, EVENT_DEREGISTER, i);

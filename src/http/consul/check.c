@@ -139,8 +139,8 @@ static void write_tail(struct json *j, const char *type, uint64_t index)
     json_close(j, '}');
 }
 
-void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
-                  const struct consul_check *c, uint64_t index)
+void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
+                        const struct consul_check *c, uint64_t index)
 {
     char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
     struct consul_check shown = *c;
@@ -152,11 +152,11 @@ void consul_check(struct json *j, const char *key, const struct http_call *call,
     write_head(j, consul_node_name(call->server, i), &shown);
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
-    consul_tags(j, "ServiceTags", i);
+    consul_write_tags(j, "ServiceTags", i);
     write_tail(j, c->type, index);
 }
 
-void consul_node_check(struct json *j, const char *node, bool is_down)
+void consul_write_node_check(struct json *j, const char *node, bool is_down)
 {
     struct consul_check check = {.id = "serfHealth", .name = "Serf Health Status", .notes = ""};
     if (is_down) {

@@ -22,20 +22,27 @@ struct consul_draft {
     uint16_t status;                         /* the HTTP status for `error`, or 0 for the default */
 };
 
-/* Initializes an empty draft; consul_draft_fini frees the strings that it has allocated. */
+/* Initializes an empty draft of a registration. */
 void consul_draft_init(struct consul_draft *d);
+/* Frees the strings that the draft has allocated, but not `d` itself. */
 void consul_draft_fini(struct consul_draft *d);
-/* Reads a service. `name_key` is "name" for agent/service/register and "service" for catalog/register. */
+/* Decodes and validates the service in a request into the draft. The ServiceID defaults to the service name, and the
+ * port to 0. `name_key` is "name" for agent/service/register and "service" for catalog/register. Returns 0, or an error
+ * with its message in d->error. */
 int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key) MUST_CHECK;
-/* Completes consul_draft_read: applies the default `address`, sets d->old and, unless `replaces_checks` is set, keeps
- * the checks of d->old that the request does not redefine. */
+/* Completes a draft after consul_draft_read: applies the default `address`, and sets d->old to the instance that the
+ * registration replaces. Unless `replaces_checks` is set, keeps those of its checks that the request does not redefine
+ * and may inherit. Returns 0, or an error with its message in d->error. */
 int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address,
                        bool replaces_checks) MUST_CHECK;
-/* Copies a registered instance, except for the check with the CheckID `without`, which may be NULL. */
+/* Fills an empty draft from a registered instance, which must outlive it. Omits the check with the CheckID `without`,
+ * which may be NULL. Returns 0, or an error with its message in d->error. */
 int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without) MUST_CHECK;
-/* Adds a check from a request, or replaces the one with the same CheckID. */
+/* Adds a check from a request, or replaces the one with the same CheckID. Any but a TTL check needs an interval.
+ * Returns 0, or an error with its message in d->error. */
 int consul_draft_add_check(struct consul_draft *d, const struct definition_check *c) MUST_CHECK;
-/* Validates the draft; call it once. The caller owns the reference in *out. */
+/* Validates the draft and creates its instance spec, whose reference in *out the caller owns. Call it once, because it
+ * adds Consul's IDs to the draft's metadata. Returns 0, or an error with its message in d->error. */
 int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out) MUST_CHECK;
 
 /* Returns the member of an object whose key matches by field_key_equals, or NULL if it is missing or null. */
@@ -53,10 +60,13 @@ typedef int consul_prepare_fn(struct http_call *call, json_t *body, struct consu
 enum consul_write_kind { CONSUL_AGENT, CONSUL_NO_BODY, CONSUL_CATALOG };
 /* Runs one step of a request that ends in a registration: returns HTTP_EVENT while events remain, and then responds.
  * `prepare` is called again after a conflict. If it sets no service, the request succeeds without a change. */
-enum http_outcome consul_write(struct http_call *call, enum consul_write_kind kind, consul_prepare_fn *prepare);
+enum http_outcome consul_run_registration(struct http_call *call, enum consul_write_kind kind,
+                                          consul_prepare_fn *prepare);
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d); /* responds with d->error */
-/* These respond to a failed and to a successful event. The success body is `true` if is_catalog, otherwise empty. */
+/* Responds with a failed event's message: 400 for an invalid request or a limit, 404 for an unknown instance, and
+ * otherwise 500. */
 enum http_outcome consul_fail_event(struct http_call *call, const struct effect *result);
-enum http_outcome consul_done(struct http_call *call, bool is_catalog);
+/* Responds with 200. As in Consul, the body is `true` for a catalog endpoint and otherwise empty. */
+enum http_outcome consul_respond_ok(struct http_call *call, bool is_catalog);
 
 #endif

@@ -315,18 +315,19 @@ static int prepare_node_update(struct http_call *call, json_t *body, struct cons
     return read_node_meta(d, meta);
 }
 
-/* The first write registers the instance. Each successful write is followed by another that updates the NodeMeta of one
- * more instance of the node, until none is left to update. */
+/* PUT /v1/catalog/register: registers an instance or updates its checks. Each instance stores its node's NodeMeta, so
+ * every successful write is followed by one that updates another instance of the node, until none is outdated. Runs
+ * again after each event. */
 enum http_outcome consul_catalog_register(struct http_call *call)
 {
     consul_prepare_fn *prepare = call->n_writes == 0 ? prepare_registration : prepare_node_update;
-    enum http_outcome outcome = consul_write(call, CONSUL_CATALOG, prepare);
+    enum http_outcome outcome = consul_run_registration(call, CONSUL_CATALOG, prepare);
     bool has_succeeded = outcome == HTTP_RESPONDED && call->response != NULL && call->response->status == 200;
     if (!has_succeeded)
         return outcome;
     call->step = 0;
     call->n_writes++;
-    return consul_write(call, CONSUL_CATALOG, prepare_node_update);
+    return consul_run_registration(call, CONSUL_CATALOG, prepare_node_update);
 }
 
 /* ── catalog/deregister: a check, an instance or all instances of a node ── */
@@ -377,7 +378,7 @@ static enum http_outcome remove_next(struct http_call *call)
     else if (call->step == 0)
         i = http_ids_service(call, node, service_id);
     if (i == NULL)
-        return consul_done(call, true);
+        return consul_respond_ok(call, true);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return consul_deny(call);
     call->event = (struct event){.type = EVENT_DEREGISTER, .service = i->service->name, .id = i->spec->id};
@@ -391,7 +392,7 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
     if (read_request(call, body, d, &f) != 0)
         return consul_fail_draft(call, d);
     if (f.service_id.text == NULL && f.check_id.text != NULL)
-        return consul_write(call, CONSUL_CATALOG, prepare_check_removal);
+        return consul_run_registration(call, CONSUL_CATALOG, prepare_check_removal);
     call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
     call->free_state = consul_free_json;
     if (call->state == NULL)
@@ -406,7 +407,7 @@ enum http_outcome consul_catalog_deregister(struct http_call *call)
     if (call->step > 0) {
         if (call->event.type == EVENT_DEREGISTER)
             return remove_next(call);
-        return consul_write(call, CONSUL_CATALOG, prepare_check_removal);
+        return consul_run_registration(call, CONSUL_CATALOG, prepare_check_removal);
     }
     json_t *body = consul_body(call);
     if (body == NULL)

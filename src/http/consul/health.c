@@ -29,29 +29,30 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
         return;
     struct http_mark mark = http_filter_mark(j);
     json_open(j, NULL, '{');
-    consul_node(j, "Node", call->server, i, NULL);
-    consul_service(j, "Service", call->server, i);
+    consul_write_node(j, "Node", call->server, i, NULL);
+    consul_write_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
     bool has_agent = spec_meta(i->spec, META_NODE) == NULL;
     if (has_agent) {
         bool is_owner_down = i->owner != NULL && !i->owner->is_live;
-        consul_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
+        consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
     }
     struct consul_check check;
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
-        consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
     json_close(j, '}');
-    consul_filter(call, j, &mark);
+    consul_keep_if_matching(call, j, &mark);
 }
 
+/* GET /v1/health/service/NAME: lists the selected instances with their nodes and checks. Supports blocking queries. */
 enum http_outcome consul_health_service(struct http_call *call)
 {
     const char *passing = http_param(call, "passing");
     if (passing != NULL && passing[0] != '\0' && http_parse_bool(passing) < 0)
         return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = consul_next_pass};
-    return consul_instances(call, &kind);
+    return consul_list_instances(call, &kind);
 }
 
 /* ── checks ── */
@@ -69,8 +70,8 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
         if (!matches_state(state, check.status))
             continue;
         struct http_mark mark = http_filter_mark(j);
-        consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
-        consul_filter(call, j, &mark);
+        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+        consul_keep_if_matching(call, j, &mark);
     }
 }
 
@@ -84,15 +85,15 @@ static void write_all_checks(struct http_call *call, struct json *j, struct inst
 enum http_outcome consul_health_checks(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_all_checks, .next = consul_next_pass};
-    return consul_instances(call, &kind);
+    return consul_list_instances(call, &kind);
 }
 
 /* Writes the serfHealth check of the node `name`, unless ?filter excludes it. */
 static void write_node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
 {
     struct http_mark mark = http_filter_mark(j);
-    consul_node_check(j, name, is_down);
-    consul_filter(call, j, &mark);
+    consul_write_node_check(j, name, is_down);
+    consul_keep_if_matching(call, j, &mark);
 }
 
 /* Writes the serfHealth check of a node if it has the status that the path names. */
@@ -134,7 +135,7 @@ enum http_outcome consul_health_state(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
     uint64_t index = http_latest_index(call->server);
-    if (http_must_wait(call, TOPIC_ALL, NULL, index))
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }
@@ -150,7 +151,7 @@ enum http_outcome consul_health_node(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = check_of_node, .instance = list_of_node};
     uint64_t index = http_latest_index(call->server);
-    if (http_must_wait(call, TOPIC_ALL, NULL, index))
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }

@@ -234,8 +234,9 @@ void http_ids_change(struct http_ids *ids, const struct effect *change)
 
 /* ── lookup ── */
 
-/* Like first_entry, but first rebuilds an index that lacks entries. */
-static struct consul_id_entry *lookup(struct http_ids *ids, uint8_t kind, const char *text)
+/* Returns the newest entry with this kind and text, or NULL. First rebuilds the index if a failed allocation has left
+ * it incomplete. */
+static struct consul_id_entry *rebuild_and_find(struct http_ids *ids, uint8_t kind, const char *text)
 {
     if (ids->is_partial) {
         clear(ids);
@@ -381,10 +382,10 @@ static bool takes_precedence(const struct access_client *c, const struct instanc
     return i->order < rival->order;
 }
 
-/* Records `i` as the best candidate of its rank, unless it does not match the search. Among equals, the first offer
+/* Records `i` as the best candidate of its rank, unless it does not match the search. Among equals, the first one
  * (the newest) wins, except that takes_precedence decides between services if tokens are in use. A second instance of
  * the same service can mark the rank as ambiguous. */
-static void offer(struct id_search *s, struct instance *i)
+static void consider_candidate(struct id_search *s, struct instance *i)
 {
     const struct http_call *call = s->call;
     enum id_rank rank = rank_of(s, i);
@@ -410,21 +411,21 @@ static void offer(struct id_search *s, struct instance *i)
     }
 }
 
-/* Offers every instance that has this ServiceID or CheckID. */
-static void offer_all(struct id_search *s, uint8_t kind, const char *text)
+/* Considers every instance that has this ServiceID or CheckID. */
+static void consider_all(struct id_search *s, uint8_t kind, const char *text)
 {
     struct http_ids *ids = s->call->server->ids;
-    for (struct consul_id_entry *e = lookup(ids, kind, text); e != NULL; e = next_entry(e))
-        offer(s, e->instance);
+    for (struct consul_id_entry *e = rebuild_and_find(ids, kind, text); e != NULL; e = next_entry(e))
+        consider_candidate(s, e->instance);
     if (kind != ENTRY_SERVICE)
         return;
     struct instance *implicit = find_implicit(ids, text);
     if (implicit != NULL)
-        offer(s, implicit);
+        consider_candidate(s, implicit);
 }
 
 /* Returns the candidate of the best rank that is not ambiguous, or NULL. */
-static struct instance *best_offer(const struct id_search *s)
+static struct instance *best_candidate(const struct id_search *s)
 {
     for (enum id_rank rank = 0; rank < RANK_NONE; rank++)
         if (s->best[rank] != NULL && !s->is_ambiguous[rank])
@@ -435,27 +436,27 @@ static struct instance *best_offer(const struct id_search *s)
 struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id)
 {
     struct id_search s = {.call = call, .node = node};
-    offer_all(&s, ENTRY_SERVICE, service_id);
-    return best_offer(&s);
+    consider_all(&s, ENTRY_SERVICE, service_id);
+    return best_candidate(&s);
 }
 
 /* Default CheckIDs are not indexed, because they contain the ServiceID. */
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
 {
     struct id_search s = {.call = call, .node = node, .check_id = check_id};
-    offer_all(&s, ENTRY_CHECK, check_id);
+    consider_all(&s, ENTRY_CHECK, check_id);
     char service_id[HTTP_ID_MAX];
     if (has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
         strcpy(service_id, check_id + strlen("service:"));
-        offer_all(&s, ENTRY_SERVICE, service_id);
+        consider_all(&s, ENTRY_SERVICE, service_id);
         /* The part after the last colon may be the number of the check, not a part of the ServiceID. */
         char *last_colon = strrchr(service_id, ':');
         if (last_colon != NULL) {
             *last_colon = '\0';
-            offer_all(&s, ENTRY_SERVICE, service_id);
+            consider_all(&s, ENTRY_SERVICE, service_id);
         }
     }
-    struct instance *best = best_offer(&s);
+    struct instance *best = best_candidate(&s);
     if (!http_has_check(best, check_id, check))
         return NULL;
     return best;
@@ -463,13 +464,13 @@ struct instance *http_ids_check(const struct http_call *call, const char *node, 
 
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 {
-    struct consul_id_entry *e = lookup(ids, ENTRY_AGENT, node);
+    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_AGENT, node);
     return e != NULL ? e->instance : NULL;
 }
 
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
 {
-    struct consul_id_entry *e = lookup(ids, ENTRY_NODE, node);
+    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_NODE, node);
     return e != NULL ? e->instance : NULL;
 }
 

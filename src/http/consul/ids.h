@@ -31,12 +31,18 @@ void http_ids_change(struct http_ids *ids, const struct effect *change);
 /* Returns the instance's Consul node: its external node (from catalog/register), else the node at which it was
  * registered, else its owner. A NULL instance selects this server. */
 const char *consul_node_name(const struct http_server *s, const struct instance *i);
-bool http_is_on_agent(const struct http_server *s, const struct instance *i); /* it was registered at this node */
-/* Formats the address of a cluster's remote client for ATTRIBUTE_CLIENT. Returns `out`, or NULL for others. */
+/* Returns true if the instance's Consul node is this server, and not another cluster node or an external node. */
+bool http_is_on_agent(const struct http_server *s, const struct instance *i);
+/* Copies the client's IP address to `out`, preferring the one in X-Forwarded-For, and returns `out`. Returns NULL on a
+ * standalone server, and for a client on this machine without a usable X-Forwarded-For. */
 const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX]);
-/* These find an instance of `node` by ServiceID or CheckID, or return NULL. A NULL node means this agent, and a remote
- * client's own registrations at other nodes. Services that the client may write take precedence. */
+/* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means this agent, and a remote client's own
+ * registrations at other nodes. Services that the client may write take precedence, but the caller must still check its
+ * rights. */
 struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id);
+/* Returns the instance on `node` that has this CheckID and sets *check to the check's index, or returns NULL. A NULL
+ * node means this agent, and a remote client's own registrations at other nodes. The caller must check the client's
+ * rights. */
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
 /* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
@@ -50,8 +56,10 @@ uint16_t http_n_checks(const struct instance *i);
 const struct check_spec *http_check_spec(const struct instance *i, uint16_t check); /* check < http_n_checks */
 /* Returns whether `i`, which may be NULL, has this CheckID, and sets *check to the index of that check. */
 bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check);
-/* These format the Consul ServiceID and CheckID of an instance, and return `out`. */
+/* Formats the instance's Consul ServiceID: the one in its metadata, or else SERVICE:ID. Returns `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
+/* Formats the Consul CheckID of the check with this index: the one in the metadata, or else the default. Returns
+ * `out`. */
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX]);
 /* Derives an instance ID from the ServiceID and the external node; both may be NULL. Returns `out`, or NULL to select
  * the default ID. Sets *meta_id to the value for META_ID, or to NULL if none is needed. */

@@ -149,7 +149,7 @@ bool consul_is_on_node(const struct http_server *s, const struct instance *i, co
     return consul_names_node(node, consul_node_name(s, i));
 }
 
-bool consul_filter(struct http_call *call, struct json *j, const struct http_mark *mark)
+bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark)
 {
     const char *text = http_param(call, "filter");
     if (is_set(text)) {

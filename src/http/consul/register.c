@@ -37,7 +37,7 @@ enum http_outcome consul_fail_event(struct http_call *call, const struct effect 
     return http_fail(call, status, "%s", result->u.reply.text);
 }
 
-enum http_outcome consul_done(struct http_call *call, bool is_catalog)
+enum http_outcome consul_respond_ok(struct http_call *call, bool is_catalog)
 {
     struct json j;
     if (consul_begin(call, 0, &j)) {
@@ -81,7 +81,7 @@ static enum http_outcome next_step(struct http_call *call, bool is_catalog)
     if (call->step == 1 && call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
     if (call->step > 1 || !r->has_old)
-        return consul_done(call, is_catalog);
+        return consul_respond_ok(call, is_catalog);
     call->event = (struct event){.type = EVENT_DEREGISTER, .service = r->old_service, .id = r->old_id};
     return HTTP_EVENT;
 }
@@ -143,7 +143,8 @@ static void restart_after_conflict(struct http_call *call)
     call->step = 0;
 }
 
-enum http_outcome consul_write(struct http_call *call, enum consul_write_kind kind, consul_prepare_fn *prepare)
+enum http_outcome consul_run_registration(struct http_call *call, enum consul_write_kind kind,
+                                          consul_prepare_fn *prepare)
 {
     bool is_catalog = kind == CONSUL_CATALOG;
     if (call->step == 1)
@@ -163,7 +164,7 @@ enum http_outcome consul_write(struct http_call *call, enum consul_write_kind ki
     if (prepare(call, body, &d) != 0)
         outcome = consul_fail_draft(call, &d);
     else if (d.service == NULL)
-        outcome = consul_done(call, is_catalog);
+        outcome = consul_respond_ok(call, is_catalog);
     else
         outcome = submit(call, &d);
     consul_draft_fini(&d);
@@ -188,9 +189,10 @@ static int prepare_service(struct http_call *call, json_t *body, struct consul_d
     return consul_draft_merge(d, call, address, replaces_checks);
 }
 
+/* PUT /v1/agent/service/register: registers or replaces an instance. Runs again after each event, and then responds. */
 enum http_outcome consul_register(struct http_call *call)
 {
-    return consul_write(call, CONSUL_AGENT, prepare_service);
+    return consul_run_registration(call, CONSUL_AGENT, prepare_service);
 }
 
 /* Fills the draft with a copy of the instance that the check in `body` names, and adds or replaces that check. */
@@ -217,9 +219,11 @@ static int prepare_check(struct http_call *call, json_t *body, struct consul_dra
     return consul_draft_add_check(d, &c);
 }
 
+/* PUT /v1/agent/check/register: adds or replaces a check by registering its instance again. Runs again after each
+ * event, and then responds. */
 enum http_outcome consul_check_register(struct http_call *call)
 {
-    return consul_write(call, CONSUL_AGENT, prepare_check);
+    return consul_run_registration(call, CONSUL_AGENT, prepare_check);
 }
 
 /* Fills the draft with a copy of the instance that has the CheckID in the path, without that check. For an unknown or
@@ -235,7 +239,9 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
     return consul_draft_copy(d, i, call->args[0]);
 }
 
+/* /v1/agent/check/deregister/ID: removes a check by registering its instance again without it. Runs again after each
+ * event, and then responds. */
 enum http_outcome consul_check_deregister(struct http_call *call)
 {
-    return consul_write(call, CONSUL_NO_BODY, prepare_check_removal);
+    return consul_run_registration(call, CONSUL_NO_BODY, prepare_check_removal);
 }

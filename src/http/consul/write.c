@@ -11,6 +11,7 @@
 
 /* ── response headers and indexes ── */
 
+/* Returns the value of the X-Consul-Effective-Consistency header. "leader" is Consul's name for the default mode. */
 static const char *effective_consistency(const struct http_call *call)
 {
     if (call->is_synced)
@@ -84,13 +85,13 @@ struct service *consul_next_pass(struct http_call *call, struct json *j)
     return registry_service(call->server->deps->registry, call->args[0]);
 }
 
-enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind)
+enum http_outcome consul_list_instances(struct http_call *call, const struct http_list_kind *kind)
 {
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     uint64_t index = consul_index(call->server, s);
     uint64_t version = http_cache_version(s, index);
     struct json ignored;
-    if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
+    if (http_wait_if_unchanged(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
     if (http_cache_find(call, version))
         return http_list_respond(call);
@@ -205,7 +206,7 @@ static const char *address_of_node(const struct http_server *s, const struct ins
     return s->node_address;
 }
 
-void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
+void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
 {
     char id[CONSUL_NODE_ID_MAX], buffer[ADDRESS_TEXT_MAX];
     if (i != NULL)
@@ -229,7 +230,7 @@ static bool has_node_meta(const struct instance_spec *spec)
     return false;
 }
 
-void consul_node_meta(struct json *j, const char *key, const struct instance *i)
+void consul_write_node_meta(struct json *j, const char *key, const struct instance *i)
 {
     bool has_agent = !is_external(i);
     if (!has_agent && !has_node_meta(i->spec)) {
@@ -248,12 +249,12 @@ void consul_node_meta(struct json *j, const char *key, const struct instance *i)
     json_close(j, '}');
 }
 
-void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
-                 const char *name)
+void consul_write_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+                       const char *name)
 {
     json_open(j, key, '{');
-    consul_node_members(j, s, i, name);
-    consul_node_meta(j, "Meta", i);
+    consul_write_node_members(j, s, i, name);
+    consul_write_node_meta(j, "Meta", i);
     json_uint(j, "CreateIndex", 1);
     json_uint(j, "ModifyIndex", 1);
     json_close(j, '}');
@@ -261,7 +262,7 @@ void consul_node(struct json *j, const char *key, const struct http_server *s, c
 
 /* ── services ── */
 
-void consul_tags(struct json *j, const char *key, const struct instance *i)
+void consul_write_tags(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '[');
     for (uint16_t k = 0; k < i->spec->n_tags; k++)
@@ -311,7 +312,7 @@ static void default_tagged_addresses(struct json *j, const struct instance_spec 
         default_tagged_address(j, spec, addresses[k], META_TAGGED "wan_ipv4", META_TAGGED "wan_ipv6");
 }
 
-void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i)
+void consul_write_tagged_addresses(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
     if (!i->spec->has_host)
@@ -335,7 +336,7 @@ static bool has_user_meta(const struct instance_spec *spec)
     return false;
 }
 
-void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
+void consul_write_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
 {
     if (is_null_if_empty && !has_user_meta(i->spec)) {
         json_text(j, key, NULL);
@@ -350,7 +351,7 @@ void consul_meta(struct json *j, const char *key, const struct instance *i, bool
     json_close(j, '}');
 }
 
-void consul_weights(struct json *j, const char *key, const struct instance *i)
+void consul_write_weights(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
@@ -362,7 +363,7 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
     json_close(j, '}');
 }
 
-void consul_locality(struct json *j, const struct instance *i)
+void consul_write_locality(struct json *j, const struct instance *i)
 {
     const char *region = attribute_text(i->spec, ATTRIBUTE_REGION);
     const char *zone = spec_meta(i->spec, META_ZONE);
@@ -375,7 +376,7 @@ void consul_locality(struct json *j, const struct instance *i)
     json_close(j, '}');
 }
 
-void consul_proxy(struct json *j, const char *proxy, const char *connect)
+void consul_write_proxy(struct json *j, const char *proxy, const char *connect)
 {
     json_open(j, proxy, '{');
     json_text(j, "Mode", "");
@@ -388,21 +389,21 @@ void consul_proxy(struct json *j, const char *proxy, const char *connect)
     json_close(j, '}');
 }
 
-void consul_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
+void consul_write_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     json_open(j, key, '{');
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);
-    consul_tags(j, "Tags", i);
+    consul_write_tags(j, "Tags", i);
     json_text(j, "Address", consul_address(i, address));
-    consul_tagged_addresses(j, "TaggedAddresses", i);
-    consul_meta(j, "Meta", i, true);
+    consul_write_tagged_addresses(j, "TaggedAddresses", i);
+    consul_write_meta(j, "Meta", i, true);
     json_uint(j, "Port", i->spec->port);
-    consul_weights(j, "Weights", i);
+    consul_write_weights(j, "Weights", i);
     json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
-    consul_locality(j, i);
-    consul_proxy(j, "Proxy", "Connect");
+    consul_write_locality(j, i);
+    consul_write_proxy(j, "Proxy", "Connect");
     json_uint(j, "CreateIndex", http_index(s, i->revision));
     json_uint(j, "ModifyIndex", http_index(s, i->revision));
     json_close(j, '}');

@@ -114,6 +114,8 @@ int http_module_start(struct http_state *s, const struct http_module_deps *deps,
     return listen_to(s, &deps->sockets->http_tls, true);
 }
 
+/* Passes a daemon event on to the HTTP server. For the periodic certificate check, reports the certificate's expiry
+ * time to the alerting module instead. */
 static void on_event(void *self, enum module_event event)
 {
     struct http_state *s = self;

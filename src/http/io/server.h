@@ -30,14 +30,16 @@ struct httpd_tls {
     struct gnutls_certificate_credentials_st *credentials;
     bool requires_client_cert;
 };
-/* Returns 0, ERR_NOMEM, ERR_IO or ERR_BADARG. The caller releases `*out` even after an error. */
+/* Loads the TLS files of [http] into a new object with one reference. Returns 0, ERR_NOMEM, ERR_IO or ERR_BADARG. The
+ * caller releases `*out` even after an error. */
 int httpd_tls_load(const struct config *c, struct httpd_tls **out, struct err *e) MUST_CHECK;
 void httpd_tls_unref(void *tls); /* accepts NULL */
 /* Takes a reference to `tls` and uses it for new connections, and to verify the clients of existing ones. */
 void httpd_set_tls(struct httpd *h, struct httpd_tls *tls);
 
-/* Borrows the objects in `deps`, and `address`, the IP address that is reported for this node. Call httpd_configure,
- * and for HTTPS httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
+/* Creates the HTTP server without listeners. Borrows the objects in `deps`, and `address`, the IP address that is
+ * reported for this node. Call httpd_configure, and for HTTPS httpd_set_tls, before httpd_listen. Returns 0 or
+ * ERR_NOMEM. */
 int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e) MUST_CHECK;
 /* Closes all connections. Call it before core_free. Accepts NULL. */
 void httpd_free(struct httpd *h);
@@ -46,14 +48,16 @@ int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
 /* Applies a configuration and tokens, both borrowed. Connections stay open; waiting requests are reauthorized. */
 void httpd_configure(struct httpd *h, const struct module_settings *settings);
 
-/* While paused, the server accepts no connections and queues new requests instead of running them. */
+/* While paused, the server accepts no connections and holds requests instead of running them. Resuming schedules the
+ * held requests. */
 void httpd_pause(struct httpd *h, bool is_paused);
 bool httpd_is_settled(const struct httpd *h); /* true if no request awaits a result from the core */
 /* Starts a graceful shutdown after httpd_pause. Blocking queries return the current data, streams end, and each
  * connection closes once its response is sent. Queued requests get no response. */
 void httpd_finish(struct httpd *h);
 
-/* Updates the ID index and wakes waiting requests. Call it for every registry change, including quiet ones. */
+/* Updates the indexes and wakes the affected waiting requests. Call it for every registry change, even one that is not
+ * reported to watchers. */
 void httpd_change(struct httpd *h, const struct effect *change);
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting); /* wakes the event streams */
 void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that list nodes */

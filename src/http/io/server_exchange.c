@@ -310,8 +310,8 @@ static void read_headers(struct exchange *x, const char *method)
     r->method = method_of(method);
     r->method_name = method;
     r->token = header(x, "X-Consul-Token");
-    if (r->token == NULL && bearer != NULL && strncasecmp(bearer, "Bearer ", 7) == 0)
-        r->token = bearer + 7;
+    if (r->token == NULL && bearer != NULL && strncasecmp(bearer, "Bearer ", strlen("Bearer ")) == 0)
+        r->token = bearer + strlen("Bearer ");
     r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
     r->is_browser = agent != NULL && strncmp(agent, "Mozilla/", 8) == 0;
     r->is_probe = header(x, CHECK_PROBE_HEADER) != NULL;
@@ -327,7 +327,7 @@ static void read_headers(struct exchange *x, const char *method)
     r->partition = header(x, "X-Consul-Partition");
     struct header_counts n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
-    x->is_ambiguous = n.length > 1 || n.host > 1;
+    x->has_duplicate_headers = n.length > 1 || n.host > 1;
     x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
 }
 
@@ -424,13 +424,13 @@ static bool may_begin(struct exchange *x)
  * headers allow request smuggling, because a proxy may use the other value (RFC 9112, 3.2 and 6.3). */
 static bool reject_early(struct exchange *x)
 {
-    if (x->is_ambiguous)
+    if (x->has_duplicate_headers)
         (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
         (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", BODY_MAX);
     else if (x->is_over_capacity)
         (void)http_fail(&x->call, 503, "too many concurrent requests with large bodies; try again later");
-    return x->is_ambiguous || x->is_too_large || x->is_over_capacity;
+    return x->has_duplicate_headers || x->is_too_large || x->is_over_capacity;
 }
 
 /* Suspends the connection until the response is ready. On resume, libmicrohttpd normally reads first and closes a
@@ -453,7 +453,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
         return MHD_NO;
     if (x->request.method_name == NULL) {
         read_headers(x, method);
-        if (!x->is_too_large && !x->is_ambiguous)
+        if (!x->is_too_large && !x->has_duplicate_headers)
             return MHD_YES;
     }
     if (*len > 0) {

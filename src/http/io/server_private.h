@@ -66,7 +66,7 @@ struct exchange {
     bool was_suspended; /* suspend_until_done has set a connection timeout */
     bool is_streaming;  /* the stream's headers are queued, and counts.streams includes it */
     size_t body_bytes;  /* size of the request body, included in httpd->request_bytes */
-    bool is_ambiguous, is_too_large, is_over_capacity, has_stream_ended;
+    bool has_duplicate_headers, is_too_large, is_over_capacity, has_stream_ended;
     bool is_truncated; /* a finite stream was ended early */
 };
 
@@ -97,8 +97,11 @@ struct httpd {
     bool is_paused, is_finishing;
 };
 
-/* server_peer.c: connection limits and timeouts. peers_init returns 0 or ERR_NOMEM. */
+/* server_peer.c: a peer is a client connection. */
+/* Sets up the limits, the request timeouts and the disconnect detection for client connections. Returns 0 or
+ * ERR_NOMEM. */
 int peers_init(struct httpd *h) MUST_CHECK;
+/* Releases what peers_init has set up. Does not close the connections. */
 void peers_fini(struct httpd *h);
 /* Listener callback for a new connection. Sets its socket options and hands it to libmicrohttpd, which owns `fd`. */
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon);
@@ -108,7 +111,8 @@ void peer_refused(void *httpd, int fd, int daemon);
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code);
 void peer_arm_timeout(struct http_connection *p); /* starts the timeout for the next complete request */
 void peer_close(struct http_connection *p);       /* makes libmicrohttpd close the connection when it next runs */
-void peers_expire(struct httpd *h);               /* shuts down connections whose deadline has passed */
+/* Shuts down the connections whose request deadline has passed or, during a graceful shutdown, all that have one. */
+void peers_expire(struct httpd *h);
 
 /* server_tls.c */
 /* Gives a new connection the current certificate, and makes its handshake read only in its turn. */

@@ -141,6 +141,8 @@ struct tls *protocol_module_node_tls(const struct protocol_state *p)
     return p->node_tls;
 }
 
+/* Passes a daemon event on to the protocol server. For the periodic certificate check, reports the certificate's expiry
+ * time to the alerting module instead. */
 static void on_event(void *self, enum module_event event)
 {
     struct protocol_state *p = self;

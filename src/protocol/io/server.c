@@ -129,6 +129,7 @@ static void refuse(struct protocol_server *c, int fd, const char *reply)
     c->counts.refused++;
 }
 
+/* Called with a new connection when the process has run out of file descriptors. Sends an error and closes it. */
 static void on_refused(void *server, int fd, int kind)
 {
     refuse(server, fd, "-LIMIT the server has no more file descriptors; try again later\r\n");
@@ -148,6 +149,7 @@ static void on_evicted(struct admission_entry *entry)
     conn_release(conn);
 }
 
+/* Called with each new connection. Adds it to the server, which may evict another, or refuses it if memory runs out. */
 static void on_accepted(void *server, int fd, const struct sockaddr_storage *from, socklen_t len, int kind)
 {
     struct protocol_server *c = server;
@@ -223,7 +225,7 @@ void protocol_server_changed(void *server)
     struct protocol_server *c = server;
 
     LIST_FOR_EACH (struct conn, conn, &c->watching, watching) {
-        conn->has_frames = true;
+        conn->has_more_output = true;
         conn_mark_dirty(conn);
     }
 }

@@ -25,15 +25,16 @@ struct protocol_server;
 #define PROTOCOL_REQUEST_MAX (256 * 1024)      /* bytes; enough to restore the largest instance from a backup */
 #define PROTOCOL_REPLY_MAX   (8 * 1024 * 1024) /* bytes; a larger reply that is not streamed is replaced by -LIMIT */
 
-/* Borrows `notifiers` and the objects in `deps`. Configure the server before adding listeners. Returns 0 or
- * ERR_NOMEM. */
+/* Creates a server without listeners, and registers it with the core as a receiver of replies. Borrows `notifiers` and
+ * the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
 int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
                         struct protocol_server **out) MUST_CHECK;
 /* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
 void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
-/* Applies new settings from the next request on. Borrows `registry` and `tokens`; the old tokens must still exist. */
+/* Applies new settings from the next request on, and checks each connection against the new tokens: one with a watch or
+ * LIST closes if its rights change. Borrows `registry` and `tokens`; the old tokens must still exist. */
 void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry,
                                const struct access_tokens *tokens);
 

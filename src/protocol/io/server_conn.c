@@ -125,7 +125,7 @@ static void conn_abort(struct conn *c)
     c->client.listing = NULL;
     c->is_ending = true;
     c->is_eof = true;
-    c->has_frames = false;
+    c->has_more_output = false;
     conn_mark_dirty(c);
 }
 
@@ -144,7 +144,7 @@ void conn_reauthorize(struct conn *c)
 /* ── requests ── */
 
 /* If the reply that starts at offset `mark` overflowed the buffer, replaces it with an error reply. */
-static void check_reply_size(struct conn *c, struct buf *out, size_t mark)
+static void replace_oversized_reply(struct conn *c, struct buf *out, size_t mark)
 {
     struct resp_writer w = conn_writer(c, out);
 
@@ -152,7 +152,7 @@ static void check_reply_size(struct conn *c, struct buf *out, size_t mark)
         return;
     out->len = mark;
     out->failed = false;
-    out->limit += ERROR_ROOM;
+    out->limit += ERROR_ROOM; /* The error must fit even if earlier replies fill the buffer. */
     resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit of 8 MiB");
     out->limit -= ERROR_ROOM;
 }
@@ -177,7 +177,7 @@ static void reply_end(struct conn *c, struct buf *out, size_t mark)
 {
     bool must_queue = out != &c->out;
 
-    check_reply_size(c, out, mark);
+    replace_oversized_reply(c, out, mark);
     if (out->failed) {
         conn_abort(c);
     } else if (must_queue) {
@@ -260,7 +260,7 @@ static void run_test(struct conn *c, const char *name)
 
 /* Counts an authentication failure if the last request caused one. Logs at most one failure per second for the whole
  * server, so that an unauthenticated client cannot fill the disk. */
-static void log_auth_failure(struct conn *c)
+static void count_auth_failure(struct conn *c)
 {
     struct protocol_server *server = c->server;
     uint64_t now_ms = server->shared.time->mono_ms;
@@ -326,15 +326,15 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         log_event(LOG_LEVEL_INFO, "silenced", "service", call.argv[1].text, "duration", call.argv[2].text,
                   ACTOR_LOG(by), NULL);
     }
-    log_auth_failure(c);
+    count_auth_failure(c);
     if (c->client.watch != watch)
         update_watchers(c);
     if (c->client.watch != watch || c->client.listing != NULL)
-        c->has_frames = conn_is_streaming(c);
+        c->has_more_output = conn_is_streaming(c);
 }
 
 /* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
-static bool must_wait(const struct conn *c)
+static bool is_input_blocked(const struct conn *c)
 {
     bool has_too_many_requests = reply_fifo_len(&c->pending) + c->n_proxied >= REPLY_FIFO_MAX;
     bool has_too_much_output = c->client.listing != NULL || conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT;
@@ -343,21 +343,21 @@ static bool must_wait(const struct conn *c)
 }
 
 /* After a framing error the start of the next request is unknown, so the connection must close. */
-static void framing_error(struct conn *c)
+static void end_after_framing_error(struct conn *c)
 {
     c->server->counts.framing_errors++;
     c->is_ending = true;
 }
 
 /* Returns true if a COMMAND_READS command must wait for pending replies. When none is pending, a command that needs a
- * current registry (command_is_consistent) first submits an EVENT_SYNC here, and waits for its reply too. */
-static bool must_wait_for_replies(struct conn *c, const struct command *cmd, const struct resp_request *rq)
+ * current registry (command_must_sync) first submits an EVENT_SYNC here, and waits for its reply too. */
+static bool hold_back_read(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
     if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
         return false;
     const struct command_call call = {
         .server = &c->server->shared, .client = &c->client, .argv = rq->args, .argc = rq->n};
-    if (reply_fifo_is_empty(&c->pending) && c->sync == SYNC_NONE && command_is_consistent(cmd, &call)) {
+    if (reply_fifo_is_empty(&c->pending) && c->sync == SYNC_NONE && command_must_sync(cmd, &call)) {
         struct event ev = {.type = EVENT_SYNC};
         c->sync = SYNC_REQUESTED;
         run_event(c, &ev);
@@ -387,9 +387,10 @@ struct request_run {
     unsigned credit;   /* requests left in the current slice */
 };
 
-/* Counts a request against the current slice, or a new one; a read uses up the slice. Returns false after queueing the
- * connection for a later turn if the time budget is spent. The first renewals and check results never wait. */
-static bool admit(struct conn *c, const struct command *cmd, struct request_run *run)
+/* Shares the event loop among clients. Requests run in slices of SLICE_REQUESTS, and a read uses up its slice. Returns
+ * true if this request may run now, or false after queueing the connection because the time budget allows no new slice.
+ * Renewals and check results among the first SLICE_REQUESTS requests always run. */
+static bool take_turn(struct conn *c, const struct command *cmd, struct request_run *run)
 {
     unsigned flags = cmd != NULL ? cmd->flags : 0;
 
@@ -414,7 +415,7 @@ static void reject_request(struct conn *c, const struct resp_request *rq, const 
 {
     reply_error(c, e);
     if (rq->consumed == 0)
-        framing_error(c);
+        end_after_framing_error(c);
 }
 
 /* Runs a parsed request that is not empty, or replies with an error. Returns false if it must wait for earlier replies
@@ -424,10 +425,10 @@ static bool try_request(struct conn *c, struct resp_request *rq, struct request_
     const struct command *cmd = command_find(&rq->args[0]);
     struct err e;
 
-    c->waits_for_replies = must_wait_for_replies(c, cmd, rq);
+    c->waits_for_replies = hold_back_read(c, cmd, rq);
     if (c->waits_for_replies)
         return false;
-    if (!admit(c, cmd, run))
+    if (!take_turn(c, cmd, run))
         return false;
     if (resp_terminate(rq, command_takes_text(cmd), &e) != 0)
         reject_request(c, rq, &e);
@@ -452,7 +453,7 @@ static size_t process_requests(struct conn *c, char *data, size_t len, bool has_
     for (; at < len && !c->is_ending; run.n_requests++) {
         struct err e;
 
-        c->is_waiting = must_wait(c);
+        c->is_waiting = is_input_blocked(c);
         if (c->is_waiting)
             return at;
         int rc = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
@@ -679,7 +680,7 @@ static void on_write_turn(struct slice *slice)
 /* Returns true if buffered requests were waiting for something that has happened by now. */
 static bool can_resume(const struct conn *c)
 {
-    if (!c->is_waiting || must_wait(c))
+    if (!c->is_waiting || is_input_blocked(c))
         return false;
     return !c->waits_for_replies || reply_fifo_is_empty(&c->pending);
 }
@@ -693,7 +694,7 @@ static bool is_finished(const struct conn *c)
         return false;
     if (c->is_ending)
         return true;
-    return c->is_eof && !c->is_waiting && !c->has_frames;
+    return c->is_eof && !c->is_waiting && !c->has_more_output;
 }
 
 void conn_flush(struct conn *c, bool has_turn)
@@ -708,7 +709,7 @@ void conn_flush(struct conn *c, bool has_turn)
         close_or_linger(c);
         return;
     }
-    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT)
+    if (c->has_more_output && conn_unsent(c) < CONN_OUTPUT_SOFT)
         slices_defer(c->server->output, &c->writing, on_write_turn, c->admission.source);
     update_io_events(c);
 }

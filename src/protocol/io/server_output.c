@@ -41,25 +41,25 @@ static bool write_list(struct conn *c, size_t budget)
         return true;
     listing_free(c->client.listing);
     c->client.listing = NULL;
-    c->has_frames = conn_is_streaming(c);
+    c->has_more_output = conn_is_streaming(c);
     return !c->out.failed;
 }
 
-/* Writes about `budget` bytes of watch frames, and notes in c->has_frames whether more are ready. Returns false if the
- * watcher has fallen too far behind or the output buffer has failed. */
+/* Writes about `budget` bytes of watch frames, and notes in c->has_more_output whether more are ready. Returns false if
+ * the watcher has fallen too far behind or the output buffer has failed. */
 static bool write_frames(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
     enum watch_result r = watch_pump(c->client.watch, &c->server->shared, &c->client.access, &w, budget);
 
-    c->has_frames = r == WATCH_MORE;
+    c->has_more_output = r == WATCH_MORE;
     return r != WATCH_LOST && !c->out.failed;
 }
 
 /* Detects a watcher that fell behind the change log while its output was full, when watch_pump is never called. */
 static bool has_fallen_behind(const struct conn *c)
 {
-    bool has_watch_frames = c->has_frames && c->client.listing == NULL;
+    bool has_watch_frames = c->has_more_output && c->client.listing == NULL;
     bool is_full = conn_unsent(c) >= CONN_OUTPUT_SOFT;
 
     return has_watch_frames && is_full && watch_is_lost(c->client.watch, &c->server->shared);
@@ -94,7 +94,7 @@ bool conn_write(struct conn *c, bool has_turn)
         log_slow_watcher(c);
         return false;
     }
-    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
+    if (c->has_more_output && conn_unsent(c) < CONN_OUTPUT_SOFT) {
         if (!has_turn)
             has_turn = slices_admit(c->server->output);
         if (has_turn) {

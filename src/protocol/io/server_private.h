@@ -54,7 +54,7 @@ struct conn {
     bool waits_for_replies; /* the next request is a read and must wait for all pending replies */
     bool is_eof;            /* the client has closed its sending side */
     bool is_ending;         /* accept no more requests, and close once all output is sent */
-    bool has_frames;        /* the LIST or watch has output ready to generate */
+    bool has_more_output;   /* the LIST or watch has output ready to generate */
 };
 
 struct conn_slot {
@@ -96,7 +96,7 @@ struct protocol_server {
 void protocol_arm_linger(struct protocol_server *c); /* starts the timer that closes lingering connections */
 void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
 
-/* server_tls.c. Both functions may free the connection. */
+/* server_tls.c */
 /* Peeks at the first byte. Returns true if requests follow in cleartext. Otherwise starts the TLS handshake, refuses
  * the client, or frees the connection if the client has disconnected. */
 bool conn_detect_tls(struct conn *c);
@@ -104,7 +104,8 @@ bool conn_detect_tls(struct conn *c);
 void conn_handshake(struct slice *slice);
 
 /* server_conn.c */
-/* Takes ownership of `fd` on success. Returns NULL if memory runs out. */
+/* Creates the state of a connection with anonymous rights, and starts to read from `fd`, which it then owns. Returns
+ * NULL if memory runs out. */
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot);
 void conn_free(struct conn *c); /* frees the memory and socket but not the slot; see conn_release */
 /* Queues the connection for a flush at the end of the event loop iteration. */
@@ -112,7 +113,8 @@ void conn_mark_dirty(struct conn *c);
 /* Applies new tokens. If the client's rights change, a connection with a watch or LIST closes. Any other stays open, so
  * that the client can send AUTH again without losing its session. */
 void conn_reauthorize(struct conn *c);
-void conn_refuse(struct conn *c, const char *reply); /* like conn_finish, with an encoded error as the only reply */
+/* Queues the encoded error `reply`, discards buffered requests, and closes the connection once the output is sent. */
+void conn_refuse(struct conn *c, const char *reply);
 void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */
 /* Completes request `seq` with the core's reply, and schedules a flush. Replies keep the order of their requests,
  * except those to another node's proxied requests. Aborts the connection if the reply cannot be buffered. */
@@ -121,7 +123,7 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);
 void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg),
                      const void *arg);
 /* Sends output, schedules waiting requests and further output, and closes a connection that has finished or failed. May
- * free the connection. `has_turn` is for conn_write. */
+ * free the connection. With `has_turn`, a LIST or watch continues even if the time budget is spent. */
 void conn_flush(struct conn *c, bool has_turn);
 static inline bool conn_is_streaming(const struct conn *c)
 {
@@ -139,8 +141,9 @@ static inline struct resp_writer conn_writer(const struct conn *c, struct buf *o
  * Returns false if the connection failed or its watcher is too slow. */
 bool conn_write(struct conn *c, bool has_turn);
 
-/* conn_peer formats the client's address for logging, as "127.0.0.1:40000" or "unix". */
 #define CONN_PEER_MAX 64
+/* Formats the client's address for logging, as "127.0.0.1:40000", or as "unix" if it has no IP address. Returns
+ * `out`. */
 const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX]);
 
 #endif
