@@ -108,7 +108,8 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     writer_close_map(x->w);
 }
 
-/* Returns true if responses for the name include the instance. */
+/* Returns true if DNS responses for the name include the instance. They never do if static zone data shadows the name.
+ * A name that ignores health (serves_all) includes every instance that has an address. */
 static bool is_in_responses(const struct explanation *x, const struct instance *i)
 {
     if (x->match.is_static)
@@ -118,8 +119,9 @@ static bool is_in_responses(const struct explanation *x, const struct instance *
     return instance_is_served(i);
 }
 
-/* Writes the row of a registered instance. Its state dates from its active alert, else from its latest change, else
- * from its registration. If the change log no longer has that change, its oldest entry stands in for it. */
+/* Writes the row of a registered instance, with the time at which its state began. That is the time of its active
+ * alert, or else of its latest change, or else of its registration. If the change log has dropped that change, the time
+ * of the log's oldest entry is shown as a lower bound of the age. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
     const struct loop_time *time = x->rq->time;
@@ -190,7 +192,8 @@ static const char *vanishing_reason(const struct alert_event *event)
     return "its checks failed for too long";
 }
 
-/* Counts the service's instances that left the registry without deregistering, and writes the first ROWS_MAX. */
+/* Writes a row for each of the first ROWS_MAX instances of the service that left the registry without deregistering,
+ * and counts all of them in x->n_expired. Does nothing if the name has no service label (match.owner). */
 static void write_vanished(struct explanation *x)
 {
     if (x->match.owner[0] == '\0')
@@ -240,8 +243,9 @@ static void add_sentence(struct explanation *x, const char *fmt, ...)
     writer_text(x->w, NULL, text);
 }
 
-/* Suggests a similar name among the services that the client may read, including those whose instances all expired. */
-static void suggest(struct explanation *x)
+/* Adds the sentence "Did you mean ...?" if a service that the client may read has a similar name. Also considers
+ * services whose last instance left without deregistering. */
+static void suggest_similar_service(struct explanation *x)
 {
     const struct explain_request *rq = x->rq;
     struct nearest near;
@@ -348,7 +352,7 @@ static void describe_name(struct explanation *x)
         describe_match(x, x->match.owner);
         bool may_be_mistyped = x->match.owner[0] != '\0' && !x->match.is_static && x->n_expired == 0;
         if (may_be_mistyped)
-            suggest(x);
+            suggest_similar_service(x);
         return;
     }
     describe_match(x, x->service->name);
@@ -419,8 +423,8 @@ static int look_up(struct explanation *x, const char *text, struct dns_name *nam
     return publish_lookup(x->rq->publisher, name, &x->match);
 }
 
-/* Returns the service that the name matches, else the one called `text`, else the one whose tag or instance ID is
- * unknown, or NULL. */
+/* Returns the service that the name matches, or else the one called `text`, or else the one in the name's service label
+ * (match.owner), as when only the tag or instance ID is unknown. Returns NULL if none exists. */
 static const struct service *find_service(const struct explanation *x, const char *text)
 {
     if (x->match.service != NULL)

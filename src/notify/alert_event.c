@@ -149,21 +149,20 @@ uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
 struct alert_update {
     struct alert_event event;
     struct instance_spec *spec; /* becomes alert_record.spec */
-    bool is_quiet;              /* update the alert without adding the event to the history */
+    bool skips_history;         /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
-    bool has_vanished;          /* it left without deregistering, even if that is not a failure */
+    bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
     bool is_cluster_wide;
 };
 
-/* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless the update is
- * quiet, also appends the event to the history, with a higher number if necessary. Returns 0, ERR_NOMEM or
- * ERR_LIMIT. */
+/* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless skips_history is
+ * set, also appends the event to the history, with a higher number if necessary. Returns 0, ERR_NOMEM or ERR_LIMIT. */
 static int record_event(struct alert_tracker *tracker, struct alert_update *update, struct alert **in_out)
 {
     struct alert *alert = *in_out;
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
-    if (!update->is_quiet && event->number <= tracker->last) /* The numbers in the history must increase. */
+    if (!update->skips_history && event->number <= tracker->last) /* The numbers in the history must increase. */
         event->number = tracker->last + 1;
     if (!is_failure && alert != NULL)
         event->since_us = alert->began_us;
@@ -171,7 +170,7 @@ static int record_event(struct alert_tracker *tracker, struct alert_update *upda
     int rc = alert_record_new(event, update->spec, &r);
     if (rc != 0)
         return rc;
-    if (!update->is_quiet) {
+    if (!update->skips_history) {
         append_history(tracker, r);
         tracker->has_new_events = true;
     }
@@ -201,7 +200,8 @@ static void attach_spec(struct alert_tracker *tracker, struct alert *alert, stru
     alerts_update(&tracker->alerts, alert, alert_record_ref(r));
 }
 
-/* Returns true if the update says something that the subject's alert, which may be NULL, does not say yet. */
+/* Returns true if the update is a new kind of failure, resolves an active alert, or reports that the subject left the
+ * registry without deregistering. `alert` is the subject's alert, or NULL. */
 static bool needs_record(const struct alert *alert, const struct alert_update *update)
 {
     bool is_active = alert != NULL && alert_is_active(alert);
@@ -209,12 +209,12 @@ static bool needs_record(const struct alert *alert, const struct alert_update *u
         return !is_active || alert->newest->event.kind != update->event.kind;
     if (is_active)
         return true;
-    /* There is nothing to resolve, but alert_next_vanished needs a record of a subject that has vanished. */
-    return update->is_unregistered && update->has_vanished;
+    /* There is nothing to resolve, but explanations need a record of a subject that left without deregistering. */
+    return update->is_unregistered && update->is_automatic_removal;
 }
 
-/* Sets from the update whether the alert is cluster-wide, whether its subject has vanished (left the registry without
- * deregistering) and whether it is evictable. These can change without an event. */
+/* Sets from the update whether the alert is cluster-wide, whether its subject left the registry without deregistering,
+ * and whether it may be evicted from the table. These can change without an event. */
 static void update_flags(struct alert_table *table, struct alert *alert, const struct alert_update *update)
 {
     bool is_failure = alert_kind_is_failure(update->event.kind);
@@ -223,7 +223,7 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
         alerts_update(table, alert, alert_record_ref(alert->newest));
     alert->is_cluster_wide = update->is_cluster_wide;
     bool has_left_registry = update->event.service != NULL && update->is_unregistered;
-    alert->has_vanished = has_left_registry && (is_failure || update->has_vanished);
+    alert->left_without_deregistering = has_left_registry && (is_failure || update->is_automatic_removal);
     alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
 }
 
@@ -236,7 +236,7 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
     bool is_failure = alert_kind_is_failure(update->event.kind);
     bool was_active = alert != NULL && alert_is_active(alert);
     if (!is_failure && !was_active) /* An event that resolves nothing stays out of the history. */
-        update->is_quiet = true;
+        update->skips_history = true;
 
     if (needs_record(alert, update)) {
         int rc = record_event(tracker, update, &alert);
@@ -274,7 +274,8 @@ static bool classify_state(enum instance_state s, enum alert_kind *out)
     return by_state[s].has_event;
 }
 
-/* Chooses the event for an instance that has changed. Returns false if there is none. */
+/* Chooses the kind of event for an instance that has changed. A removal is ALERT_EXPIRED if the lease expired outside a
+ * drain or maintenance, and otherwise ALERT_REMOVED. Returns false if the instance's new state has no event. */
 static bool classify_change(const struct effect *x, enum alert_kind *out)
 {
     if (!x->u.change.is_removed)
@@ -324,9 +325,9 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
                   .subject = spec->id,
                   .reason = ""},
         .spec = spec,
-        .is_quiet = x->u.change.is_quiet,
+        .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
         .is_unregistered = x->u.change.is_removed,
-        .has_vanished = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
+        .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
         .is_cluster_wide = true,
     };
     if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING) {
@@ -342,8 +343,9 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
 
 /* ── services ── */
 
-/* Chooses the event for the service of a change, and returns false if there is none. `has_expired` says that the change
- * is a lease expiry. A service is down only if its instances failed or expired, not if they were deregistered. */
+/* Chooses the kind of event for the service of a change. `has_expired` says that the change is a lease expiry. The
+ * service is up if it serves an instance, down if it serves none because instances failed or expired, and removed if
+ * its last instance left in another way. Returns false in any other case, such as when all instances are starting. */
 static bool classify_service(const struct effect *x, bool has_expired, enum alert_kind *out)
 {
     const struct service *s = x->u.change.service;
@@ -359,10 +361,13 @@ static bool classify_service(const struct effect *x, bool has_expired, enum aler
     return true;
 }
 
-/* Builds an event of this kind for the service of a change, and raises or resolves the service's alert with it. */
+/* Raises (ALERT_SERVICE_DOWN) or resolves (any other `kind`) the alert about the whole service of a registry change.
+ * The event is numbered directly after that of the changed instance. If the service has no instance left, the alert
+ * also records whether the last one was removed automatically, so that `rollcall explain` still knows the service. */
 static void update_service_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                  uint64_t wall_us)
 {
+    /* Expiry in maintenance is no failure, so it must be flagged. An ordinary expiry yields ALERT_SERVICE_DOWN. */
     bool has_expired_in_maintenance = x->u.change.kind == CHANGE_EXPIRED && x->u.change.old_state == STATE_MAINTENANCE;
     struct alert_update update = {
         .event = {.number = instance_event_number(x->u.change.revision) + 1,
@@ -370,9 +375,9 @@ static void update_service_alert(struct alert_tracker *tracker, const struct eff
                   .kind = kind,
                   .severity = kind == ALERT_SERVICE_DOWN ? SEVERITY_CRITICAL : SEVERITY_INFO},
         .spec = latest_spec(x),
-        .is_quiet = x->u.change.is_quiet,
+        .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
         .is_unregistered = x->u.change.service->n_registered == 0,
-        .has_vanished = x->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
+        .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
         .is_cluster_wide = true,
     };
     describe_service(&update.event, x->u.change.service);
@@ -475,7 +480,8 @@ static enum alert_kind current_kind(const struct instance *i, enum alert_kind la
     return kind;
 }
 
-/* Brings an unverified alert up to date with the registry. An alert about the server is removed. */
+/* Confirms, changes or resolves an unverified alert, such as one that a previous process saved, according to the
+ * registry. An alert about the server is removed and freed instead. */
 static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uint64_t wall_us)
 {
     const struct alert_event *saved = &alert->newest->event;
@@ -549,14 +555,16 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
         if (event->service == NULL || is_too_old || is_registered(tracker, event))
             continue;
         struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
-        bool has_vanished = event->kind == ALERT_EXPIRED || event->kind == ALERT_SERVICE_DOWN;
+        bool is_expired_or_down = event->kind == ALERT_EXPIRED || event->kind == ALERT_SERVICE_DOWN;
         if (alert == NULL) {
-            struct alert_update update = {*event, .is_quiet = true, .is_unregistered = true, .is_cluster_wide = true};
-            if (has_vanished)
+            struct alert_update update = {*event, .skips_history = true, .is_unregistered = true,
+                                          .is_cluster_wide = true};
+            if (is_expired_or_down)
                 update_alert(tracker, &update);
         } else if (alert->change <= changes_before) { /* It comes from a notifier's saved state. */
-            alert->has_vanished = has_vanished;
-        } else if (!has_vanished) { /* This loop added it for an earlier event, and the subject came back later. */
+            alert->left_without_deregistering = is_expired_or_down;
+        } else if (!is_expired_or_down) {
+            /* This loop added it for an earlier event, and the subject came back later. */
             alerts_remove(&tracker->alerts, alert);
         }
     }
@@ -583,7 +591,7 @@ const struct alert_event *alert_next_vanished(const struct alert_tracker *tracke
 {
     for (*at = alerts_next(&tracker->alerts, *at); *at != NULL; *at = alerts_next(&tracker->alerts, *at)) {
         const struct alert_event *event = &(*at)->newest->event;
-        if (!(*at)->has_vanished || !is_in_scope(event, service))
+        if (!(*at)->left_without_deregistering || !is_in_scope(event, service))
             continue;
         if (!is_registered(tracker, event) && access_allows(c, RIGHT_READ, event->service))
             return event;

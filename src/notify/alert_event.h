@@ -62,7 +62,7 @@ struct alert_tracker;
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
 void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes
- * marked is_quiet update the alerts but are not added to the history. */
+ * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
 void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us);
 
 /* The result of a self-check of one server component. */

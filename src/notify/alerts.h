@@ -21,6 +21,7 @@ struct alert_record {
 
 /* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. Returns 0 or ERR_NOMEM. */
 int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
+/* Takes another reference to the record, and returns `r`. */
 struct alert_record *alert_record_ref(struct alert_record *r);
 void alert_record_unref(struct alert_record *r); /* accepts NULL */
 
@@ -35,7 +36,8 @@ struct alert {
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so only the leader sends it */
     bool is_unverified;           /* possibly resolved already; must be compared with the registry */
-    bool has_vanished;            /* the subject left the registry through lease expiry or a check's `remove=` */
+    /* The subject left the registry through lease expiry or a check's `remove=`. */
+    bool left_without_deregistering;
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
     uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
@@ -89,14 +91,15 @@ const struct service *alert_tracker_service(const struct alert_tracker *tracker,
  * unverified. Returns NULL if memory runs out or the table is full. */
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
-/* Rebuilds the alerts of expired instances and of services that went down and are no longer registered. Uses the last
- * day of the restored history, because only notified alerts are saved. Adds no events to the history. */
+/* Rebuilds, after a restart, the alerts of unregistered instances that expired and of unregistered services that went
+ * down. Uses the last day of the restored history, because the notifiers' saved state may lack these alerts. Adds no
+ * events to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
-/* Iterates over the instances of `service` that vanished (left the registry without deregistering) or, if it is NULL,
- * over the services whose last instance did. Returns the latest event of each, and NULL at the end. The name is
- * normalised by label_fold, and `*at` starts as NULL. Skips what `c` may not read. */
+/* Iterates over the instances of `service` that left the registry without deregistering or, if `service` is NULL, over
+ * the services whose last instance did. Returns the latest event of the next one that client `c` may read, or NULL at
+ * the end. `service` must be normalised by label_fold. `*at` is the cursor, which starts as NULL and is advanced. */
 const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,
                                               const char *service, struct alert **at);
 /* Compares unverified alerts with the registry, and confirms, changes or resolves them. Until the registry is fully

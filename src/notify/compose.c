@@ -12,7 +12,8 @@
 
 /* ── selecting alerts ── */
 
-/* Returns true if the alert belongs in the next message of a reminder. */
+/* Returns true if the alert belongs in the next message of a reminder: it is active, the notifier has received it, this
+ * node sends it, and it is not muted. Excludes the alerts of unregistered instances. */
 static bool should_repeat(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
 {
     if (alert->change <= to->repeat_cursor) /* An earlier message of this reminder had it. */
@@ -54,10 +55,10 @@ static bool select_alert(const struct notify *n, const struct notify_receiver *t
 
 /* ── building the message ── */
 
-/* Counts the distinct services of the alerts. Returns 0 or ERR_NOMEM. */
+/* Stores the number of distinct services among the alerts in *out. Returns 0 or ERR_NOMEM. */
 static int count_services(const struct alert *const *selected, size_t n_selected, uint32_t *out)
 {
-    size_t cap = 2 * n_selected + 1;
+    size_t cap = 2 * n_selected + 1;             /* The set stays less than half full, so probing always ends. */
     uint64_t *seen = calloc(cap, sizeof(*seen)); /* a hash set with linear probing; 0 is an empty slot */
     if (seen == NULL)
         return ERR_NOMEM;
@@ -86,8 +87,8 @@ static void count_event(struct notify_message *m, const struct alert_event *even
     m->severity = MAX(m->severity, event->severity);
 }
 
-/* Adds to the message's counts the alerts that the table has dropped since the last delivery, and notes the totals in
- * `to`. Their services are unknown, so notifiers with service or tag filters omit them. */
+/* Adds to the message's counts the alerts that the table had no room for since the last delivery, unless the notifier
+ * has a service or tag filter, because their services are unknown. Always notes the totals in to->dropped_in_flight. */
 static void count_dropped(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
     memcpy(to->dropped_in_flight, n->alerts->dropped, sizeof(to->dropped_in_flight));
@@ -99,7 +100,7 @@ static void count_dropped(const struct notify *n, struct notify_receiver *to, st
 
 /* Returns true for an Alertmanager webhook. It tracks and resolves each alert separately, so its messages cannot reduce
  * alerts to a count. */
-static bool lists_all(const struct config_notify *c)
+static bool is_alertmanager(const struct config_notify *c)
 {
     return c->type == CONFIG_NOTIFY_WEBHOOK && c->format == CONFIG_FORMAT_ALERTMANAGER;
 }
@@ -110,7 +111,7 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
                        struct notify_message *m)
 {
     size_t n_listed = n_all;
-    if (!lists_all(to->config))
+    if (!is_alertmanager(to->config))
         n_listed = MIN(n_all, NOTIFY_LISTED);
     free(n->listed);
     n->listed = calloc(n_listed, sizeof(*n->listed));
@@ -122,7 +123,7 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
                 n->listed[m->n_events++] = all[i]->newest->event;
     }
     /* After the receiver rejected a message, omit all client-supplied text except names. */
-    if (to->is_minimal) {
+    if (to->omits_details) {
         for (size_t i = 0; i < m->n_events; i++) {
             n->listed[i].reason = "";
             n->listed[i].spec = NULL;
@@ -138,7 +139,7 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
 static size_t select_alerts(struct notify *n, struct notify_receiver *to, const struct alert **out,
                             struct notify_message *m)
 {
-    size_t max = lists_all(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
+    size_t max = is_alertmanager(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
     size_t n_selected = 0;
     bool has_local = false;
     LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {

@@ -83,9 +83,9 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
 
 /* ── chat services ── */
 
-/* Returns the replacement for a character, or NULL if it needs none. Check output is untrusted, and <!channel>, @all or
- * @room would notify the whole channel, so a zero-width space follows each '@'. Slack-compatible services parse
- * Markdown, where a line break needs two trailing spaces. */
+/* Returns the replacement for a character in a chat message, or NULL if it needs none. A zero-width space follows each
+ * '@', so that untrusted check output cannot notify a whole channel. For Slack, '<', '>' and '&' become entities, and a
+ * newline gets the two preceding spaces that a Markdown line break needs. */
 static const char *escape(char c, bool is_slack)
 {
     if (c == '@')

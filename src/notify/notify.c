@@ -109,7 +109,7 @@ static bool matches_filters(const struct notify *n, const struct notify_receiver
     return has_tag(c, alert->newest->spec) || has_service_tag(n, c, event);
 }
 
-static bool in_quiet_hours(const struct notify *n, const struct notify_receiver *to, uint64_t wall_us)
+static bool is_within_quiet_hours(const struct notify *n, const struct notify_receiver *to, uint64_t wall_us)
 {
     const struct config_hours *h = &to->config->quiet;
     if (h->from == h->to)
@@ -123,7 +123,8 @@ static bool in_quiet_hours(const struct notify *n, const struct notify_receiver 
 
 /* ── grouping window ── */
 
-/* Makes sure that a grouping window ends in at most `ms` milliseconds. */
+/* Starts the grouping window, in which alerts are collected for one message, so that it ends in `ms` milliseconds. An
+ * open window is only ever shortened. */
 static void open_window(struct notify_receiver *to, const struct loop_time *t, uint64_t ms)
 {
     if (t->mono_ms + ms < to->window_end_ms)
@@ -177,8 +178,9 @@ static void save_soon(struct notify_receiver *to)
     to->values.next_ms = 0;
 }
 
-/* Ends the grouping window: makes the notifier's unreported alerts due, and has that saved at once. Muted alerts get
- * another window, and recoveries that the `events` option excludes are discarded. */
+/* Ends the grouping window (group_wait): queues the alerts that the notifier has yet to receive for its next message,
+ * and has that saved at once. Alerts that a silence or quiet hours mute get another window, and recoveries that the
+ * `events` option excludes are discarded. */
 static void close_window(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     bool has_muted = false;
@@ -216,9 +218,9 @@ static void back_off(struct notify_receiver *to, const struct notify_outcome *o,
         to->backoff_ms = MIN(2 * to->backoff_ms, BACKOFF_MAX_MS);
     bool is_rejected = o->code == ERR_BADARG;
     if (is_rejected) {
-        if (to->is_minimal) /* There is nothing more to omit, so an early retry cannot help. */
+        if (to->omits_details) /* There is nothing more to omit, so an early retry cannot help. */
             to->backoff_ms = BACKOFF_MAX_MS;
-        to->is_minimal = true;
+        to->omits_details = true;
     }
     uint64_t requested_ms = (uint64_t)o->retry_after_s * 1000;
     to->retry_ms = t->mono_ms + MAX(requested_ms, to->backoff_ms);
@@ -280,7 +282,7 @@ static void mark_notified(struct notify *n, struct notify_receiver *to, const st
 static void handle_delivered(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     to->sent++;
-    to->is_minimal = false;
+    to->omits_details = false;
     to->backoff_ms = 0;
     to->retry_ms = 0;
     to->failing[0] = '\0';
@@ -330,7 +332,7 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
 {
     if (to->config == NULL || to->in_flight != 0)
         return false;
-    to->is_quiet = in_quiet_hours(n, to, t->wall_us);
+    to->is_in_quiet_hours = is_within_quiet_hours(n, to, t->wall_us);
     if (t->mono_ms >= to->window_end_ms) {
         close_window(n, to, t);
         return true;
@@ -341,7 +343,7 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
     }
     if (!has_message(to) || t->mono_ms < to->retry_ms)
         return false;
-    if (notify_save_ms(to) <= t->mono_ms) /* Save the due alerts first, so that a crash cannot lose them. */
+    if (notify_next_save_ms(to) <= t->mono_ms) /* Save the due alerts first, so that a crash cannot lose them. */
         return false;
     send_message(n, to, t);
     return true;
@@ -367,7 +369,8 @@ void notify_tick(struct notify *n, const struct loop_time *t)
     (void)notify_save(n, t);
 }
 
-/* Returns when tick_receiver next has work for the notifier. */
+/* Returns the monotonic time at which the notifier's grouping window ends, its reminder is due or its pending message
+ * may be sent, whichever is first. Returns NEVER_MS if there is none, or during a delivery. */
 static uint64_t receiver_next_ms(const struct notify_receiver *to)
 {
     if (to->in_flight != 0)
@@ -389,7 +392,7 @@ uint64_t notify_next_ms(const struct notify *n)
         if (to->config == NULL)
             continue;
         work_ms = clock_earlier(work_ms, receiver_next_ms(to));
-        save_ms = clock_earlier(save_ms, notify_save_ms(to));
+        save_ms = clock_earlier(save_ms, notify_next_save_ms(to));
     }
     if (n->alerts->n_unverified > 0) /* Unverified alerts delay sending, but not saving. */
         work_ms = MAX(work_ms, n->settle_ms);
@@ -398,7 +401,8 @@ uint64_t notify_next_ms(const struct notify *n)
 
 /* ── leadership and configuration ── */
 
-/* Forgets what the notifiers in the mask `bits` have received and what is due for them. */
+/* Forgets which alerts the notifiers in the mask `bits` have received and which are due for them. With
+ * `only_cluster_wide`, keeps that state for the alerts that only this node sees. */
 static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_cluster_wide)
 {
     for (struct alert *alert = alerts_next(n->alerts, NULL); alert != NULL; alert = alerts_next(n->alerts, alert)) {
@@ -469,7 +473,7 @@ static void reconfigure_receiver(struct notify_receiver *to, const struct config
     /* Retry immediately and in full, because the reload may have fixed the failure. */
     to->retry_ms = 0;
     to->backoff_ms = 0;
-    to->is_minimal = false;
+    to->omits_details = false;
 }
 
 void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t)

@@ -42,8 +42,8 @@ struct notify_receiver {
     uint32_t backoff_ms;       /* current retry delay, or 0 if the last attempt did not fail */
     uint64_t in_flight;        /* ID of the message being delivered, or 0 if none */
     bool is_repeat;            /* the current message is a reminder */
-    bool is_minimal;           /* omit check output and metadata, because the receiver rejected a message */
-    bool is_quiet;             /* quiet hours are in effect */
+    bool omits_details;        /* omit check output and metadata, because the receiver rejected a message */
+    bool is_in_quiet_hours;    /* as of the last tick; delays alerts that are not critical */
     struct notifier_values values;
     /* alert_table.dropped as of the last delivered message, and as of the message in flight. */
     uint32_t dropped[ALERT_KINDS];
@@ -89,8 +89,8 @@ static inline bool notify_wants_kind(const struct notify_receiver *to, enum aler
     return (to->config->events & (UINT32_C(1) << kind)) != 0;
 }
 
-/* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due.
- * Returns 0 if another node sends the alert. */
+/* Returns the bitmask of the notifiers that still need the alert's current state, except those for which it is already
+ * due (queued for the next message). Returns 0 if another node sends the alert. */
 static inline uint64_t notify_unreported(const struct notify *n, const struct alert *alert)
 {
     if (!notify_is_responsible(n, alert))
@@ -103,7 +103,7 @@ static inline uint64_t notify_unreported(const struct notify *n, const struct al
 /* Returns true if a silence or quiet hours delay the alert. Quiet hours do not delay a critical alert. */
 static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *alert)
 {
-    return alert->is_silenced || (to->is_quiet && alert->severity < SEVERITY_CRITICAL);
+    return alert->is_silenced || (to->is_in_quiet_hours && alert->severity < SEVERITY_CRITICAL);
 }
 
 /* notify.c */
@@ -112,14 +112,17 @@ struct notify_receiver *notify_find(struct notify *n, const char *name); /* retu
  * returns true once all alerts are evaluated. */
 bool notify_evaluate(struct notify *n, const struct loop_time *t);
 
-/* Composes a message of the due alerts, or of the active alerts for a reminder. The message is valid until the next
- * call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
+/* Composes a message of the due alerts, or of the active alerts for a reminder, and marks them as in flight. The
+ * message is valid until the next call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or
+ * ERR_NOMEM. */
 int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t,
                    struct notify_message *m) MUST_CHECK;
 
 /* Saves the next piece of delivery state to the store. Returns false if no save is due. */
 bool notify_save(struct notify *n, const struct loop_time *t);
-uint64_t notify_save_ms(const struct notify_receiver *from); /* next save: 0 during one, NEVER_MS if none */
+/* Returns the monotonic time at which the notifier's delivery state must next be saved: 0 while a save is in progress,
+ * and NEVER_MS if the saved state is current. */
+uint64_t notify_next_save_ms(const struct notify_receiver *from);
 /* Deletes a removed notifier's delivery state from the store. */
 void notify_delete_state(struct notify *n, struct notify_receiver *from);
 

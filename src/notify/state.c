@@ -34,8 +34,8 @@ static void save_value(struct notify *n, const struct notify_receiver *from, uin
 
 /* Appends the alert's line of the notifier's saved state. Appends nothing if another node sends the alert, or if the
  * notifier has neither received it nor has yet to receive it. */
-static void write_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
-                       struct buf *out)
+static void write_alert_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
+                             struct buf *out)
 {
     if (!notify_is_responsible(n, alert))
         return;
@@ -69,14 +69,14 @@ static void save_next_value(struct notify *n, struct notify_receiver *from, stru
 
 /* Performs one step of saving the notifier's state: writes as many of the remaining alerts as fit into one store value.
  * After the last step, clears is_writing and deletes the stored values that are no longer used. */
-static void write_value(struct notify *n, struct notify_receiver *from)
+static void continue_save(struct notify *n, struct notify_receiver *from)
 {
     struct notifier_values *v = &from->values;
     struct buf value;
     buf_init(&value, 0);
     struct alert *alert = alerts_since(n->alerts, v->after);
     while (alert != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX) {
-        write_line(n, from, alert, &value);
+        write_alert_line(n, from, alert, &value);
         v->after = alert->change;
         alert = alerts_next(n->alerts, alert);
     }
@@ -96,7 +96,7 @@ static void write_value(struct notify *n, struct notify_receiver *from)
     v->n_stored = v->next;
 }
 
-uint64_t notify_save_ms(const struct notify_receiver *from)
+uint64_t notify_next_save_ms(const struct notify_receiver *from)
 {
     if (from->values.is_writing)
         return 0;
@@ -109,7 +109,7 @@ bool notify_save(struct notify *n, const struct loop_time *t)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         struct notify_receiver *from = &n->notifiers[i];
-        if (from->config == NULL || notify_save_ms(from) > t->mono_ms)
+        if (from->config == NULL || notify_next_save_ms(from) > t->mono_ms)
             continue;
         struct notifier_values *v = &from->values;
         if (!v->is_writing) { /* Begin a new save. */
@@ -118,7 +118,7 @@ bool notify_save(struct notify *n, const struct loop_time *t)
             v->after = 0;
             v->next = 0;
         }
-        write_value(n, from);
+        continue_save(n, from);
         return true;
     }
     return false;
@@ -154,7 +154,7 @@ static void restore_line(struct notify *n, struct notify_receiver *to, char *lin
     struct alert_event event;
     if (!alert_line_parse(line + flags_len, &event))
         return;
-    /* write_line has put the severity and the start time of the alert into the event. */
+    /* write_alert_line has put the severity and the start time of the alert into the event. */
     enum alert_severity severity = event.severity;
     uint64_t began_us = event.since_us;
     if (alert_kind_is_failure(event.kind))

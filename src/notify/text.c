@@ -122,7 +122,7 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
 
 /* Returns true if the event at index `at` is the first one for its service in the message. Returns false for an event
  * about the server, which has no service. */
-static bool is_first(const struct notify_message *m, size_t at)
+static bool is_first_of_service(const struct notify_message *m, size_t at)
 {
     const char *service = m->events[at].service;
     if (service == NULL)
@@ -138,7 +138,7 @@ static void add_services(struct line *l, const struct notify_message *m)
 {
     uint32_t n_named = 0;
     for (size_t i = 0; i < m->n_events; i++) {
-        if (!is_first(m, i))
+        if (!is_first_of_service(m, i))
             continue;
         const char *service = m->events[i].service;
         if (m->n_services > 1 && l->len + strlen(service) > NAMES_MAX)
@@ -278,7 +278,8 @@ static void put_event(struct buf *out, const struct alert_event *event, uint64_t
     buf_putc(out, '\n');
 }
 
-/* Appends how many instances are served, for at most `max` services that still have any. */
+/* Appends a line such as "2 of 3 instances of web are served." for each service of the listed events that has
+ * registered instances, up to `max` lines. An empty line precedes the first. */
 static void put_services(struct buf *out, const struct notify_message *m, size_t max)
 {
     size_t n_lines = 0;

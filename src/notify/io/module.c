@@ -275,7 +275,8 @@ static void run_self_checks(struct alerting *n)
 
 /* ── module ── */
 
-/* Reads the passwords and secrets into the configuration, which `unload` receives as the module's files. */
+/* Reads each notifier's password and signing secret from their files into the configuration. Sets *files to the
+ * configuration, so that `unload` can free them. Returns 0 or the first error. */
 static int load(struct config *c, void **files, struct err *e)
 {
     struct config_notify *to = config_values(c, &notify_section)->items;
@@ -401,7 +402,8 @@ static void collect(const void *self, struct metric_sink *sink)
     notify_collect(n->notify, n->is_leader, sink);
 }
 
-/* Frees the notifiers, which cancels their deliveries, and saves the state if the store is local. */
+/* Frees the notifiers, which cancels their deliveries. With a local store, then saves the alert state; a cluster node
+ * has done so before it left the cluster. */
 static void stop(void *self)
 {
     struct alerting *n = self;

@@ -79,7 +79,8 @@ void delivery_end(struct delivery *d, int code, const char *remedy, const char *
 
 /* ── programs ── */
 
-/* Detects a permanent rejection. sendmail-compatible programs print the SMTP reply: "server message: 554 5.7.1". */
+/* Returns true if a sendmail-compatible program reports a permanent rejection: it exited with EX_DATAERR or
+ * EX_UNAVAILABLE, and printed a 5xx SMTP reply, as in "server message: 554 5.7.1". */
 static bool is_rejected(const struct program_result *end)
 {
     return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;

@@ -70,7 +70,7 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
 {
     const struct config_notify *sections = notify_config(c);
     size_t count = notify_config_count(c);
-    struct notifier **next = calloc(count + 1, sizeof(struct notifier *));
+    struct notifier **next = calloc(count + 1, sizeof(struct notifier *)); /* calloc(0) may return NULL */
     if (next == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     for (size_t i = 0; i < count; i++) {

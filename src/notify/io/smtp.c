@@ -131,7 +131,7 @@ static void handle_reply(struct transfer *t, char kind)
     }
 }
 
-/* Returns false once the transaction has ended. */
+/* Returns true while the mail transaction is in progress, which is as long as its connection is watched. */
 static bool is_running(struct transfer *t)
 {
     return ev_is_active(&t->smtp.io);
@@ -156,6 +156,7 @@ static void process_lines(struct transfer *t)
     }
 }
 
+/* Ends the mail transaction, and the delivery, as failed for this reason. */
 static void fail_receiving(struct transfer *t, const char *reason)
 {
     (void)snprintf(t->error, sizeof(t->error), "%s", reason);
@@ -188,6 +189,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     }
 }
 
+/* Called when the mail transaction has taken MAIL_TIMEOUT_S. Ends it, and the delivery, as failed. */
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct transfer *t = timer->data;

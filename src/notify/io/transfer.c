@@ -250,6 +250,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     return t->sockets[i];
 }
 
+/* Closes a socket for libcurl, and frees its slot in t->sockets. Returns the result of close. */
 static int close_socket(void *arg, curl_socket_t fd)
 {
     struct transfer *t = arg;
