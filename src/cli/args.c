@@ -98,7 +98,8 @@ static bool is_exact(const struct arg_row *row, const char *word)
     return row->value != NULL || word[2] == '\0'; /* Only a value may follow the letter. */
 }
 
-/* Returns the row for which getopt_long returns `code`, or NULL. */
+/* Looks up an option by its getopt_long code, which is its letter, or else LONG_ONLY plus its index. Returns the
+ * option's row, or NULL if no option has this code. */
 static const struct arg_row *find_row(const struct getopt_table *t, int code)
 {
     for (int i = 0; i < t->n; i++)

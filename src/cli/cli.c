@@ -127,7 +127,7 @@ static _Noreturn void exit_after_output(void)
     exit(CLI_OK);
 }
 
-static _Noreturn void print_help(const struct cli *cli)
+static _Noreturn void print_help_and_exit(const struct cli *cli)
 {
     if (cli->command != NULL)
         cli_print_command(cli->command);
@@ -160,7 +160,7 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
             a->failed = !timeout_set(cli, a->value);
             break;
         case ARGS_HELP:
-            print_help(cli);
+            print_help_and_exit(cli);
         case ARGS_VERSION:
             printf("rollcall %s\n", PACKAGE_VERSION);
             exit_after_output();
@@ -171,7 +171,8 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
     return NULL;
 }
 
-/* Returns the required word at `index` (from 0) of a usage string, or "". Bracketed parts are optional and skipped. */
+/* Returns the rest of a usage string from its required word number `index` (from 0), or "" if there is no such word.
+ * Bracketed parts are optional and skipped. */
 static const char *required_word(const char *usage, int index)
 {
     int depth = 0;
@@ -220,7 +221,8 @@ int cli_check_operands(struct cli *cli, struct args *a, int min, int max)
 
 /* ── requests ── */
 
-/* Returns CLI_OK unless the reply is an error, which is then printed with a hint and freed. */
+/* Returns CLI_OK unless the reply to the command `request` is an error. An error is printed with any hint and freed,
+ * and the result is CLI_REFUSED. */
 static int check_reply(const char *request, struct reply *r)
 {
     if (r->type != REPLY_ERROR)

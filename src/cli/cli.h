@@ -41,7 +41,8 @@ struct cli_command {
 
 extern const struct cli_command cli_commands[]; /* terminated by an entry with a NULL name */
 
-/* Like args_next, but handles the global options itself. --help and --version print and exit. */
+/* Returns the command's next own option, with its value in a->value, or NULL at the end or after an error, which is
+ * printed and sets a->failed. Stores global options in `cli` on the way. --help and --version print and exit. */
 const struct arg_row *cli_next_option(struct cli *cli, struct args *a);
 /* Parses any remaining global options and checks the number of operands. Returns CLI_OK, or prints an error and returns
  * CLI_USAGE. */
@@ -59,10 +60,11 @@ int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_t
 /* Sends `command`, with `service` unless that is NULL, on a new connection, for details that the caller can do without.
  * Prints no error: `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);
-/* Sends a request on an open connection. An error reply is printed and yields CLI_REFUSED; the caller frees others. */
+/* Sends a request on an open connection. Returns CLI_OK with the reply, which the caller frees. Otherwise prints the
+ * error and returns its exit status, which is CLI_REFUSED for an error reply. */
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out);
-/* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply and
- * reports a protocol error. */
+/* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply, prints
+ * a protocol error and returns CLI_UNREACHABLE. */
 int cli_expect(struct reply *r, enum reply_type type, size_t n);
 /* Frees a reply whose form is wrong, prints an error and returns the exit status. */
 int cli_unexpected_reply(struct reply *r);
@@ -70,8 +72,9 @@ int cli_unexpected_reply(struct reply *r);
 /* Writes the buffer to stdout and frees it. Returns CLI_OK, or CLI_REFUSED if the write fails. */
 int cli_print(struct buf *out);
 
-/* These print the list of commands and the help for one command to stdout. */
+/* Prints the list of commands, the global options and the exit statuses to stdout. */
 void cli_print_overview(void);
+/* Prints the help for one command to stdout: its usage, description and options, and the global options. */
 void cli_print_command(const struct cli_command *cmd);
 /* Looks up a command. For an unknown name, prints an error with the closest match and returns NULL. */
 const struct cli_command *cli_find_command(const char *name);

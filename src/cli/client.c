@@ -31,13 +31,13 @@
 /* ── waiting ── */
 
 /* Returns the time limit for a request that starts now. */
-static struct client_wait wait_begin(const struct client_options *o)
+static struct client_wait new_time_limit(const struct client_options *o)
 {
     return (struct client_wait){.deadline_ms = clock_mono_ms() + o->timeout_ms, .interrupt_fd = o->interrupt_fd};
 }
 
 /* Reacts to an interrupt: stops watching for it, and leaves the request at most CLIENT_INTERRUPT_MS. */
-static void wait_interrupt(struct client_wait *w)
+static void shorten_time_limit(struct client_wait *w)
 {
     uint64_t soon = clock_mono_ms() + CLIENT_INTERRUPT_MS;
     w->interrupt_fd = -1;
@@ -64,7 +64,7 @@ static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
         if (n > 0 && fds[0].revents != 0)
             return 0;
         if (n > 0)
-            wait_interrupt(w);
+            shorten_time_limit(w);
         else if (n == 0)
             return err_set(e, ERR_IO, "timed out");
         else if (errno != EINTR)
@@ -355,7 +355,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
         if (i > 0)
             c->server_index = (c->server_index + 1) % n;
         server_at(c->options->server, c->server_index, server);
-        c->wait = wait_begin(c->options);
+        c->wait = new_time_limit(c->options);
         c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / n;
         rc = open_one(c, server, tls, e);
         if (rc == 0 || rc == ERR_BADARG)
@@ -480,7 +480,7 @@ void client_encode(struct buf *requests, const char *const *argv, size_t n)
 int client_send(struct client *c, const struct buf *requests, struct err *e)
 {
     struct err cause = {.code = 0};
-    c->wait = wait_begin(c->options);
+    c->wait = new_time_limit(c->options);
     int rc;
     if (requests->failed)
         rc = err_set(&cause, ERR_NOMEM, "out of memory");
@@ -492,7 +492,7 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
 int client_receive(struct client *c, struct reply *out, struct err *e)
 {
     struct err cause = {.code = 0};
-    c->wait = wait_begin(c->options);
+    c->wait = new_time_limit(c->options);
     int rc = reply_read(&c->source, out, &cause);
     return finish_io(c, rc, &cause, e);
 }
@@ -500,7 +500,7 @@ int client_receive(struct client *c, struct reply *out, struct err *e)
 int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e)
 {
     struct err cause = {.code = 0};
-    c->wait = wait_begin(c->options);
+    c->wait = new_time_limit(c->options);
     int rc = reply_read_head(&c->source, out, n, &cause);
     return finish_io(c, rc, &cause, e);
 }
@@ -517,7 +517,7 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
     return client_receive(c, out, e);
 }
 
-int client_next(struct client *c, struct reply *out, struct err *e)
+int client_receive_frame(struct client *c, struct reply *out, struct err *e)
 {
     struct err cause = {.code = 0};
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};

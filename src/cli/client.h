@@ -61,6 +61,8 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
  * with a fresh timeout per reply. Send at most CLIENT_PIPELINE at a time, which the server reads without having to
  * reply first. Errors are those of client_call. */
 #define CLIENT_PIPELINE 512
+
+/* Appends one request to `requests`, as a RESP array of the `n` arguments. Sends nothing. */
 void client_encode(struct buf *requests, const char *const *argv, size_t n);
 /* Fills `argv` with the LIST request for a service, or for all services if NULL. Returns the number of arguments. */
 size_t client_list_request(const char *service, const char *argv[3]);
@@ -73,7 +75,7 @@ int client_receive(struct client *c, struct reply *out, struct err *e) MUST_CHEC
  * connection. */
 int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
 /* Reads the next frame of a WATCH stream, without a timeout. An error closes the connection. */
-int client_next(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
+int client_receive_frame(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Formats the connection's local IP address. Yields "127.0.0.1" for a Unix socket or if not connected. */
 #define CLIENT_ADDRESS_MAX 64
 void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);

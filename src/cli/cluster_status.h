@@ -1,5 +1,5 @@
-/* Parses and displays the cluster nodes and etcd members that INFO cluster lists, in lines such as
- * "node0:name=a,address=10.0.0.5:5380,live=1,...". */
+/* Displays the state of a cluster: its nodes, from the reply to NODES, and its etcd members with warnings, from INFO
+ * cluster. An item is the list of key=value pairs in an INFO line such as "member0:endpoint=...,version=...". */
 #ifndef CLI_CLUSTER_STATUS_H
 #define CLI_CLUSTER_STATUS_H
 
@@ -27,11 +27,13 @@ void cluster_summary_fini(struct cluster_summary *f);
 /* Records one field of INFO cluster: a node, an etcd member, the quota or the compaction interval. Returns true if it
  * is an item or the length of the node or member list, which the caller then need not print. */
 bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value);
-/* Parses a complete INFO reply. Modifies `text`. */
+/* Passes each "name:value" line of an INFO reply to cluster_summary_add. Modifies `text`. */
 void cluster_summary_parse(struct cluster_summary *f, char *text);
 
-/* These return the value of `key` in an item, or "" and 0 if absent. The last key, `failing`, may contain commas. */
+/* Copies the value of `key` in an item ("key=value,key=value") to `out`, or "" if it is absent, and returns `out`. The
+ * value of `failing`, which is the last key, may contain commas. */
 char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_MAX]);
+/* Returns the value of `key` in an item ("key=value,key=value") as a number, or 0 if it is absent or not numeric. */
 long long info_item_number(const char *item, const char *key);
 
 /* Calls `callback` for each etcd condition that needs an operator's attention. */

@@ -5,8 +5,9 @@
 #include "base/json.h"
 #include "cli/reply.h"
 
-/* These start and end a JSON object on its own line. Write the members between the two calls. */
+/* Starts a one-line JSON object in `out`, and returns the writer for its members. Finish it with json_line_end. */
 struct json json_line(struct buf *out);
+/* Closes the object that json_line has started, and appends a newline. */
 void json_line_end(struct json *j);
 
 /* Writes a reply as the JSON value of the same type. The client knows no field names or types: RESP3 carries them. */

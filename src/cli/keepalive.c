@@ -48,11 +48,11 @@ static int schedule_retry(struct keepalive *k, const char *reason)
 }
 
 /* Handles an error of the client. Schedules a retry and returns CLI_OK if the error is transient or if all errors are
- * retried (never_fails). Otherwise prints it and returns its exit status. */
+ * retried. Otherwise prints it and returns its exit status. */
 static int handle_failure(struct keepalive *k, const struct err *e)
 {
     bool is_transient = e->code == ERR_IO || e->code == ERR_UNAVAILABLE;
-    if (is_transient || k->never_fails)
+    if (is_transient || k->retries_all_errors)
         return schedule_retry(k, e->text);
     return cli_fail_err(e);
 }
@@ -69,7 +69,7 @@ static int handle_error_reply(struct keepalive *k, struct reply *r)
     int status;
     if (!is_transient || (is_unavailable && has_other_nodes))
         client_failover(&k->client);
-    if (is_transient || (k->never_fails && !is_invalid))
+    if (is_transient || (k->retries_all_errors && !is_invalid))
         status = schedule_retry(k, r->text);
     else
         status = cli_fail(CLI_REFUSED, "%s", r->text);
@@ -131,7 +131,7 @@ static void on_registered(struct keepalive *k, struct reply *r)
     if (is_new)
         print_registered(k, r->items[1].number, r->items[2].number);
     k->was_registered = true;
-    k->never_fails = true;
+    k->retries_all_errors = true;
 }
 
 /* Connects if necessary, and sends REGISTER. Returns CLI_OK after a success or when a retry is scheduled, and otherwise

@@ -34,8 +34,8 @@ struct keepalive {
     char id[KEEPALIVE_ID_MAX];
     char reason[ERR_TEXT_MAX]; /* the last failure that was printed */
     /* The caller may set these after keepalive_init. */
-    bool never_fails;    /* retry even if the first registration is rejected, unless it is invalid */
-    char *local_address; /* receives the connection's local address before the first registration */
+    bool retries_all_errors; /* retry even if the first registration is rejected, unless it is invalid */
+    char *local_address;     /* receives the connection's local address before the first registration */
 };
 
 /* Prepares to register at the first keepalive_step. Borrows the arguments and does not connect yet. */

@@ -21,8 +21,10 @@ void override_encode_request(const struct override *o, struct buf *requests);
 
 /* Appends "SERVICE ID", "SERVICE" or "host HOST". */
 void override_print_target(const struct override *o, struct buf *out);
-bool override_is_event(const char *name); /* Returns true for the results of override_event_name. */
-/* Appends the target, the values and the actor of such an event, as in "web a  weight=7  token=ops ...". */
+/* Returns true if `name` is that of an event about an override or a host drain, such as "override_set". */
+bool override_is_event(const char *name);
+/* Appends the target, the values and the actor of an event about an override or a host drain, as in
+ * "web a  weight=7  token=ops ...". */
 void override_print_event(const struct reply *event, struct buf *out);
 
 #endif

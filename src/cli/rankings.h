@@ -29,7 +29,11 @@ void rankings_fini(struct rankings *r);
 void rankings_add(struct rankings *r, const struct reply *reply);
 /* Merges the rows with the same key, sorts them by count, and keeps the first `n_rows`. Call it before writing. */
 void rankings_finish(struct rankings *r, size_t n_rows);
+/* Appends the number of queries and a table for each ranking. Call rankings_finish first. Marks `out` as failed if the
+ * rankings ran out of memory. */
 void rankings_write_text(const struct rankings *r, struct buf *out);
-void rankings_write_json(const struct rankings *r, struct buf *out); /* with the field names of the reply */
+/* Appends the totals and the rankings as one line of JSON, with the field names of the reply. Call rankings_finish
+ * first. Marks `out` as failed if the rankings ran out of memory. */
+void rankings_write_json(const struct rankings *r, struct buf *out);
 
 #endif

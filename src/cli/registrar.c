@@ -97,8 +97,8 @@ static int verify_items(const struct registrar *r)
         for (size_t k = 0; k < d->n_checks; k++)
             if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
                 return cli_fail(CLI_REFUSED, "%s:%u: %s", r->label, item->line, e.text);
-        size_t n = FIXED_ARGS + 2; /* put_item may add NODE */
-        ATTRIBUTE_FOREACH (id)
+        size_t n = FIXED_ARGS + 2; /* build_request may add NODE */
+        ATTRIBUTE_FOREACH (id)     /* Each value takes a keyword and the value, and in a map also a key. */
             n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
         if (n > REQUEST_ARGS_MAX)
             return cli_fail(
@@ -132,7 +132,7 @@ struct registrar_request {
     char port[sizeof("65535")], ttl[DURATION_TEXT_MAX], address[ADDRESS_TEXT_MAX];
 };
 
-static void put(struct registrar_request *w, const char *a, const char *b)
+static void put_pair(struct registrar_request *w, const char *a, const char *b)
 {
     w->items[w->n++] = a;
     w->items[w->n++] = b;
@@ -156,18 +156,18 @@ static void put_attributes(struct registrar_request *w, const struct instance_sp
 }
 
 /* Replaces the contents of `w` with the REGISTER request for an instance of the file. r->ttl overrides its lease. */
-static void put_item(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
+static void build_request(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
 {
     const struct instance_spec *d = item->spec;
     w->n = 0;
     snprintf(w->port, sizeof(w->port), "%u", d->port);
-    put(w, "REGISTER", item->service);
-    put(w, spec_address(d, w->address), w->port);
-    put(w, "ID", d->id);
-    put(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
+    put_pair(w, "REGISTER", item->service);
+    put_pair(w, spec_address(d, w->address), w->port);
+    put_pair(w, "ID", d->id);
+    put_pair(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
     put_attributes(w, d);
     if (r->file.backup.registry[0] != '\0' && attribute_count(d, ATTRIBUTE_NODE) == 0)
-        put(w, "NODE", ""); /* The node that restores a backup is not the one at which the instance registered. */
+        put_pair(w, "NODE", ""); /* The node that restores a backup is not the one at which the instance registered. */
 }
 
 /* ── sending the requests ── */
@@ -290,7 +290,7 @@ int registrar_run(struct registrar *r, struct client *c)
         buf_reset(&requests);
         for (size_t i = at; i < end; i++) {
             const struct service_file_item *item = &r->file.items[i];
-            put_item(&w, r, item);
+            build_request(&w, r, item);
             client_encode(&requests, w.items, w.n);
             if (item->is_draining)
                 client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->spec->id}, 3);

@@ -21,7 +21,8 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
         return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
-    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX) /* This option, and that of registration_keep. */
+    /* This option takes up to 3 arguments, and registration_add_renew_timeout may add 2. */
+    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
         r->renew_timeout = value;
@@ -37,7 +38,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     return CLI_OK;
 }
 
-void registration_keep(struct registration *r)
+void registration_add_renew_timeout(struct registration *r)
 {
     if (r->renew_timeout != NULL || r->has_health_check)
         return;

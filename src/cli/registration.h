@@ -33,8 +33,9 @@ struct registration {
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health
  * check. Call it once, after all options. */
-void registration_keep(struct registration *r);
-/* Fills `argv`, which needs CLIENT_ARGS_MAX + 4 slots, with the REGISTER request. Returns the argument count. */
+void registration_add_renew_timeout(struct registration *r);
+/* Fills `argv` with the REGISTER request: the command, service, address and port, and then the options. `argv`
+ * therefore needs CLIENT_ARGS_MAX + 4 slots. Returns the argument count. */
 size_t registration_argv(const struct registration *r, const char **argv);
 
 #endif

@@ -53,8 +53,9 @@ bool reply_is_unavailable(const struct reply *r);
 const char *reply_text(const struct reply *r, const char *fallback); /* `fallback` unless `r` is a string */
 /* Returns the value of a field in a map, or NULL if `map` is not a list or lacks the field. */
 const struct reply *reply_field(const struct reply *map, const char *name);
-/* These return a string or an integer field, or `fallback` if the field is missing or has another type. */
+/* Returns a string field of a map, or `fallback` if the field is missing or has another type. */
 const char *reply_field_text(const struct reply *map, const char *name, const char *fallback);
+/* Returns an integer field of a map, or `fallback` if the field is missing or has another type. */
 int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback);
 /* Returns a list or map field. The result is an empty list if the field is missing or has another type. */
 const struct reply *reply_field_list(const struct reply *map, const char *name);

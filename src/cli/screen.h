@@ -25,7 +25,8 @@ void screen_endpoint(struct buf *out, const char *address, int64_t port);
 
 /* Appends the local time as "12:00:01", or as "2026-12-19 12:00:01" if has_date. */
 void screen_time(struct buf *out, int64_t wall_us, bool has_date);
-/* Rounds a remaining time up to whole seconds, so that a running countdown never shows 0. A negative time yields 0. */
+/* Rounds a remaining time up to a multiple of 1000 ms, so that a running countdown never shows 0. The result is in
+ * milliseconds, and is 0 for a negative time. */
 uint64_t screen_whole_seconds_ms(int64_t ms);
 
 /* A text table. Cells are buffered, because the column widths depend on all rows. */
@@ -39,8 +40,10 @@ struct screen_table {
 /* Initializes an empty table of up to SCREEN_COLUMNS_MAX columns; screen_table_fini frees its cells. */
 void screen_table_init(struct screen_table *t, size_t n_columns, bool has_color);
 void screen_table_fini(struct screen_table *t);
-/* These append the next cell in row-major order. The text is copied and sanitized with screen_text. */
+/* Appends the next cell in row-major order, as a copy of `text` that is sanitized with screen_text. Sets t->failed if
+ * memory runs out. */
 void screen_cell(struct screen_table *t, const char *text);
+/* Appends the next cell in row-major order, with a decimal number. Sets t->failed if memory runs out. */
 void screen_cell_number(struct screen_table *t, long long n);
 /* Starts a table with its row of headers, which ends with NULL and gives the number of columns. */
 void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color);
@@ -50,8 +53,9 @@ void screen_table_end(struct screen_table *t, struct buf *out);
 void screen_table_write(const struct screen_table *t, struct buf *out);
 /* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */
 void screen_progress(size_t n, size_t total);
-/* These write a buffer to stdout or to a stream, and flush it. They return false on failure. */
+/* Writes a buffer to stdout and flushes it. Returns false if that fails, or if the buffer has failed. */
 bool screen_print(const struct buf *text);
+/* Writes a buffer to a stream and flushes it. Returns false if that fails, or if the buffer has failed. */
 bool screen_print_to(FILE *to, const struct buf *text);
 
 #endif

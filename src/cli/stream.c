@@ -59,7 +59,7 @@ static int follow(struct stream *s, struct err *e)
         reply_fini(&r);
         if (status != CLI_OK)
             return status;
-        if (client_next(&s->client, &r, e) != 0)
+        if (client_receive_frame(&s->client, &r, e) != 0)
             return CLI_UNREACHABLE;
     }
     (void)err_set(e, ERR_UNAVAILABLE, "%s", r.text);

@@ -83,8 +83,8 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
     return CLI_OK;
 }
 
-/* Prints the outcome of the command. `result` is the server's reply: whether a host was drained before --off, and
- * otherwise the seconds to wait. */
+/* Prints the outcome of the command. `result` is the server's reply. After --off for a host, it is nonzero if the host
+ * was drained. Otherwise it is the number of seconds until cached DNS responses have expired. */
 static void print_result(const struct cli *cli, const struct drain_request *request, long long result)
 {
     bool ends_host_drain = request->is_off && request->host != NULL;

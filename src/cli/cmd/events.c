@@ -82,7 +82,8 @@ struct events_request {
     const char *count;
 };
 
-/* Prints the recent events, and sets the position from which `stream` continues them. */
+/* Fetches and prints the recent events, and sets stream->from to the number of the newest one, if any, so that --follow
+ * continues after it. Returns an exit status. */
 static int print_recent(struct cli *cli, const struct events_request *request, struct stream *stream)
 {
     const char *argv[4] = {request->command};

@@ -111,8 +111,8 @@ static void write_state(const struct reply *i, struct buf *out)
         buf_puts(out, ", unresolved");
 }
 
-/* Writes the effective weight. If the reply has override_priority, which marks an overridden instance, adds the
- * registered weight and that priority. */
+/* Writes the effective weight. For an overridden instance, which is one with the field override_priority, adds the
+ * registered weight and the effective priority, as in "7 (overrides 1; priority 0)". */
 static void write_weight(const struct reply *i, struct buf *out)
 {
     long long weight = reply_field_number(i, "weight", 1);

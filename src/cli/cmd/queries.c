@@ -122,7 +122,7 @@ static int print_rankings(struct query_view *v)
 
 /* Disconnects from a source and frees its latest reply. With --top, first adds that reply to the rankings, because it
  * has all counts since the connection began. */
-static void end_reader(struct query_view *v, struct query_source *s)
+static void disconnect_source(struct query_view *v, struct query_source *s)
 {
     if (v->is_top)
         rankings_add(&v->rankings, &s->last);
@@ -178,11 +178,12 @@ static void schedule_retry(struct query_view *v, struct query_source *s, const s
     if (s->retry_ms == 0)
         cli_fail(CLI_OK, "queries at %s are missing: %s; retrying", s->options.server, e->text);
     s->retry_ms = clock_mono_ms() + RETRY_MS;
-    end_reader(v, s);
+    disconnect_source(v, s);
 }
 
-/* Reads and prints one reply. The last poll also reads the backlog that this reply reports, but no later queries.
- * Returns the status of printing; a failure of the source is recorded in s->status. */
+/* Fetches one reply from the source and prints its queries. With `is_last`, continues until the backlog that this reply
+ * reports has been read. A failure of the source is recorded in s->status and schedules a retry. Returns a failure
+ * status only if printing fails. */
 static int poll_source(struct query_view *v, struct query_source *s, bool is_last)
 {
     long long unread = LLONG_MAX;
@@ -331,7 +332,7 @@ static int read_sources(struct query_view *v)
 {
     int status = follow(v);
     for (size_t i = 0; i < v->n_sources; i++)
-        end_reader(v, &v->sources[i]);
+        disconnect_source(v, &v->sources[i]);
     if (status == CLI_OK && v->is_top)
         status = print_rankings(v);
     if (status == CLI_OK && v->sources[0].status != CLI_OK)

@@ -27,7 +27,7 @@ static int keep_registered(struct cli *cli, struct registration *r)
     struct keepalive k;
     int status;
     cli->client.interrupt_fd = signals_block();
-    registration_keep(r);
+    registration_add_renew_timeout(r);
     keepalive_init(&k, cli, r, stdout);
     for (;;) {
         status = keepalive_step(&k);

@@ -138,8 +138,8 @@ static void begin_stop(struct run *r, int signo)
     r->keepalive.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
-/* The first stop signal starts the drain, a second one skips the rest of it, and later ones go to the child. A repeat
- * within SAME_SIGNAL_MS of the first is ignored. */
+/* Handles SIGTERM or SIGINT. The first one starts the drain. Another one during the drain ends it early, and one after
+ * the drain goes to the child. A repeat within SAME_SIGNAL_MS of the first is ignored. */
 static void handle_stop_signal(struct run *r, int signo)
 {
     if (r->stop_signal == 0) {
@@ -268,9 +268,9 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     status = child_start(&r.child, a->operands);
     if (status != CLI_OK)
         return status;
-    registration_keep(&r.registration);
+    registration_add_renew_timeout(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
-    r.keepalive.never_fails = true;
+    r.keepalive.retries_all_errors = true;
     find_local_address(&r);
     status = wait_for_port(&r);
     if (status == CLI_OK)

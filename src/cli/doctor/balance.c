@@ -19,7 +19,7 @@ struct balance {
     struct doctor *d;
     uint16_t type;         /* DNS_A or DNS_AAAA, whichever the C library prefers */
     size_t n_other_family; /* instances that have only addresses of the other type */
-    bool is_narrowed;      /* a response showed that load balancing omits addresses */
+    bool omits_addresses;  /* a response showed that load balancing omits addresses */
     bool is_cached;        /* a response was not authoritative */
     bool is_indirect;      /* rollcalld itself can be sampled only through a cache, which drops the EDE */
     uint32_t ttl_s;        /* the largest TTL seen */
@@ -54,7 +54,7 @@ static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
             found[n_found++] = rr;
     }
     unsigned weight = ldns_rdf2native_int16(ldns_rr_rdf(srv, SRV_WEIGHT));
-    for (unsigned i = 0; i < n_found; i++)
+    for (unsigned i = 0; i < n_found; i++) /* HOST_WEIGHT_UNIT makes the division exact. */
         add_record(b, SHARES_CONFIGURED, found[i], weight * HOST_WEIGHT_UNIT / n_found);
     if (has_address && n_found == 0)
         b->n_other_family++;
@@ -121,7 +121,8 @@ static int read_weights(struct balance *b)
     return rc;
 }
 
-/* Counts the first address of a response, and notes what the response reveals about caches and balancing. */
+/* Counts the first address of a response in the column. Also records in `b` the largest TTL, whether the response came
+ * from a cache, and whether load balancing omitted addresses. Ignores a response without an address. */
 static void count_response(struct balance *b, enum shares_column column, struct dns_response *r)
 {
     ldns_rr_list *records = ldns_pkt_rr_list_by_type(r->packet, b->type, LDNS_SECTION_ANSWER);
@@ -133,7 +134,7 @@ static void count_response(struct balance *b, enum shares_column column, struct 
         if (!ldns_pkt_aa(r->packet))
             b->is_cached = true;
         if (strstr(buf_cstr(&r->reason), " all.") != NULL) /* The EDE of a balanced response points to all.NAME. */
-            b->is_narrowed = true;
+            b->omits_addresses = true;
     }
     ldns_rr_list_deep_free(records);
 }
@@ -145,7 +146,7 @@ static void sample_responses(struct balance *b, enum shares_column column, const
     const struct dns_query q = {.address = address, .name = b->d->service, .type = b->type};
     uint64_t start_ms = clock_mono_ms();
     shares_clear(&b->shares, column);
-    for (unsigned n = 0; doctor_needs_sample(b->d, n, start_ms); n++) {
+    for (unsigned n = 0; doctor_should_keep_sampling(b->d, n, start_ms); n++) {
         struct dns_response r;
         if (doctor_query(b->d, q, &r, NULL) != 0)
             return;
@@ -209,13 +210,15 @@ static const char *reordering_cause(const struct balance *b)
     if (shares_differ(s, SHARES_LOOKUPS, SHARES_BEFORE) && shares_differ(s, SHARES_LOOKUPS, SHARES_AFTER))
         return "the C library sorts the addresses (RFC 6724)";
     /* Shuffling does no harm to balanced responses. Only rollcalld's own responses show whether they are balanced. */
-    bool is_known_unbalanced = !b->is_narrowed && !b->is_indirect;
-    if (b->is_cached && is_known_unbalanced && shares_mix_weights(s))
+    bool is_known_unbalanced = !b->omits_addresses && !b->is_indirect;
+    if (b->is_cached && is_known_unbalanced && shares_has_mixed_weights(s))
         return "a cache shuffles addresses that have different weights";
     return NULL;
 }
 
-/* Samples the name server around a round of lookups. Warns and returns true if addresses are reordered. */
+/* Samples the host's name server before and after a round of getaddrinfo lookups. If the samples show that the C
+ * library or a cache reorders the addresses, reports a warning with advice and returns true. Returns false without a
+ * report otherwise, or if a cached response expired during the round. */
 static bool check_reordering(struct balance *b)
 {
     const char *server = b->d->uses_resolved ? RESOLVED_STUB : b->d->resolv.servers[0];
@@ -229,15 +232,15 @@ static bool check_reordering(struct balance *b)
     if (cause == NULL)
         return false;
 
-    bool is_hidden = b->is_cached && (b->is_narrowed || !doctor_is_loopback(server));
-    if (is_hidden || b->is_narrowed) {
+    bool hides_client = b->is_cached && (b->omits_addresses || !doctor_is_loopback(server));
+    if (hides_client || b->omits_addresses) {
         advise_answer(b->d, "one");
         buf_puts(&b->d->advice, "If instances have different priorities, use balanced with max_answers = 1 instead.\n");
     } else {
         advise_answer(b->d, "balanced");
     }
     doctor_report(b->d, DOCTOR_WARNING, "lookups do not follow the weights: %s%s", cause,
-                  is_hidden ? ", and a cache hides this host's address from rollcalld" : "");
+                  hides_client ? ", and a cache hides this host's address from rollcalld" : "");
     return true;
 }
 

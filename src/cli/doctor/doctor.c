@@ -254,7 +254,7 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
     }
 }
 
-/* Maps the EDE code at the start of `reason` to an error code. */
+/* Maps the Extended DNS Error code at the start of `reason` to an error code. Any other reason yields ERR_NOTFOUND. */
 static int code_of(const char *reason)
 {
     switch (atoi(reason)) {

@@ -117,7 +117,7 @@ const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME
 void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, struct buf *out);
 /* Returns true if a sample of `n` requests that began at `start_ms` should continue: until it has a minimum size or
  * reaches --timeout, and beyond that size only for a short time and up to a maximum. */
-bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms);
+bool doctor_should_keep_sampling(const struct doctor *d, unsigned n, uint64_t start_ms);
 
 /* ── checks ── */
 

@@ -72,7 +72,7 @@ void doctor_nsswitch(struct doctor *d)
 /* ── hosts ── */
 
 /* Returns true if a line of /etc/hosts lists the name. Cuts the line after its first word, which is the address. */
-static bool has_name(char *line, const char *name)
+static bool split_and_find_name(char *line, const char *name)
 {
     char *rest = NULL;
     line[strcspn(line, "#\n")] = '\0';
@@ -94,7 +94,7 @@ void doctor_hosts(struct doctor *d)
         return;
     char line[4096];
     while (fgets(line, sizeof(line), f) != NULL) {
-        if (!has_name(line, d->service))
+        if (!split_and_find_name(line, d->service))
             continue;
         buf_printf(&d->advice, "Delete %s from /etc/hosts.\n", d->service);
         doctor_report(d, DOCTOR_ERROR, "/etc/hosts maps %s to %s, which overrides DNS", d->service, line);

@@ -23,7 +23,7 @@
 
 /* ── lookup through libc ── */
 
-bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms)
+bool doctor_should_keep_sampling(const struct doctor *d, unsigned n, uint64_t start_ms)
 {
     uint64_t elapsed_ms = clock_mono_ms() - start_ms;
     if (n < SAMPLE_MIN)
@@ -92,7 +92,7 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
         buf_printf(out, "!%s\n", strerror(errno));
     if (pid == 0) {
         look_up(name, is_sample, pipe_fds[1]);
-        for (unsigned n = 1; is_sample && doctor_needs_sample(d, n, start_ms); n++)
+        for (unsigned n = 1; is_sample && doctor_should_keep_sampling(d, n, start_ms); n++)
             look_up(name, is_sample, pipe_fds[1]);
         _exit(0);
     }
@@ -201,15 +201,16 @@ static void add_served(const struct doctor *d, struct buf *expected)
     reply_fini(&list);
 }
 
-/* Returns true if the address is a line of `expected`. During spillover, each response covers one random region.
- * Without LIST, only further queries reveal the others, so this may add to `expected`. */
-static bool is_served(const struct doctor *d, const char *address, struct buf *expected)
+/* Returns true if rollcalld serves the address, that is, if it is a line of `expected`. If only DNS is available (no
+ * INFO), first repeats the queries a limited number of times and adds their addresses to `expected`, because during
+ * regional spillover each response covers only one random region. */
+static bool confirm_served(const struct doctor *d, const char *address, struct buf *expected)
 {
     char line[NI_MAXHOST + 2], reason[DOCTOR_NAME_MAX];
     uint64_t start_ms = clock_mono_ms();
     snprintf(line, sizeof(line), "\n%s\n", address);
     for (unsigned n = 0; strstr(buf_cstr(expected), line) == NULL; n++) {
-        if (d->info.len > 0 || n == SAMPLE_MIN || !doctor_needs_sample(d, n, start_ms))
+        if (d->info.len > 0 || n == SAMPLE_MIN || !doctor_should_keep_sampling(d, n, start_ms))
             return false;
         query_server(d, expected, reason);
     }
@@ -224,7 +225,7 @@ static const char *find_unexpected(const struct doctor *d, char *lines, struct b
     for (const char *line = strtok_r(lines, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
         if (line[0] == '!') /* an error message */
             return line;
-        if (!is_served(d, line, expected))
+        if (!confirm_served(d, line, expected))
             return line;
     }
     return NULL;

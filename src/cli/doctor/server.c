@@ -31,7 +31,7 @@ static bool is_wanted_domain(const struct doctor *d, const char *domain, const c
 
 /* Copies one of the domains in the server's INFO to `out`: `preferred` or, if that is "", one that contains the
  * requested name. Falls back to the first domain, or to "" if INFO lists none. */
-static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
+static void pick_server_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);
     for (unsigned i = 1;; i++) {
@@ -49,7 +49,7 @@ static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR
 static void choose_domain(struct doctor *d)
 {
     if (d->domain[0] == '\0') /* not set by --domain */
-        find_domain(d, "", d->domain);
+        pick_server_domain(d, "", d->domain);
     if (d->domain[0] == '\0')
         strcpy(d->domain, "service.local");
 }
@@ -276,7 +276,7 @@ void doctor_server(struct doctor *d)
         doctor_advise_listen(d, d->server);
         doctor_report(d, DOCTOR_ERROR, "rollcalld listens for DNS only on %s, which this host cannot reach", listen);
     } else if (listen[0] != '\0') {
-        find_domain(d, d->domain, domain);
+        pick_server_domain(d, d->domain, domain);
         doctor_report(d, DOCTOR_OK, "rollcalld %s serves the domain %s and listens for DNS on %s", version, domain,
                       listen);
     }

@@ -69,7 +69,7 @@ bool shares_is_constant(const struct shares *s, enum shares_column column)
     return false;
 }
 
-bool shares_mix_weights(const struct shares *s)
+bool shares_has_mixed_weights(const struct shares *s)
 {
     const uint64_t *previous = NULL;
     for (size_t i = 0; i < s->n; i++) {

@@ -38,9 +38,10 @@ bool shares_differ(const struct shares *s, enum shares_column sample, enum share
 bool shares_is_constant(const struct shares *s, enum shares_column column);
 /* Returns true if addresses with different configured weights have each come first in all three samples of the current
  * round: before, during and after the lookups. */
-bool shares_mix_weights(const struct shares *s);
-/* These write the configured and the observed percentages, as a table or as the member "shares". */
+bool shares_has_mixed_weights(const struct shares *s);
+/* Appends a table of each address's configured and observed percentage. A long table is cut short with a note. */
 void shares_write_text(const struct shares *s, int indent, struct buf *out);
+/* Writes the member "shares": an array with each address's configured and observed percentage. */
 void shares_write_json(const struct shares *s, struct json *j);
 
 #endif

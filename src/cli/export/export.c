@@ -45,7 +45,7 @@ static bool has_tag(const struct instance_spec *spec, const char *tag)
 
 /* Returns true if the instance is exported: it is served or the export includes unserved ones, it has the --tag, and it
  * has the port that the format needs. Counts the instances that lack a main port in job->n_without_port. */
-static bool is_selected(void *arg, const struct catalog_instance *i)
+static bool select_instance(void *arg, const struct catalog_instance *i)
 {
     struct export_job *job = arg;
     const struct export *x = job->x;
@@ -171,7 +171,7 @@ static void print_too_few(const struct export *x, const struct export_minimum *m
 
 /* Returns true if the export meets --min-instances and, for a backup, is not empty. Otherwise prints why not. A
  * violation of --min-instances is printed only once until the requirement is met again. */
-static bool has_enough(const struct export_job *job)
+static bool check_minimums(const struct export_job *job)
 {
     if (job->x->requires_instances && job->run.n_instances == 0) {
         (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
@@ -199,7 +199,7 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
 {
     const struct format *format = job->x->format;
     const struct catalog_reader reader = {.resolves_hosts = !format->is_full_dump,
-                                          .filter = is_selected,
+                                          .filter = select_instance,
                                           .on_service = write_service,
                                           .arg = job,
                                           .needs_secrets = job->x->options.backup != NULL};
@@ -224,7 +224,7 @@ static int commit(struct export_job *job, enum export_outcome *outcome, struct e
 {
     struct output_serial stamp = {job->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
     bool is_changed;
-    if (!has_enough(job)) {
+    if (!check_minimums(job)) {
         *outcome = EXPORT_TOO_FEW;
         output_abort(&job->output);
         return 0;

@@ -171,8 +171,9 @@ static bool wait_for_frame(struct export_watcher *watcher, uint64_t until_ms)
     return wait_for(watcher, watcher->watch.fd, until_ms);
 }
 
-/* Returns true if a frame is a change, or is a reply to INFO whose counters have changed. Updates the counters. */
-static bool reveals_change(struct export_watcher *watcher, const struct reply *frame)
+/* Examines a frame of the watch connection; a reply to INFO updates the saved counters. Returns true if the registry
+ * has changed: the frame is a change, or the counters differ. */
+static bool apply_frame(struct export_watcher *watcher, const struct reply *frame)
 {
     if (frame->type == REPLY_TEXT)
         return update_counters(watcher, frame->text);
@@ -197,7 +198,7 @@ static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *
         if (rc != 0)
             return rc;
         *is_idle = false;
-        if (reveals_change(watcher, &frame)) {
+        if (apply_frame(watcher, &frame)) {
             watcher->is_stale = true;
             until_ms = clock_earlier(until_ms, next_write_ms(watcher));
         }

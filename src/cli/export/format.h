@@ -57,11 +57,12 @@ void format_warn(struct format_run *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void format_begin_json_instance(struct format_run *f);
 /* Returns the named port, preferring TCP to UDP, or 0 if there is none. A NULL name selects the main port. */
 uint16_t format_port(const struct instance_spec *spec, const char *name);
-/* Formats "10.0.0.5:80" or "[2001:db8::1]:80" and returns `out`. Prefers IPv4, as the PICK command does. */
 #define FORMAT_ENDPOINT_MAX (ADDRESS_TEXT_MAX + 16)
+/* Formats "10.0.0.5:80" or "[2001:db8::1]:80" and returns `out`. Prefers IPv4, as the PICK command does. */
 char *format_endpoint(const struct instance_spec *spec, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
-/* These format the instance's IPv4 or IPv6 address and return `out`, or NULL if it has no such address. */
+/* Formats the instance's IPv4 address and returns `out`, or NULL if it has none. */
 char *format_v4(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX]);
+/* Formats the instance's IPv6 address and returns `out`, or NULL if it has none. */
 char *format_v6(const struct instance_spec *spec, char out[ADDRESS_TEXT_MAX]);
 /* Returns true if the string is valid UTF-8. */
 bool format_is_utf8(const char *text);

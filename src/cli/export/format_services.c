@@ -67,7 +67,7 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
     buf_puts(f->out, close);
 }
 
-/* Duplicate port names cannot be keys of a JSON object and need the array form. */
+/* Returns true if two named ports have the same name, so that the names cannot be the keys of a JSON object. */
 static bool has_duplicate_port_name(const struct instance_spec *spec)
 {
     for (size_t i = 0; i < spec->n_ports; i++)

@@ -83,7 +83,7 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
 
 /* Returns "all." for a tag or ID that starts with a reserved label, such as "peers", because it is served only after
  * that prefix. Otherwise returns "". */
-static const char *prefix_of(const char *tag_or_id)
+static const char *reserved_prefix_of(const char *tag_or_id)
 {
     if (label_is_reserved(tag_or_id))
         return LABEL_ALL ".";
@@ -103,7 +103,7 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
         const struct instance_spec *spec = specs[i];
         uint16_t port = ports != NULL ? ports[i].port : spec->port;
         buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, spec->priority,
-                   srv_weights_scale(&all, spec->weight), port, prefix_of(spec->id), label_fold(spec->id, id),
+                   srv_weights_scale(&all, spec->weight), port, reserved_prefix_of(spec->id), label_fold(spec->id, id),
                    s->folded);
     }
 }
@@ -111,7 +111,7 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
 /* Returns true if a relative name of this length is still a valid DNS name with the domain appended. */
 static bool name_fits(const struct format_run *f, size_t owner_len)
 {
-    return owner_len + 1 + strlen(f->options->domain) <= NAME_TEXT_MAX;
+    return owner_len + strlen(".") + strlen(f->options->domain) <= NAME_TEXT_MAX;
 }
 
 /* Writes all.OWNER as a CNAME for the owner, unless that name would be too long. */
@@ -181,6 +181,7 @@ static bool is_included(const struct format_run *f, const struct catalog_instanc
     return i->is_served || f->options->is_all;
 }
 
+/* Orders members by group name, and within a group by the position of their instance. */
 static int compare_members(const void *a, const void *b)
 {
     const struct zone_member *x = a, *y = b;
@@ -211,7 +212,8 @@ static bool has_group(const struct zone_member *members, size_t n, const char *n
     return false;
 }
 
-/* Stores a member in `out` for each tag of instance `at` that has a name in the zone. Returns their number. */
+/* Stores a member in `out` for each distinct tag of instance `at` that gets a name in the zone: it must be a valid host
+ * name, and must not equal an instance ID. Returns their number. */
 static size_t collect_tags(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
     const struct instance_spec *spec = s->instances[at].spec;
@@ -247,7 +249,7 @@ struct group_kind {
     size_t (*collect)(const struct catalog_service *s, size_t at, struct zone_member *out);
     void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct zone_member *m,
                   const struct instance_spec *const *specs, size_t n);
-    bool has_unserved;
+    bool includes_unserved;
 };
 
 /* Writes the A, AAAA and SRV records of TAG.SERVICE (`owner`), and the CNAME all.TAG.SERVICE. For a reserved tag, the
@@ -256,7 +258,7 @@ static void write_tag(struct format_run *f, const struct catalog_service *s, con
                       const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     char name[OWNER_MAX];
-    int len = snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner);
+    int len = snprintf(name, sizeof(name), "%s%s", reserved_prefix_of(owner), owner);
     if (name_fits(f, (size_t)len))
         write_a_aaaa_srv(f, s, name, specs, n);
     if (!label_is_reserved(owner))
@@ -290,13 +292,15 @@ static void write_port_peers(struct format_run *f, const struct catalog_service 
 }
 
 static const struct group_kind group_kinds[] = {
-    {collect_tags, write_tag, .has_unserved = false},
-    {collect_ports, write_port, .has_unserved = false},
-    {collect_tags, write_tag_peers, .has_unserved = true},
-    {collect_ports, write_port_peers, .has_unserved = true},
+    {collect_tags, write_tag, .includes_unserved = false},
+    {collect_ports, write_port, .includes_unserved = false},
+    {collect_tags, write_tag_peers, .includes_unserved = true},
+    {collect_ports, write_port_peers, .includes_unserved = true},
 };
 
-/* Writes the records of GROUP.NAME, and repeats them under the original spelling if that contains '_'. */
+/* Writes the records of GROUP.SERVICE for the `n` instances in `m`, which share a tag or a named port. If the
+ * registered spelling of the tag or service contains '_', which the normalized name has as '-', repeats them under that
+ * spelling. */
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
                         const struct zone_member *m, size_t n)
 {
@@ -330,7 +334,7 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
         return;
     size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
-        if (kind->has_unserved || is_included(f, &s->instances[i]))
+        if (kind->includes_unserved || is_included(f, &s->instances[i]))
             n += kind->collect(s, i, members + n);
     qsort(members, n, sizeof(*members), compare_members);
     size_t first = 0;
@@ -372,7 +376,7 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
-    snprintf(owner, sizeof(owner), "%s%s.%s", prefix_of(spec->id), label_fold(spec->id, id), s->folded);
+    snprintf(owner, sizeof(owner), "%s%s.%s", reserved_prefix_of(spec->id), label_fold(spec->id, id), s->folded);
     f->n_instances++;
     write_a_aaaa_srv(f, s, owner, &spec, 1);
     write_txt(f, owner, spec);
