@@ -43,7 +43,7 @@ struct effect *change_add_local(struct registry *r, struct effects *out, struct 
                                 enum instance_state old)
 {
     uint64_t revision = e->pub.revision;
-    r->overlay_revision = ++r->revision;
+    r->local_revision = ++r->revision;
     struct effect *at = change_add(r, out, e, kind, old);
     if (r->options.is_shared)
         e->pub.revision = revision;
@@ -65,10 +65,12 @@ struct effect *service_changed(const struct registry *r, struct service_entry *s
 
 void replica_advance_revision(struct registry *r, uint64_t revision)
 {
+    bool is_used_locally = revision > r->stored_revision && revision <= r->local_revision;
+
     if (revision > r->revision)
         r->revision = revision;
-    else if (revision > r->stored_revision && revision <= r->overlay_revision) /* The overlay has used this number. */
-        r->overlay_revision = ++r->revision;
+    else if (is_used_locally)
+        r->local_revision = ++r->revision;
     else
         r->has_gap = true;
     r->stored_revision = MAX(revision, r->stored_revision);
@@ -81,7 +83,8 @@ void replica_close_gap(struct registry *r, struct effects *out)
     effects_add(out, EFFECT_GAP)->u.gap.revision = ++r->revision;
 }
 
-/* Returns whether watchers should see a change. A mere change of the owning node affects only health checking. */
+/* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the state as it was, which
+ * reports only a new owning node. */
 static bool is_visible(const struct effect *x)
 {
     return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;

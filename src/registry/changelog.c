@@ -36,6 +36,8 @@ int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out)
     return 0;
 }
 
+/* Evicts the oldest change and records its revision, so that readers who still need it resynchronize. The changelog
+ * must not be empty. */
 static void drop_oldest(struct changelog *c)
 {
     struct change *x = &c->ring[c->first];

@@ -25,7 +25,8 @@ struct change {
 
 /* Describes an existing instance as a change, for a watcher's snapshot. The result points into the instance. */
 struct change change_present(const struct instance *i, uint64_t wall_us);
-/* Watchers get the check tags if the instance has any, or has just lost the last one. */
+/* Returns whether the event that watchers get for an instance's change lists its check tags, which are the tags that
+ * passing checks grant. It does if the instance has any, or if they have changed. */
 static inline bool change_shows_check_tags(const struct change *c)
 {
     return c->kind == CHANGE_TAGS || c->spec->n_check_tags > 0;

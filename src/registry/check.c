@@ -19,7 +19,9 @@
 /* Only this many failures can be discounted, so that a target cannot postpone its removal for ever. */
 #define RESTARTS_MAX 3
 
-/* Returns whether the consecutive failures, including `result`, make the check critical. */
+/* Returns whether the consecutive failures, which already include `result`, make the check critical. Normally `fall` of
+ * them do. An adaptive check repeats its probes quickly, so time counts too: the failures must last SLOW_FAILURE_MS if
+ * the service cannot spare the instance (no may_fail_fast), and otherwise timeouts must last FAST_TIMEOUTS_MS. */
 static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
                               const struct check_result *result, uint64_t now_ms)
 {
@@ -178,7 +180,7 @@ const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
     return out;
 }
 
-/* Initials are omitted where their case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES
+/* The patterns omit an initial whose case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES
  * and a local firewall rule as EPERM. */
 bool check_output_is_unreachable(const char *output)
 {

@@ -51,7 +51,8 @@ struct check_result {
 bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms);
 
-/* Returns whether the check is critical, but would not be yet without `may_fail_fast`. */
+/* Returns whether an adaptive check is critical although it has been failing for less than about 30 s, which check_step
+ * allows only with `may_fail_fast`. Returns false for any other check. */
 bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
 
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
@@ -64,7 +65,8 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
 /* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. */
 bool check_output_is_unreachable(const char *output);
-/* Returns whether a probe connected before it timed out, and the previous one did not. Either output may be NULL. */
+/* Compares the outputs of two consecutive probes, either of which may be NULL. Returns true if the previous probe timed
+ * out while connecting, and the current one connected and timed out afterwards. */
 bool check_is_reachable_again(const char *previous_output, const char *output);
 /* Classifies a failed probe by its output, which may be NULL. */
 enum failure_kind check_failure_kind(const char *output);

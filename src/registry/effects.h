@@ -82,8 +82,8 @@ struct effect {
     } u;
 };
 
-/* Describes the health of the instance in an EFFECT_CHANGE: its worst check and that check's output, or the node that
- * reported the state. Returns `out`, which is empty if there is no such check. */
+/* Explains the health of the instance in an EFFECT_CHANGE: the reason that its owning node gave, the name or condition
+ * of that node, or else the worst local check and its output. Returns `out`, which may be empty. */
 char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX]);
 
 struct effect_texts;

@@ -236,7 +236,8 @@ void service_move_to_end(struct registry *r, struct service_entry *s)
     list_push(&r->order, &s->link);
 }
 
-/* Updates the counts of served instances after the entry's state or address resolution has changed. */
+/* Updates the counts of healthy instances after the entry's state or address resolution has changed. `was_served` is
+ * the earlier result of instance_is_healthy. */
 static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
     int change = instance_is_healthy(&e->pub) - was_served; /* -1, 0 or 1 */

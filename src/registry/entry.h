@@ -83,7 +83,8 @@ static inline bool service_exists(const struct service *s)
 struct service_entry *service_find(const struct registry *r, const char *name);
 /* Adds a service with a valid, unused name. Returns 0 or ERR_NOMEM. */
 int service_create(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
-/* Counts the service towards the share of the instance's token. It stays uncounted if memory is short. */
+/* Counts the service towards the quota of services of the token that registered `spec`. Does nothing if the service is
+ * already counted, the spec has no token, or memory is short. */
 void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec);
 /* Moves a service that has just become visible to the end of the iteration order. */
 void service_move_to_end(struct registry *r, struct service_entry *s);
@@ -105,11 +106,13 @@ int entry_create(struct registry *r, struct service_entry *s, const char *id, st
 int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
 /* Unlinks an unregistered entry, and its service if that is then unused. The next step frees them. */
 void entry_discard(struct registry *r, struct entry *e);
-/* Discards an entry that was created for a request that then failed, unless it is otherwise in use. */
+/* Discards an entry unless it has an instance, a pending write, a re-registration block or a changed static
+ * definition. */
 void entry_discard_if_unused(struct registry *r, struct entry *e);
 void entry_free(struct entry *e);
-/* Sets the state, ends any overlay, and updates the counters of the service and the registry. On a drained host, the
- * instance shows STATE_MAINTENANCE instead, unless it is unregistered, draining or lost. */
+/* Sets the state, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
+ * drained host, the instance shows STATE_MAINTENANCE instead and `overlaid` keeps `state`, unless that is none,
+ * draining or lost. A service that becomes visible moves to the end of the iteration order. */
 void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
 /* Records whether the instance's host name lacks an address, and updates the counts of served instances. */
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);

@@ -113,33 +113,41 @@ static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the
     return i->checks != NULL ? i->checks->n : 0;
 }
 
-static inline bool instance_is_overdue(const struct instance *i) /* Known only to the node that owns the instance. */
+/* Returns whether the instance has missed its RENEW_TIMEOUT. Only the node that owns the instance knows that. */
+static inline bool instance_is_overdue(const struct instance *i)
 {
     return i->checks != NULL && i->checks->is_overdue;
 }
 
-static inline enum instance_state instance_stored_state(const struct instance *i) /* Disregards the overlay. */
+/* Returns the state as it is stored, disregarding a host drain and a state that only this node shows (an overlay). */
+static inline enum instance_state instance_stored_state(const struct instance *i)
 {
     return i->overlaid != STATE_NONE ? i->overlaid : i->state;
 }
-static inline enum instance_state instance_own_state(const struct instance *i) /* Disregards a host drain. */
+/* Returns the instance's state, but for one on a drained host (STATE_MAINTENANCE), the state that the drain hides. */
+static inline enum instance_state instance_own_state(const struct instance *i)
 {
     return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
 }
-const char *instance_drain_reason(const struct instance *i); /* NULL unless its host is drained. */
-/* These return the values in effect: an operator's override, or else what the instance registered. */
+/* Returns the reason for which the instance's host is drained, which may be "", or NULL if it is not drained. */
+const char *instance_drain_reason(const struct instance *i);
+/* Returns the weight that an operator's override gives the instance, or `registered` if there is none. */
 uint16_t instance_overridden_weight(const struct instance *i, uint16_t registered);
+/* Returns the priority that an operator's override gives the instance, or `registered` if there is none. */
 uint16_t instance_overridden_priority(const struct instance *i, uint16_t registered);
+/* Returns the weight in effect: an operator's override, or else the registered one. */
 static inline uint16_t instance_weight(const struct instance *i)
 {
     return i->has_override ? instance_overridden_weight(i, i->spec->weight) : i->spec->weight;
 }
+/* Returns the priority in effect: an operator's override, or else the registered one. */
 static inline uint16_t instance_priority(const struct instance *i)
 {
     return i->has_override ? instance_overridden_priority(i, i->spec->priority) : i->spec->priority;
 }
 /* Returns the state that the local checks of an instance indicate, which may not be stored yet. A draining or lost
- * instance keeps its state. */
+ * instance keeps its state. An overdue TTL check of this node's own instance counts as critical even before its timer
+ * fires. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
 /* Returns whether another node may take over an instance with local checks: it has no session, and no recent
  * takeover. */
@@ -187,10 +195,12 @@ static inline uint32_t service_served_count(const struct service *s)
 }
 /* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
  * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
- * a network fault can cause them at every instance. */
+ * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
+ * leaving. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
-/* Returns whether the instance's local checks or RENEW_TIMEOUT indicate a failure only because instance_may_fail_fast
- * allowed it. If so, sets *kind to the argument that decides whether it still does. */
+/* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
+ * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
+ * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */
 bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)

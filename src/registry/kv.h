@@ -30,8 +30,9 @@ struct kv {
 };
 
 int kv_init(struct kv *k) MUST_CHECK; /* After ERR_NOMEM, only kv_fini may be called. */
-/* Both free all entries. After kv_clear the map remains usable. */
+/* Frees all entries and the map's own memory. */
 void kv_fini(struct kv *k);
+/* Frees all entries. The map remains usable. */
 void kv_clear(struct kv *k);
 /* Stores a copy of the value. Returns ERR_BADARG for an invalid length, or ERR_NOMEM; the map is then unchanged. */
 int kv_set(struct kv *k, const char *key, const void *value, size_t len) MUST_CHECK;

@@ -111,7 +111,7 @@ static int name_to_ref(const void *key, const void *ref)
 /* Builds an index of the sections that is sorted by normalized name. The caller frees *out. Returns 0 or ERR_NOMEM. */
 static int sort_sections(const struct service_section *sections, size_t n, struct section_ref **out)
 {
-    struct section_ref *refs = calloc(n + 1, sizeof(*refs));
+    struct section_ref *refs = calloc(n + 1, sizeof(*refs)); /* A size of 0 may yield NULL. */
     if (refs == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < n; i++) {
@@ -281,7 +281,8 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     p->check = NULL;
 }
 
-/* Applies new protection settings. Rearms all instance timers, because the retention of lost instances may change. */
+/* Applies new protection settings, which may end protection mode, or start it if `is_threshold_new`. Rearms all
+ * instance timers, because the retention of lost instances may change. */
 static void replace_protection(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
                                struct effects *out)
 {
@@ -333,7 +334,7 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     registry_free_dead(r);
     int rc = plan_make(r, defaults, sections, n_sections, &plan);
     if (rc == 0)
-        rc = effects_reserve(out, 2 * plan.n, 0);
+        rc = effects_reserve(out, 2 * plan.n, 0); /* for each service, its policy and its protection mode */
     if (rc != 0) {
         plan_free(r, &plan);
         return rc;

@@ -38,8 +38,8 @@ struct registry {
     /* The remaining members are used only in a cluster. */
     bool is_paused; /* The replica may be stale, so requests are rejected and timers are suspended. */
     bool has_gap;   /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
-    uint64_t stored_revision, overlay_revision; /* Latest revision from the store, and latest one issued locally. */
-    uint64_t resumed_ms;                        /* Lease clock time at which the last pause ended, or 0. */
+    uint64_t stored_revision, local_revision; /* Latest revision from the store, and latest one issued locally. */
+    uint64_t resumed_ms;                      /* Lease clock time at which the last pause ended, or 0. */
 };
 
 #endif

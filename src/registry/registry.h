@@ -128,7 +128,8 @@ struct event {
     } u;
 };
 
-/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. */
+/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. For a failure, it classifies the output
+ * and decides whether a few seconds of such failures may make the check critical. It changes nothing. */
 struct check_result instance_probe_result(const struct instance *i, const struct event *ev);
 
 /* ── the registry ── */
@@ -140,8 +141,8 @@ int registry_new(const struct registry_options *o, const struct service_policy *
                  uint64_t key, uint64_t now_ms, struct registry **out) MUST_CHECK;
 /* Frees the registry, including pending operations. Accepts NULL. */
 void registry_free(struct registry *r);
-/* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
 typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
+/* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
 void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
@@ -177,7 +178,7 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
 int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
                   void *arg) MUST_CHECK;
 /* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
- * session_grace_ms, so that clients have time to reconnect. */
+ * session_grace_ms, so that clients have time to reconnect, and exactly that for a lease that is bound to a session. */
 uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
 /* Shortens a restored lease to at most `left_ms`. Ignores unknown instances. Returns 0 or ERR_NOMEM. */
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
@@ -200,15 +201,14 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
 int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 
-/* Add and remove static instances, which a service file or an imported etcd key defines. They are permanent, are not
- * stored, and ignore `remove=`. REGISTER and DEREGISTER of their ID fail with ERR_BADARG, except that a REGISTER that
- * differs only in its lease is a renewal. An existing registration of the ID is first deleted from the store.
- *
- * registry_add_static requires a spec without a lease and replaces any earlier definition, which remains on ERR_BADARG
- * or ERR_LIMIT. After ERR_NOMEM, retry the call; the change may also complete later without one. registry_remove_static
- * succeeds even if there is no such instance. */
+/* Adds or replaces a static instance, which a service file or an imported etcd key defines. It is permanent, is not
+ * stored, and ignores `remove=`. Clients cannot change or deregister it, and an existing registration of its ID is
+ * first deleted from the store. `spec` must have no lease. Returns 0, or ERR_BADARG or ERR_LIMIT, which leave any
+ * earlier definition in place. After ERR_NOMEM, retry the call; the change may also complete later without one. */
 int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
                         uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
+/* Removes the definition of a static instance, and the instance with it. Returns 0, even if there is no such instance,
+ * or ERR_NOMEM. */
 int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
                            struct effects *out) MUST_CHECK;
 /* While many definitions change in steps, any of them may be about to be removed. A REGISTER of a static instance then
@@ -226,9 +226,12 @@ enum origin_kind { ORIGIN_FILE, ORIGIN_ETCD };
  * kind of origin. The string is valid until the registry changes. */
 const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind);
 
-/* Lookups ignore case and treat '_' as '-'. They return NULL for an unknown service or an unregistered instance. */
+/* Returns the service, or NULL if it has neither an instance nor a configuration section. Ignores case, and treats '_'
+ * as '-'. */
 struct service *registry_service(const struct registry *r, const char *name);
+/* Returns the service's registered instance with this ID, or NULL. Ignores case, and treats '_' as '-'. */
 struct instance *registry_instance(const struct service *s, const char *id);
+/* Returns a registered instance by its service name and ID, or NULL. Ignores case, and treats '_' as '-'. */
 struct instance *registry_find(const struct registry *r, const char *service, const char *id);
 /* Iterates over services in order of creation: pass NULL for the first; returns NULL after the last. */
 struct service *registry_each(const struct registry *r, const struct service *after);

@@ -77,7 +77,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         return 0; /* The instance was removed or replaced. */
     if (is_unresolved && e->pub.is_unresolved)
         return 0;
-    int rc = effects_reserve(out, 4, 0);
+    int rc = effects_reserve(out, 4, 0); /* two for override_refresh, this change, and protection mode */
     if (rc == 0)
         rc = find_or_create(r, e, &x);
     if (rc != 0)

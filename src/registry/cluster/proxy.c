@@ -48,7 +48,8 @@ static int reject(struct registry *r, struct op *op, int code, const char *reaso
     return 0;
 }
 
-/* Returns whether the request only renews the lease or reports a check result. */
+/* Returns whether the request only renews the lease or reports a check result. A REGISTER does if it repeats the spec
+ * of an instance that is not lost. The entry must be registered. */
 static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -57,7 +58,9 @@ static bool is_renewal(const struct op *op)
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
 }
 
-/* Returns whether a renewal must rewrite the instance, to take ownership or to invalidate a delete that is in doubt. */
+/* Returns whether a renewal must write the instance to the store again. For this node's instance, that defeats an
+ * earlier delete that could still commit. For another node's, it takes ownership, which is needed if the request has a
+ * session or the owner is unreachable, but never happens to a host-bound instance. */
 static bool needs_rewrite(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -123,9 +126,10 @@ static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
     return now_ms - op->since_ms > WAIT_MS;
 }
 
-/* A paused node rejects every request, but a REPORT still reaches the owner's checks, for the overlay. A paused owner
- * does not acknowledge it, because another node may have adopted the instance, and the client must then report
- * there. */
+/* Starts a request while this node has lost contact with the cluster. The first attempt of a recent REPORT for another
+ * node's instance is proxied to that node. Everything else is rejected, but a REPORT first updates any local TTL
+ * checks, so that this node's DNS responses can follow it. It is not acknowledged, because another node may have
+ * adopted the instance. Returns 0, or ERR_NOMEM if the caller still owns `op`. */
 static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
@@ -239,7 +243,8 @@ static void take_over_checks(struct entry *e, enum instance_state state, bool wa
             checks->states[k].expiry_ms = now_ms + checks->specs[k].interval_ms;
 }
 
-/* Applies a committed operation. With `omits_reply`, the client's request stays unanswered. */
+/* Applies a committed operation. A state write or an adoption first revokes a fast failure of the checks if the service
+ * can no longer spare the instance. With `omits_reply`, the client's request stays unanswered. */
 static void apply_committed(struct registry *r, struct op *op, const struct store_update *update, bool omits_reply,
                             uint64_t now_ms, struct effects *out)
 {
@@ -253,9 +258,9 @@ static void apply_committed(struct registry *r, struct op *op, const struct stor
     op->request = request;
 }
 
-/* Applies a committed put, which makes this node the owner unless the instance is bound to another. Returns true if the
- * request must be restarted instead of acknowledged. This applies to a REPORT, whose write only took ownership, and to
- * a lease on a paused node, which another node may own by now. */
+/* Applies a committed put, which makes this node the owner unless the instance is bound to another. After a takeover,
+ * it starts the local checks and bars the next takeover for HOLD_DOWN_MS. Returns true, without a reply, if the request
+ * must be restarted: a REPORT, whose write only took ownership, or any request on a paused node. */
 static bool commit_put(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                        struct effects *out)
 {

@@ -4,10 +4,14 @@
 
 #include "registry/write/op.h"
 
-/* Like request_start, in a cluster. The operation may first be proxied to the owner, wait for the replica to catch up,
- * or take ownership. It may also be an adoption, which no client has requested. */
+/* Starts an operation on a cluster node, and takes ownership of `op` unless it returns ERR_NOMEM. A request is
+ * rejected, waits for the replica to catch up, or starts as on a standalone server (request_start). A renewal of
+ * another node's instance is proxied to that node, or takes the instance over. OP_ADOPT and OP_STRAND handle an
+ * instance whose node has left. */
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Handles the cluster store's result for an operation. Returns true if the caller must restart it. */
+/* Handles the cluster store's result for an operation: relays the lease owner's reply, replies with an error, notes
+ * that the replica has caught up, or applies the committed write. Returns true if the caller must restart the
+ * operation, and false if it is finished. */
 bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                        struct effects *out);
 

@@ -44,8 +44,8 @@ struct replica_update {
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
-/* Gives the entry the record's spec, unless only the state has changed. If a local lease starts, the entry gets the
- * preallocated checks too. */
+/* Gives the entry the spec of another node's write, unless only the state has changed. If a local lease starts, the
+ * entry gets the preallocated checks too. The next step releases the old spec. */
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
@@ -68,7 +68,8 @@ static bool has_failed_with_node(const struct store_record *rec)
     return rec->health_reason != NULL && strcmp(rec->health_reason, NODE_DOWN_REASON) == 0;
 }
 
-/* Starts a full lease. If the instance is new to this node, its checks continue from the state in the record. */
+/* Gives a full lease to an instance that a replicated record assigns to this node. If this node did not own it before,
+ * its checks continue from the record's state and check tags, unless it failed only because its node was down. */
 static void start_local_lease(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms)
 {
     enum instance_state state = (enum instance_state)rec->state;
@@ -83,7 +84,9 @@ static void start_local_lease(struct registry *r, struct entry *e, const struct 
     check_tags_resume(e);
 }
 
-/* Updates the owner. Drops the local lease and checks for a remote owner, or starts a local lease if required. */
+/* Gives the entry the owning node that a replicated record names. For another node, it drops the local lease and
+ * checks. For this node, it starts a lease if one is needed, or else resets the checks if other nodes have marked the
+ * instance as failed because this node seemed down. */
 static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
@@ -100,7 +103,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
     entry_set_owner(e, c->rec->owner);
 }
 
-/* Shows `state` on this node, and remembers the stored state if it differs. */
+/* Gives the instance `state` on this node only, without a write. If the stored state differs, `overlaid` keeps it. */
 static void set_overlay(struct registry *r, struct entry *e, enum instance_state state)
 {
     enum instance_state stored = instance_stored_state(&e->pub);
@@ -108,7 +111,8 @@ static void set_overlay(struct registry *r, struct entry *e, enum instance_state
     e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
 }
 
-/* Applies a record that has a spec, and reports the change. */
+/* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, reports the
+ * change, and updates the service's protection mode. */
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
@@ -123,7 +127,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     e->pub.is_draining = c->rec->is_draining;
     e->pub.has_passed = c->rec->has_passed;
     entry_set_state(r, e, (enum instance_state)c->rec->state);
-    if (c->rec->has_failed_since)
+    if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
         set_overlay(r, e, STATE_CRITICAL);
     struct effect *change = change_add(r, out, e, c->kind, old);
     change->u.change.old_spec = old_spec;
@@ -213,7 +217,8 @@ static bool is_known(const struct entry *e, const struct store_record *rec)
     return rec->revision < revision || (rec->revision == revision && rec->owner == e->pub.owner);
 }
 
-/* Reserves the effects of a replicated write, and of the local requests that it may restart. `e` may be NULL. */
+/* Reserves the effects of a replicated write, of the local requests that it may restart, and of reconciling the entry.
+ * `e` may be NULL. Returns 0 or ERR_NOMEM. */
 static int reserve_for_update(struct effects *out, const struct entry *e, const struct store_record *rec)
 {
     size_t n_requests = 0;
@@ -222,7 +227,7 @@ static int reserve_for_update(struct effects *out, const struct entry *e, const 
     size_t n_texts = n_requests;
     if (rec->actor != NULL)
         n_texts++;
-    return effects_reserve(out, START_EFFECTS * (n_requests + 2), n_texts);
+    return effects_reserve(out, START_EFFECTS * (n_requests + 2), n_texts); /* 2 for the write and the reconciliation */
 }
 
 /* Applies another node's write. A local write of the same instance that is in flight is evaluated again. A record that
@@ -305,19 +310,20 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     return 0;
 }
 
-/* Gives a remotely owned instance local checks, which start from its current state. Does nothing if it has none. */
+/* Makes this node run the checks of an instance that another node owns. They start from the instance's current state.
+ * Does nothing if neither the instance nor its service has a check. Returns 0 or ERR_NOMEM. */
 static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
 {
-    struct instance_spec *owner = e->pub.spec;
+    struct instance_spec *check_owner = e->pub.spec;
     struct instance_checks *checks;
-    if (owner->n_checks == 0)
-        owner = service_of(e)->check_owner;
-    if (owner == NULL)
+    if (check_owner->n_checks == 0)
+        check_owner = service_of(e)->check_owner;
+    if (check_owner == NULL)
         return 0;
-    int rc = checks_alloc(owner, &checks);
+    int rc = checks_alloc(check_owner, &checks);
     if (rc != 0)
         return rc;
-    checks_attach(checks, owner, ++r->next_epoch);
+    checks_attach(checks, check_owner, ++r->next_epoch);
     for (size_t k = 0; k < checks->n; k++)
         check_begin(&checks->states[k], &checks->specs[k], now_ms);
     checks_restore(checks, instance_own_state(&e->pub));

@@ -4,7 +4,8 @@
 
 #include "registry/registry.h"
 
-/* Handles EVENT_STORE in a cluster: operation results, replicated writes, orphans and pauses. */
+/* Handles EVENT_STORE in a cluster: the result of an operation, another node's write, an instance whose node has left,
+ * or the start or end of a pause, during which the replica may be stale. Returns 0 or ERR_NOMEM. */
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,
                         struct effects *out) MUST_CHECK;
 /* Handles EVENT_OVERLAY: gives an instance another state on this node only, without a write, and reports the change.

@@ -4,16 +4,21 @@
 
 #include "registry/write/op.h"
 
-/* Returns whether the checks of a locally owned instance call for other check tags than its spec has. */
+/* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
+ * spec. */
 bool check_tags_are_outdated(const struct entry *e);
-/* If the instance's check tags differ from `tags`, sets op->spec to a copy of its spec with those tags, for a state
- * write. A static instance may have to wait for the next step. Returns 0 or ERR_NOMEM. */
+/* Prepares a state write that gives the instance the check tags `tags`, by setting op->spec to a copy of its spec with
+ * them. Does nothing if it has them already, or if it is static and this step has already replaced a spec. Returns 0 or
+ * ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const char *tags) MUST_CHECK;
-/* Replaces the entry's spec with one that differs only in its check tags. */
+/* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the
+ * current step must not have replaced another. */
 void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec);
-/* Makes the checks of `tags` passing, and resets the other tag checks. Accepts NULL for `checks`. */
+/* Sets each check with a `tag=` option to passing if its tag is in the comma-separated `tags`, and otherwise to
+ * CHECK_NONE. A check whose status the registration states is skipped. Accepts NULL for `checks`. */
 void check_tags_restore(struct instance_checks *checks, const char *tags);
-/* Like check_tags_restore with the entry's current tags, which then last until the checks say otherwise. */
+/* Makes the entry's checks with a `tag=` option match the check tags in its spec: passing if the spec has the tag, and
+ * otherwise without a result. The tags then last until new results arrive. */
 void check_tags_resume(struct entry *e);
 /* Returns the kind of change to report for a write that installs `after`. `before` may be NULL. */
 enum change_kind change_kind_between(const struct instance_spec *before, const struct instance_spec *after);

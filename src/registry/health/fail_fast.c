@@ -42,7 +42,7 @@ bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum fa
     return has_failed || instance_is_overdue(i);
 }
 
-/* An overlay is only this node's opinion, so a failure that it has applied still needs the margin to be stored. */
+/* An instance that is critical only on this node is already missing from the count of healthy ones, so 0 more leave. */
 bool instance_may_store_failure(const struct instance *i, enum failure_kind kind)
 {
     bool is_only_overlaid = i->state == STATE_CRITICAL && instance_state_is_served(instance_stored_state(i));

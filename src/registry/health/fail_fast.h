@@ -4,7 +4,9 @@
 
 #include "registry/instance.h"
 
-/* Like instance_may_fail_fast, for the moment at which the failure is written to the cluster store. */
+/* Returns whether the service can spare the instance, so that a failure of only a few seconds may be written to the
+ * cluster store. Unlike instance_may_fail_fast, it also tests an instance that only this node shows as critical so
+ * far. */
 bool instance_may_store_failure(const struct instance *i, enum failure_kind kind);
 
 #endif

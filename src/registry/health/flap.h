@@ -11,7 +11,8 @@ static inline bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
     return c != NULL && c->suppressed_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
 }
 
-/* Returns the state to write next. Counts the transition, and starts suppression if the instance is flapping. */
+/* Returns the state to write next, which is normally entry_desired_state. If flap suppression is enabled, it counts a
+ * transition between served and critical; after too many, it starts a suppression and returns STATE_HELD. */
 enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms);
 
 #endif

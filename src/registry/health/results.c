@@ -195,7 +195,7 @@ int checks_expire(struct entry *e, uint64_t now_ms)
     return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
 }
 
-int report_check(const struct op *op, struct err *x)
+int report_validate(const struct op *op, struct err *x)
 {
     const struct entry *e = op->entry;
     if (!entry_is_registered(e))

@@ -4,18 +4,28 @@
 
 #include "registry/entry.h"
 
-uint32_t renew_timeout_ms(const struct instance_spec *d); /* Returns 0 if the attribute is unset or has no effect. */
-/* Restarts the timeout together with the lease. Returns true if it was not running, so the timer needs rearming. */
+/* Returns the spec's RENEW_TIMEOUT, the time without a renewal after which the instance is critical. Returns 0 if it is
+ * not set or the instance is permanent. */
+uint32_t renew_timeout_ms(const struct instance_spec *d);
+/* Restarts the RENEW_TIMEOUT countdown and clears is_overdue, unless the instance has a health check. Returns true if
+ * the countdown has started and was not running before, so that the entry's timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
-/* Call this or overdue_adopt after overdue_restart if the lease started without a renewal. If the last known `state` is
- * critical, the instance is overdue at once. */
+/* Marks the renewal as overdue at once if RENEW_TIMEOUT is counting down and the last known `state` is critical. Call
+ * it after overdue_restart for a lease that started without a renewal, as after a restart. */
 void overdue_restore(struct entry *e, enum instance_state state);
-/* Like overdue_restore, after a takeover from `previous`. Unless that node is unreachable, the timeout stops until the
- * next renewal. If it is, and the instance is on its host, the time for which it has been unreachable counts. */
+/* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If the last known
+ * `state` is critical, the renewal is overdue at once. If that node's host is reachable, the countdown stops until the
+ * next renewal. If it is not, and the instance is on that host, the time for which it has been unreachable is
+ * deducted. */
 void overdue_adopt(struct entry *e, enum instance_state state, const struct owner *previous);
-void overdue_extend(struct entry *e, uint64_t resumed_ms); /* Grants a full timeout after a pause of the node. */
-uint64_t overdue_due_ms(const struct entry *e);            /* Returns UINT64_MAX unless the timeout is running. */
-void overdue_expire(struct entry *e, uint64_t now_ms);     /* Applies the timeout if it is due. */
-void overdue_postpone(struct entry *e, uint64_t now_ms);   /* Revokes an ended timeout, and retries it shortly. */
+/* Makes a running RENEW_TIMEOUT last for at least its full duration from `resumed_ms`, the end of this node's pause. */
+void overdue_extend(struct entry *e, uint64_t resumed_ms);
+/* Returns when the instance's RENEW_TIMEOUT ends, or UINT64_MAX if it is not counting down. */
+uint64_t overdue_due_ms(const struct entry *e);
+/* If RENEW_TIMEOUT has ended, marks the renewal as overdue, which makes the instance critical. If the service cannot
+ * spare the instance, it extends the countdown by RETRY_MS instead. */
+void overdue_expire(struct entry *e, uint64_t now_ms);
+/* Clears is_overdue, and makes RENEW_TIMEOUT end RETRY_MS from now. The entry must have check state. */
+void overdue_postpone(struct entry *e, uint64_t now_ms);
 
 #endif

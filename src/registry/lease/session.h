@@ -24,18 +24,20 @@ struct binding {
 
 /* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
 int binding_new(struct registry *r, uint64_t session, struct binding **out) MUST_CHECK;
-void binding_free(struct registry *r, struct binding *binding); /* Accepts NULL. */
+/* Frees a binding, and its session if that was the last one. Accepts NULL. */
+void binding_free(struct registry *r, struct binding *binding);
 static inline bool binding_is_closed(const struct binding *binding)
 {
     return binding != NULL && binding->session->is_closed;
 }
-/* Replaces the entry's binding and takes ownership of the new one. Only unbinds if that is NULL or its session is
- * closed. */
+/* Unbinds the entry from its session, and binds it with *binding, which it takes over and sets to NULL. If *binding is
+ * NULL or its session is closed, the entry stays unbound and the caller keeps the binding. */
 void entry_bind(struct registry *r, struct entry *e, struct binding **binding);
 void entry_unbind(struct registry *r, struct entry *e);
 /* Shortens up to `max` leases of closed sessions. Returns their number, or ERR_NOMEM if it made no progress. */
 int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Handles EVENT_SESSION_CLOSED. */
+/* Handles EVENT_SESSION_CLOSED: marks the client's session as closed, and shortens a first batch of its leases to the
+ * grace period. Later EVENT_TIME steps do the rest. Ignores an unknown session. Returns 0 or ERR_NOMEM. */
 int session_closed_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 #endif

@@ -22,8 +22,8 @@ static uint64_t timeout_ms(const struct entry *e)
     return clock_earlier(end_ms, overdue_due_ms(e));
 }
 
-/* Returns when a failed write or a changed static definition is retried, or else when a check's `remove=` option
- * removes the instance, which is UINT64_MAX for never. */
+/* Returns the retry time if a failed state write or a changed static definition is outstanding. Otherwise returns when
+ * a check's `remove=` option removes the instance, but not before the retry time, or UINT64_MAX for never. */
 static uint64_t next_write_ms(const struct entry *e)
 {
     uint64_t retry_ms = e->retry_ms;
@@ -59,7 +59,7 @@ uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
     uint64_t due = due_ms(e, now_ms);
     if (!service_of(e)->registry->options.is_shared)
         return due;
-    if (due <= now_ms && entry_has_tombstone(e))
+    if (due <= now_ms && entry_has_tombstone(e)) /* The block has ended, but the entry must stay with its record. */
         return UINT64_MAX;
     /* In a cluster, a failed write has no effect and is retried at retry_ms. */
     return MAX(due, (uint64_t)e->retry_ms);

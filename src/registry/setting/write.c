@@ -67,7 +67,8 @@ static struct setting_write *write_new(struct registry *r, const struct registry
     return w;
 }
 
-/* Makes a write in flight a queued one. Any later result from the store is ignored. */
+/* Stops tracking a write that is in flight, so that it counts as queued again and its result from the store is ignored.
+ * Does nothing for a queued write. */
 static void write_recall(struct registry *r, struct setting_write *w)
 {
     if (w->sent == NULL)
@@ -182,7 +183,8 @@ static void send_write(struct registry *r, struct setting_write *w, struct regis
         op->actor = w->actor;
 }
 
-/* Sends the oldest write of its key to the store, or replies and frees it. On ERR_NOMEM nothing changes. */
+/* Starts the oldest write of its key by sending it to the store. If the cluster node must refuse it, or it would change
+ * nothing, it replies at once and frees the write. Returns 0, or ERR_NOMEM without changes. */
 static int start_write(struct registry *r, struct setting_write *w, uint64_t now_ms, struct effects *out)
 {
     const char *refusal = cluster_refusal(r, w, now_ms);

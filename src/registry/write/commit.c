@@ -137,7 +137,8 @@ static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, st
     r->counts.state_changes++;
 }
 
-/* Called when the store has deleted the registration that a static definition replaces. */
+/* Called when the store has deleted the registration or re-registration block that a static definition replaces. Marks
+ * the entry as static, and ends the block and any retry delay. */
 static void static_row_deleted(struct entry *e)
 {
     e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
@@ -179,7 +180,7 @@ enum { DRAIN_MARGIN_S = 2 };
 /* A short TTL does not reach every client in time: caches in a chain each add a second, and proxies poll. */
 enum { DRAIN_MIN_S = 5 };
 
-/* Allows for a longer TTL from before a reload. */
+/* If a reload has lowered the TTL, records with the old one may be cached until old_ttl_until_ms. */
 uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 {
     uint32_t cached_s = s->pub.policy.ttl_s;

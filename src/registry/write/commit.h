@@ -11,7 +11,8 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
 int put_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Writes the instance to the store again, using its current spec if `op` has none. Returns 0 or ERR_NOMEM. */
 int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Sends a state change to the store, or applies it immediately for a static instance. Takes ownership of `op`. */
+/* Sends a state change to the store, and takes ownership of `op`. A static instance is not stored, so its change is
+ * applied and acknowledged immediately. */
 void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
 
 /* Applies a committed write to the registry, or handles its failure. */
@@ -26,10 +27,12 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
 void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                   struct effects *out);
 
-/* These append the success reply of REGISTER and of DRAIN. */
+/* Appends the success reply of a REGISTER, with the instance's current spec and its lease duration. */
 void reply_registered(struct registry *r, const struct op *op, struct effects *out);
+/* Appends the success reply of a DRAIN. If the instance is draining, it includes the seconds until it can safely
+ * stop. */
 void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out);
-/* Returns the seconds until caches have dropped the records of a service. */
+/* Returns the seconds until DNS caches have dropped the records of a service: its TTL plus a margin, and at least 5. */
 uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms);
 
 #endif

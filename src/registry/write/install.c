@@ -21,7 +21,7 @@
 
 /* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
  * default check, which may be NULL. */
-static struct instance_spec *owner_for(const struct entry *e, struct instance_spec *spec)
+static struct instance_spec *check_owner_for(const struct entry *e, struct instance_spec *spec)
 {
     if (spec->n_checks > 0)
         return spec;
@@ -29,21 +29,21 @@ static struct instance_spec *owner_for(const struct entry *e, struct instance_sp
 }
 
 /* Returns whether check `k` of the spec has the same text as one of the checks before it. */
-static bool repeats_earlier_check(const struct instance_spec *owner, size_t k)
+static bool repeats_earlier_check(const struct instance_spec *check_owner, size_t k)
 {
     for (size_t i = 0; i < k; i++)
-        if (strcmp(owner->more->checks[i].text, owner->more->checks[k].text) == 0)
+        if (strcmp(check_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0)
             return true;
     return false;
 }
 
-/* Returns the index of the entry's check that check `k` of `owner` continues, or -1. Checks are matched by CheckID if
- * both have one. Otherwise the first check with the same text matches. */
-static int previous_check(const struct entry *e, const struct instance_spec *owner, size_t k)
+/* Returns the index of the entry's check that check `k` of the spec `check_owner` continues, or -1. Checks are matched
+ * by CheckID if both have one. Otherwise the first check with the same text matches. */
+static int previous_check(const struct entry *e, const struct instance_spec *check_owner, size_t k)
 {
     char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
-    const char *new_id = spec_check_id(owner, k, new_buffer);
-    bool may_match_by_text = !repeats_earlier_check(owner, k);
+    const char *new_id = spec_check_id(check_owner, k, new_buffer);
+    bool may_match_by_text = !repeats_earlier_check(check_owner, k);
     for (uint16_t i = 0; i < instance_n_checks(&e->pub); i++) {
         const char *old_id = NULL;
         if (new_id != NULL)
@@ -52,27 +52,28 @@ static int previous_check(const struct entry *e, const struct instance_spec *own
         if (old_id != NULL)
             is_match = strcmp(old_id, new_id) == 0;
         else
-            is_match = may_match_by_text && strcmp(e->pub.checks->specs[i].text, owner->more->checks[k].text) == 0;
+            is_match =
+                may_match_by_text && strcmp(e->pub.checks->specs[i].text, check_owner->more->checks[k].text) == 0;
         if (is_match)
             return i;
     }
     return -1;
 }
 
-/* Computes the state with which check `k` of `owner` starts: the result that the registration states for an external
- * check, the state of the check that it continues, or else a new state. Returns the continued check, which still owns
- * out->output, or NULL. */
-static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *owner, size_t k,
+/* Computes the state with which check `k` of the spec `check_owner` starts: the result that the registration states for
+ * an external check, the state of the check that it continues, or else a new state. Returns the continued check, which
+ * still owns out->output, or NULL. */
+static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *check_owner, size_t k,
                                          uint64_t now_ms, struct check_state *out)
 {
-    const struct check_spec *spec = &owner->more->checks[k];
-    enum check_status result = check_status_parse(spec_check_meta(owner, META_RESULT, k));
+    const struct check_spec *spec = &check_owner->more->checks[k];
+    enum check_status result = check_status_parse(spec_check_meta(check_owner, META_RESULT, k));
     if (result != CHECK_NONE) {
         *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
         return NULL;
     }
     check_begin(out, spec, now_ms);
-    int i = previous_check(e, owner, k);
+    int i = previous_check(e, check_owner, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
     uint64_t new_expiry_ms = out->expiry_ms;
@@ -82,8 +83,9 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     return &e->pub.checks->states[i];
 }
 
-/* Returns the health that the checks of `spec` start with if another node has run the entry's checks. Only the state of
- * the whole instance is known here, and it holds only for the same checks. */
+/* Returns the health with which the checks of `spec` start if another node has run the entry's checks: the instance's
+ * state if the checks are the same and that state is at most critical, and otherwise STATE_STARTING. The results of the
+ * single checks are unknown here. */
 static enum instance_state inherited_remote_health(const struct entry *e, const struct instance_spec *spec)
 {
     enum instance_state state = instance_own_state(&e->pub);
@@ -97,15 +99,15 @@ enum instance_state entry_state_with(const struct entry *e, struct instance_spec
 {
     if (e->pub.is_draining)
         return STATE_DRAINING;
-    const struct instance_spec *owner = owner_for(e, spec);
-    if (owner == NULL)
+    const struct instance_spec *check_owner = check_owner_for(e, spec);
+    if (check_owner == NULL)
         return STATE_PASSING;
     enum instance_state worst = STATE_PASSING;
-    for (size_t i = 0; i < owner->n_checks; i++) {
+    for (size_t i = 0; i < check_owner->n_checks; i++) {
         struct check_state c;
-        if (owner->more->checks[i].has_tag)
+        if (check_owner->more->checks[i].has_tag)
             continue;
-        (void)inherit_check(e, owner, i, now_ms, &c);
+        (void)inherit_check(e, check_owner, i, now_ms, &c);
         enum instance_state health = check_health(&c);
         if (e->pub.owner != NULL && !c.is_external)
             health = inherited_remote_health(e, spec);
@@ -121,34 +123,35 @@ enum instance_state entry_state_with(const struct entry *e, struct instance_spec
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
                             char out[CHECK_TAGS_SIZE])
 {
-    const struct instance_spec *owner = owner_for(e, spec);
+    const struct instance_spec *check_owner = check_owner_for(e, spec);
     /* Another node runs the checks, so they have no local state. */
     if (e->pub.owner != NULL && spec_same_checks(e->pub.spec, spec))
         return spec_check_tags(e->pub.spec, out);
     out[0] = '\0';
-    for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
+    for (size_t i = 0; check_owner != NULL && i < check_owner->n_checks; i++) {
         struct check_state c;
-        if (!owner->more->checks[i].has_tag)
+        if (!check_owner->more->checks[i].has_tag)
             continue;
-        (void)inherit_check(e, owner, i, now_ms, &c);
+        (void)inherit_check(e, check_owner, i, now_ms, &c);
         if (c.status == CHECK_PASSING)
-            check_tags_add(out, spec, &owner->more->checks[i]);
+            check_tags_add(out, spec, &check_owner->more->checks[i]);
     }
     return out;
 }
 
 /* Returns whether the endpoint, the author and the checks are unchanged, so that the results of running probes remain
- * valid. `owner` holds the checks that `spec` will have. */
-static bool is_same_target(const struct entry *e, const struct instance_spec *spec, const struct instance_spec *owner)
+ * valid. `check_owner` holds the checks that `spec` will have. */
+static bool is_same_target(const struct entry *e, const struct instance_spec *spec,
+                           const struct instance_spec *check_owner)
 {
     const struct instance_spec *old = e->pub.spec;
-    size_t n = owner->n_checks;
+    size_t n = check_owner->n_checks;
     if (old == NULL || n != instance_n_checks(&e->pub))
         return false;
     if (!spec_same_endpoint(old, spec) || !spec_same_author(old, spec))
         return false;
     for (size_t i = 0; i < n; i++)
-        if (strcmp(e->pub.checks->specs[i].text, owner->more->checks[i].text) != 0)
+        if (strcmp(e->pub.checks->specs[i].text, check_owner->more->checks[i].text) != 0)
             return false;
     return true;
 }
@@ -175,12 +178,12 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms)
 {
-    struct instance_spec *owner = owner_for(e, spec);
-    if (owner != NULL) {
-        if (is_same_target(e, spec, owner))
-            checks_attach(checks, owner, e->pub.checks->epoch);
+    struct instance_spec *check_owner = check_owner_for(e, spec);
+    if (check_owner != NULL) {
+        if (is_same_target(e, spec, check_owner))
+            checks_attach(checks, check_owner, e->pub.checks->epoch);
         else
-            checks_attach(checks, owner, ++r->next_epoch);
+            checks_attach(checks, check_owner, ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else if (renew_timeout_ms(spec) > 0) {

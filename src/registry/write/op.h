@@ -79,17 +79,20 @@ int op_new(enum op_cause cause, struct entry *e, const struct event *request, st
 void op_free(struct registry *r, struct op *op); /* Also frees the operations queued behind it. Accepts NULL. */
 /* Releases the resources of an operation so that it can be reused. Its queue of waiting operations is preserved. */
 void op_clear(struct registry *r, struct op *op);
-void put_release(struct registry *r, struct op *op); /* Releases the resources from put_prepare. */
+/* Frees the check state that put_prepare has allocated for `op`, if it still has any. */
+void put_release(struct registry *r, struct op *op);
 /* Removes and returns the first operation that is queued behind `op`. There must be one. */
 struct op *op_pop_waiting(struct op *op);
 
-/* Makes `op` the pending operation of its entry, and appends the EFFECT_PERSIST that sends it to the store. */
+/* Makes `op` the pending operation of its entry, which must have none, and appends the EFFECT_PERSIST that sends it to
+ * the store. If it will take a healthy instance out of DNS, it counts in the service's n_leaving. */
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
 /* Assigns a ticket to `op` and appends an EFFECT_PERSIST without instance data. `op` need not have an entry. */
 struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
 /* Returns the in-flight operation with this ticket, or NULL. */
 struct op *op_find(const struct registry *r, uint64_t ticket);
-/* Stops tracking an in-flight operation, so that any later result from the store is ignored. */
+/* Stops tracking an in-flight operation, so that any later result from the store is ignored. Its entry then has no
+ * pending operation. `op` is not freed. */
 void op_untrack(struct registry *r, struct op *op);
 /* Returns the kind of change to report for a delete with this cause. */
 enum change_kind removal_kind(enum op_cause cause);

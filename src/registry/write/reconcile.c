@@ -49,7 +49,7 @@ int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects
         e->pending->n_waiting++;
         return 0;
     }
-    int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
+    int rc = effects_reserve(out, 2 * START_EFFECTS, 1); /* to start and to reconcile */
     if (rc == 0)
         rc = start(r, op, now_ms, out);
     if (rc == 0)
@@ -70,6 +70,7 @@ int op_complete(struct registry *r, const struct store_update *update, uint64_t 
     must(op != NULL || r->options.is_shared); /* In a cluster, a conflict may have cancelled the operation. */
     if (op == NULL)
         return 0;
+    /* Reserve for each queued request, and for applying, restarting and reconciling. */
     int rc = effects_reserve(out, (size_t)START_EFFECTS * (op->n_waiting + 3), op->n_waiting + 1);
     if (rc != 0)
         return rc;
@@ -209,7 +210,8 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     return 0;
 }
 
-/* Starts the next change of an entry without a pending write. A changed static definition comes first. */
+/* Starts the next change of an entry without a pending write: a changed static definition, or else an expiry, removal
+ * or state change that is due. It may use up the reusable operation *spare. Returns 0 or ERR_NOMEM. */
 static int start_next_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
                              struct effects *out)
 {

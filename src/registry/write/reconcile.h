@@ -6,7 +6,9 @@
 
 /* Starts `op`, or queues it behind the pending one. On ERR_NOMEM nothing changes and the caller still owns `op`. */
 int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Handles the store's result for an in-flight operation. On ERR_NOMEM nothing changes. */
+/* Handles the store's result for an in-flight operation: applies it and replies, or in a cluster may restart it, and
+ * then starts the requests queued behind it. A cancelled operation's result is ignored. Returns 0, or ERR_NOMEM without
+ * changes. */
 int op_complete(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Restarts a request ahead of those queued behind it, and reconciles the entry. An internal operation, such as an
  * expiry, is dropped instead, and reconciliation decides whether it is still needed. */

@@ -91,7 +91,7 @@ int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 /* ── RENEW ── */
 
 /* Returns whether a pending write will remove the instance or mark it as lost. */
-static bool is_leaving(const struct entry *e)
+static bool has_pending_removal(const struct entry *e)
 {
     const struct op *op = e->pending;
     if (op == NULL)
@@ -108,7 +108,7 @@ static bool can_renew_at_once(const struct registry *r, const struct entry *e)
     bool needs_cluster = e->pub.owner != NULL || e->is_delete_in_doubt || r->is_paused;
     if (needs_cluster)
         return false;
-    return !entry_has_waiting(e) && !is_leaving(e);
+    return !entry_has_waiting(e) && !has_pending_removal(e);
 }
 
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
@@ -161,8 +161,8 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
     return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, requested), min, max);
 }
 
-/* Only the etcd importer may set META_ETCD_KEY, which makes the instance's lifetime depend on that key. Other clients
- * may only repeat an imported registration unchanged. */
+/* Returns ERR_BADARG if a REGISTER sets META_ETCD_KEY, which makes the instance's lifetime depend on that key, unless
+ * it comes from the etcd importer or repeats an imported registration unchanged. */
 static int check_import_key(const struct registry *r, const struct event *ev, struct err *e)
 {
     const struct instance_spec *spec = ev->u.reg.spec;

@@ -23,7 +23,8 @@
 
 /* ── REGISTER ── */
 
-/* Completes a REGISTER that repeats the current spec as a renewal, and frees `op`. A static instance has no session. */
+/* Completes a REGISTER that repeats the current spec as a renewal: restarts the lease, replies and frees `op`. Unless
+ * the instance is static, the request's session, or its lack of one, replaces the earlier session. */
 static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -96,7 +97,8 @@ static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x
     return 0;
 }
 
-/* Returns whether `spec` repeats a static instance that stays. The client need not know that a file defines it. */
+/* Returns whether `spec` equals, apart from its lease and author, a static instance whose definition is not about to
+ * change. Such a REGISTER counts as a renewal, so the client need not know that a file defines the instance. */
 static bool repeats_static(const struct registry *r, const struct entry *e, const struct instance_spec *spec)
 {
     if (!e->is_static || e->is_static_dirty || r->is_changing_static)
@@ -217,7 +219,7 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
 {
     struct entry *e = op->entry;
     struct err x;
-    if (report_check(op, &x) != 0)
+    if (report_validate(op, &x) != 0)
         return reject(r, op, &x, out);
     int rc = report_apply_with_tags(r, op, now_ms);
     if (rc != 0)
