@@ -60,16 +60,16 @@ void access_login(struct access_client *c, const struct access_tokens *t, const 
  * Returns true if the client keeps its token and its scopes. */
 bool access_reload(struct access_client *c, const struct access_tokens *t);
 
-/* The authorization function. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after label_fold. A glob
- * pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
+/* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
+ * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
 
-/* Returns the author (spec/author.h) to store with the client's registration, which is `given`, `out` or a constant.
- * `given` comes from the request and may be NULL. It can only lower the privilege, and only an admin can name another
- * token. Without access control, only a local client counts as an admin here, because an open registry must not expose
- * the rest of the host. */
+/* Returns the author (spec/author.h) to store with the client's registration; it decides what the checks may probe. An
+ * admin gets the requested author `given`, or AUTHOR_ADMIN if that is NULL. Any other client gets its own token's name,
+ * in `out`, and `given` can only lower its privilege. Without access control, a remote client that asks for more than
+ * remote privilege gets AUTHOR_NO_TOKEN. An invalid `given` is returned as it is. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
 /* Returns whether a token with the client's name registered the instance. All admins count as one author. */
 bool access_is_author(const struct access_client *c, const struct instance_spec *d);

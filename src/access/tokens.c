@@ -146,7 +146,8 @@ static const struct access_token *find(const struct access_tokens *t, const char
     return found;
 }
 
-/* A word such as read=web is refused, because it means that the line lacks its secret. */
+/* Returns whether a secret has an acceptable length. A word such as read=web is refused, because it means that the line
+ * lacks its secret. */
 static bool is_valid_secret(const char *secret)
 {
     size_t len = strlen(secret);

@@ -26,7 +26,8 @@ struct probe_budget {
 
 /* Returns the class of the probe budget that a check counts towards. */
 enum budget_class budget_class_of(const struct check_spec *spec);
-/* Returns the shortest interval that the budget allows, in milliseconds. */
+/* Returns the shortest interval, in milliseconds, at which the checks without an explicit interval stay within the
+ * budget of probes per second. It may be less than their default intervals. */
 uint32_t budget_min_interval_ms(const struct probe_budget *b);
 /* Returns the interval in effect for a check, in milliseconds. */
 uint32_t budget_interval_ms(const struct probe_budget *b, const struct check_spec *spec);

@@ -13,7 +13,7 @@
 struct slot_group {
     struct map_node node;
     struct list members;
-    uint64_t events_ms; /* time at which the leaky bucket of events is empty */
+    uint64_t bucket_empty_ms; /* time at which the leaky bucket of events is empty */
 };
 
 struct group_member {
@@ -25,11 +25,12 @@ struct group_member {
 uint64_t group_tag_hash(const char *folded_service, const char *tag, uint64_t seed);
 /* Returns NULL if the group has no members. */
 struct slot_group *group_find(const struct map *groups, uint64_t hash);
-/* Creates the group if necessary. Returns 0 or ERR_NOMEM. */
+/* Adds `member` to the group with this hash, which is created if necessary. Returns 0 or ERR_NOMEM. */
 int group_join(struct map *groups, struct group_member *member, uint64_t hash) MUST_CHECK;
-/* Frees the group with its last member. Does nothing if the member is in no group. */
+/* Removes `member` from its group, if it is in one, and frees a group that becomes empty. */
 void group_leave(struct map *groups, struct group_member *member);
-/* Counts an event, or returns false if the group has had more than one per `gap_ms` after a burst of `burst`. */
+/* Applies the group's rate limit, which allows `burst` events in a row and then one per `gap_ms`. Counts the event and
+ * returns true if it is allowed. */
 bool group_admit(struct slot_group *group, uint64_t gap_ms, unsigned burst, uint64_t now_ms);
 /* Frees the map and its groups, without accessing their members. */
 void groups_fini(struct map *groups);

@@ -79,8 +79,9 @@ static int longest_match(const struct config_network *list, size_t n, const stru
     return longest;
 }
 
-/* Returns whether a connection to `a` may arrive at the endpoint's address. `is_own` says that `a` is on this host.
- * Only our own listeners are known exactly: a peer or etcd member on this host may listen on all of its addresses. */
+/* Returns whether a connection to `a` may arrive at the host of `x`, which is one of our listeners, a peer or etcd.
+ * `is_own` says that `a` is on this host. An etcd member that is known only by name may be at any address, and a peer
+ * or etcd member on this host may listen on all of its addresses. */
 static bool reaches_host(const struct guard *g, const struct guard_endpoint *x, const struct in6_addr *a, bool is_own)
 {
     if (x->kind == GUARD_ETCD_NAME || IN6_ARE_ADDR_EQUAL(a, &x->address))
@@ -100,7 +101,7 @@ static bool reaches_port(const struct guard_endpoint *x, uint16_t port)
 }
 
 /* Returns whether this server, a peer or etcd may listen at the address. A peer is assumed to use our ports too. */
-static bool is_server(const struct guard *g, const struct in6_addr *a, uint16_t port)
+static bool may_reach_server(const struct guard *g, const struct in6_addr *a, uint16_t port)
 {
     const struct guard_endpoint *endpoints = (const void *)g->endpoints.data;
     size_t n_endpoints = g->endpoints.len / sizeof(*endpoints);
@@ -133,7 +134,7 @@ const char *guard_denial(const struct guard *g, enum probe_reach reach, const st
         return "denied: link-local, multicast or metadata address; see [health] allow";
     if (reach < REACH_LOOPBACK && guard_is_loopback(a))
         return "denied: only an admin or a local client may probe loopback";
-    if (reach < REACH_SERVERS && is_server(g, a, port))
+    if (reach < REACH_SERVERS && may_reach_server(g, a, port))
         return "denied: only an admin may probe rollcall or etcd";
     return NULL;
 }

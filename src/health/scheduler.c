@@ -236,7 +236,8 @@ static bool has_probes(const struct instance *i)
     return false;
 }
 
-/* Returns the due time for one of possibly many probes that should start now, and advances the pacing clock. */
+/* Returns the due time for one of possibly many probes that should start now. PACE_BURST of them may start at once, and
+ * further ones are PACE_GAP_US apart. *clock_us holds the time given to the previous probe, and is advanced. */
 static uint64_t pace(uint64_t *clock_us, uint64_t now_ms)
 {
     uint64_t now_us = now_ms * 1000, lead_us = PACE_BURST * PACE_GAP_US;
@@ -564,8 +565,9 @@ static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
     return due_ms;
 }
 
-/* Returns whether the result contradicts the check's status, and further probes are needed to change it. Once a failure
- * is established, the check returns to its interval, even if the service cannot spare the instance yet. */
+/* Returns whether the result contradicts the check's status, and further probes are needed to change it. It tries the
+ * result on a copy of the state, and assumes that the service can spare the instance, so that an established failure is
+ * probed at the normal interval again. */
 static bool needs_confirmation(const struct active_probe *run, struct check_result result, uint64_t now_ms)
 {
     struct check_state next = run->slot->plan->instance->checks->states[run->check];
@@ -576,9 +578,10 @@ static bool needs_confirmation(const struct active_probe *run, struct check_resu
     return has_failed != is_critical;
 }
 
-/* Returns when to probe the check again after the result in `ev`, which may be in the past. A result that needs
- * confirmation brings the probe forward. Also updates the slot's has_timed_out, and clears contested_ms once the status
- * is settled. */
+/* Returns when to probe the check again after the result in `ev`, which may be in the past. That is normally after its
+ * interval. It is sooner to confirm a result that contradicts the status of an adaptive check, or of one whose tag
+ * another instance has gained (contested_ms). Also updates has_timed_out, and clears contested_ms once the status is
+ * settled. */
 static uint64_t next_due_ms(struct health *h, const struct active_probe *run, const struct event *ev, uint64_t now_ms)
 {
     struct slot *s = run->slot;

@@ -56,17 +56,17 @@ void health_free(struct health *h);
 /* Sets the concurrency limit for later health_due calls. Lowering it does not cancel running probes. */
 void health_set_max_probes(struct health *h, uint32_t max_probes);
 /* Updates the schedule for an EFFECT_CHANGE and ignores other effects. If the instance's checks or address changed, its
- * schedule restarts and the results of running probes are discarded. After ERR_NOMEM, the instance is not probed until
- * health_resync succeeds. */
+ * schedule restarts and the results of running probes are discarded. If it has gained a check tag, the other holders
+ * are probed early. After ERR_NOMEM, the instance is not probed until health_resync succeeds. */
 int health_effect(struct health *h, const struct effect *x, uint64_t now_ms) MUST_CHECK;
 /* Recovers from a failed health_effect by scanning all instances, which is expensive. Retry later on ERR_NOMEM. */
 int health_resync(struct health *h, const struct registry *r, uint64_t now_ms) MUST_CHECK;
 /* Returns up to `cap` probes to start now; each counts as running until health_done. A call handles at most
  * HEALTH_BATCH due checks. If more are due, health_next_ms requests another call immediately. */
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap);
-/* Completes a probe. Returns true and fills `ev` with an EVENT_PROBE_RESULT, which borrows `output` and is valid until
- * the next call. Returns false if the result must be ignored: the status is CHECK_NONE, the instance was removed, or
- * its checks or address changed. */
+/* Completes a running probe, and schedules the check's next one. Returns true and fills `ev` with an
+ * EVENT_PROBE_RESULT, which borrows `output` and is valid until the next call. Returns false if the result must be
+ * ignored: the status is CHECK_NONE, the instance was removed, or its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev);
 /* Notes that a running probe costs more than a plain one. That counts against the budget if it is true of the check's

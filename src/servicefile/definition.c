@@ -294,7 +294,8 @@ static int container_error(struct decoder *d, const struct field_value *v)
     return decoder_error(d, &v->pos, "expected {\"%.*s\": \"%s\"}", (int)(equals - hint), hint, equals + 1);
 }
 
-/* A map is written as an object, and a list as an array. Named ports may be either. */
+/* Returns whether `value` has the right JSON type for a repeatable attribute: an object for a map, and an array for a
+ * list. Named ports may be either. */
 static bool is_container_for(enum attribute_id id, const json_t *value)
 {
     bool is_map = attribute_table[id].type == ATTR_MAP;
@@ -303,7 +304,7 @@ static bool is_container_for(enum attribute_id id, const json_t *value)
     return json_is_array(value) && (!is_map || id == ATTRIBUTE_PORT);
 }
 
-/* Stores a repeatable attribute of ATTRIBUTE_TABLE. */
+/* Stores each element of the JSON list or map of the repeatable attribute v->field->arg in the definition `target`. */
 static int store_many(struct decoder *d, const struct field_value *v, void *target)
 {
     if (!is_container_for((enum attribute_id)v->field->arg, v->pos.value))

@@ -52,7 +52,8 @@ int definition_add_meta(struct decoder *d, struct definition *def, const char *p
 int definition_put_check(struct decoder *d, struct definition *def, const struct definition_check *c) MUST_CHECK;
 /* Gives Consul's default CheckID to the checks that have none. */
 int definition_name_checks(struct decoder *d, struct definition *def, const char *service_id) MUST_CHECK;
-/* Appends the metadata that describes the checks. CheckIDs that follow from `service_id` (may be NULL) are omitted. */
+/* Appends each check's CheckID, name, notes and external result to the definition's metadata. A CheckID is omitted if
+ * it is the default for `service_id`, which may be NULL. */
 int definition_describe_checks(struct decoder *d, struct definition *def, const char *service_id) MUST_CHECK;
 /* Allocates attribute lists in the decoder's arena, each large enough for all items of the definition. */
 int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out) MUST_CHECK;

@@ -181,8 +181,8 @@ static bool applies_to(const struct field *f, enum check_type type)
     return f->option != NULL && check_type_has_option(type, f->option);
 }
 
-/* Writes a URL after its scheme. Accepts what Go's URL parser does: a query without a path, and unescaped spaces and
- * UTF-8. */
+/* Writes the part of a URL that follows "://", in the form that a check spec requires: with '/' before a query that has
+ * no path, and with spaces, tabs and non-ASCII bytes percent-encoded. Consul accepts URLs without that. */
 static void write_url(struct buf *out, const char *url)
 {
     const char *path = url + strcspn(url, "/?#");
@@ -259,7 +259,8 @@ static int write_headers(struct decoder *d, const struct json_pos *p, struct buf
     return 0;
 }
 
-/* Applies the leading fields that change the type of the check, such as grpc_use_tls. Returns their number. */
+/* Applies the leading fields of c->options that change the type of the check, such as grpc_use_tls, and warns about
+ * those that do not fit its type. Returns their number, which is the index of the first real option. */
 static size_t apply_type_fields(struct decoder *d, struct check_fields *c)
 {
     size_t n = 0;

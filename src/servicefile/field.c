@@ -148,13 +148,13 @@ bool field_is_blank(const struct json_pos *p)
     return json_is_object(p->value) || json_pos_is_empty(p);
 }
 
-/* Returns whether an empty value of a supported field, such as 0, "" or [], is a value and does not mean "not set". */
+/* Returns whether an empty value of a supported field, such as 0, "" or [], counts as set. In lenient mode only the
+ * number 0 does. In strict mode all do, except "" for a string or a duration. */
 static bool takes_empty_value(const struct decoder *d, const struct field *f, const json_t *value)
 {
-    if (d->is_lenient) /* Only the number 0 does. */
+    if (d->is_lenient)
         return json_is_number(value) && (f->type == FIELD_NUMBER || f->type == FIELD_ANY);
-    /* All do except "" for a text field. "services": "" must be an error, or a broken template would remove all
-     * instances. */
+    /* "services": "" must be an error, or a broken template would remove all instances. */
     bool is_text_field = f->type == FIELD_STRING || f->type == FIELD_DURATION;
     return !is_text_field || !json_is_string(value);
 }

@@ -66,15 +66,17 @@ bool field_key_equals(const char *a, const char *b);
 /* Decodes the members of a JSON object into `target`, in source order. */
 int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table,
                   void *target) MUST_CHECK;
-/* Sets v->text and v->ms from the JSON scalar at v->pos. */
+/* Converts the JSON scalar at v->pos to v->text, which is NULL for a flag that is false. A duration also sets v->ms.
+ * Returns 0, ERR_BADARG or ERR_NOMEM. */
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
 /* Like json_pos_is_empty, but also true for an object whose members are all blank, such as an unset Go struct. */
 bool field_is_blank(const struct json_pos *p);
 /* Warns that a field is ignored, once per field and decoder. */
 void field_warn_ignored(struct decoder *d, const struct field_value *v);
 
-/* These set the decoder's error message and return ERR_BADARG and ERR_NOMEM respectively. */
+/* Sets the decoder's error message, prefixed with the source position `place`, and returns ERR_BADARG. */
 #define decoder_error(d, place, ...) json_pos_error(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
+/* Sets the decoder's error message, and returns ERR_NOMEM. */
 int decoder_nomem(struct decoder *d);
 /* Copies a string to the arena. */
 int decoder_copy(struct decoder *d, const char *text, const char **out) MUST_CHECK;

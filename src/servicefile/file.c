@@ -214,8 +214,9 @@ static bool has_consul_ttl_check(const struct definition *def)
     return false;
 }
 
-/* Adds the top-level checks of the service, and the metadata for its ServiceID and CheckIDs. To save memory, the
- * ServiceID is stored only if it is not a valid instance ID, or if heartbeats refer to it. */
+/* Adds the service's top-level checks to its definition, and the metadata for its ServiceID and CheckIDs. A ServiceID
+ * that is not a valid instance ID is replaced with a derived one. To save memory, it is stored only in that case, or if
+ * the heartbeats of a TTL check refer to it. */
 static int add_consul_ids(struct service_reader *r, struct definition *def)
 {
     struct decoder *d = &r->decoder;

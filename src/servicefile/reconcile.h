@@ -52,13 +52,16 @@ size_t static_set_n_defined(const struct static_set *p, const char *name);
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
                       void (*removed)(void *arg, const char *name), void *arg);
 
-/* Compares the files with the applied instances, and uses only sink->report. Returns 0 or ERR_NOMEM. After 0, the set
- * accepts only the following two calls and static_set_free. */
+/* Compares the files with the applied instances, and plans the changes. It uses `sink` only to report duplicate
+ * instances. Returns 0 or ERR_NOMEM. After 0, the set accepts only static_set_step, static_set_finish and
+ * static_set_free. */
 int static_set_plan(struct static_set *p, const struct static_sink *sink) MUST_CHECK;
-/* Applies a part of the plan: removals first, then additions and changes. Rejected instances are retried once at the
- * end. Returns true if more remains. */
+/* Applies the next part of the plan through `sink`: removals, then additions and changes, then one retry of rejected
+ * instances. A large plan first tries the additions. Returns true if more remains, and false at the end or after
+ * ERR_NOMEM. */
 bool static_set_step(struct static_set *p, const struct static_sink *sink);
-/* Records what the steps have applied. After ERR_NOMEM, these changes remain and the caller should plan again. */
+/* Records which instances the steps have applied, and frees the plan. Returns 0, or ERR_NOMEM if a step ran out of
+ * memory; the applied changes then remain, and the caller should plan again. */
 int static_set_finish(struct static_set *p) MUST_CHECK;
 void static_set_counts(const struct static_set *p, struct static_counts *out);
 

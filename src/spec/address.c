@@ -11,7 +11,7 @@
 #define LABEL_MAX 63
 
 /* These characters are allowed in a label, but not at its ends. */
-static bool is_inner(char c)
+static bool is_hyphen_or_underscore(char c)
 {
     return c == '-' || c == '_';
 }
@@ -20,11 +20,11 @@ static bool is_inner(char c)
 static size_t label_len(const char *at)
 {
     size_t len = 0;
-    while (ascii_is_letter(at[len]) || ascii_is_digit(at[len]) || is_inner(at[len]))
+    while (ascii_is_letter(at[len]) || ascii_is_digit(at[len]) || is_hyphen_or_underscore(at[len]))
         len++;
     if (len == 0 || len > LABEL_MAX)
         return 0;
-    if (is_inner(at[0]) || is_inner(at[len - 1]))
+    if (is_hyphen_or_underscore(at[0]) || is_hyphen_or_underscore(at[len - 1]))
         return 0;
     return len;
 }

@@ -101,7 +101,8 @@ struct attribute_item {
     const char *value;
     char buffer[HOST_NAME_LEN_MAX + 1];
 };
-/* Returns the number of items, which is 0 or 1 for a single value. */
+/* Returns how many values the spec has for an attribute, which is 0 or 1 unless it is repeatable. Tags that come from
+ * passing checks do not count. */
 size_t attribute_count(const struct instance_spec *d, enum attribute_id id);
 /* Like attribute_count, but includes the check tags, which are shown like registered tags. */
 size_t attribute_count_shown(const struct instance_spec *d, enum attribute_id id);

@@ -71,7 +71,8 @@ static bool is_header(const char *text)
            strncasecmp(text, "Transfer-Encoding:", name_len + 1) != 0;
 }
 
-/* Accepts an IPv4 address or a host name. Unlike an instance's, the name may be absolute or look like "_gateway". */
+/* Returns whether `text` is an IPv4 address or a host name. Unlike an instance's, the name may end with a dot, and may
+ * have underscores anywhere, as in "_gateway". */
 static bool is_server_name(const char *text)
 {
     char name[CHECK_HOST_MAX];
@@ -344,8 +345,8 @@ static bool has_option(const bool seen[N_OPTIONS], const char *key)
     return seen[find_option(key) - option_rows];
 }
 
-/* Makes a check over TCP adaptive, unless it sets any of its timing or is in Consul's mode. It also sets
- * has_interval. */
+/* Sets has_interval. It also makes a TCP-based check adaptive, with the server's interval and timeout, unless the check
+ * is in Consul's mode or sets interval, timeout, rise or fall. `seen` has a flag for each option that the spec sets. */
 static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
 {
     s->has_interval = has_option(seen, "interval");
@@ -617,7 +618,7 @@ size_t check_strings_size(const char *text)
     if (*port == ':' && port > target)
         port_len = 1 + strspn(port + 1, DIGITS);
     size_t text_size = strnlen(text, CHECK_SPEC_TEXT_MAX - 1) + 1;
-    size_t host_and_path_size = strcspn(target, " \t") - port_len + 2;
+    size_t host_and_path_size = strcspn(target, " \t") - port_len + 2; /* Each has a NUL. */
     return MIN(text_size + host_and_path_size, CHECK_STRINGS_MAX);
 }
 

@@ -74,9 +74,9 @@ struct check_spec {
     bool has_tag; /* The check decides a tag (check_tag) instead of the instance's health. */
 };
 
-/* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size
- * returns a bound for a specific text, even an invalid one. */
+/* A size of the string buffer for check_spec_parse that is enough for any input. */
 #define CHECK_STRINGS_MAX (2 * CHECK_SPEC_TEXT_MAX)
+/* Returns a size of the string buffer that is enough for check_spec_parse to parse `text`, even if that is invalid. */
 size_t check_strings_size(const char *text);
 
 /* Parses `text` and stores the strings of *out in `storage`. Parsing out->text again always gives the same spec.
@@ -93,7 +93,8 @@ int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUS
 /* Finds the next option `key` after the word at *cursor, which starts at a spec's text, and decodes its value as a
  * string. Returns the length, since `body` and `match` may contain NULs, or 0 if there is no such option. */
 size_t check_option_next(const char **cursor, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
-/* Like check_option_next, for an option that is not repeatable. */
+/* Decodes the value of the check's option `key` into `out`. Returns its length, or 0 with an empty `out` if it is not
+ * set. */
 size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
 /* Decodes the `tag` option, or "" if the check has none. Returns `out`. */
 char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);

@@ -401,7 +401,8 @@ static int check_value(const struct attribute *a, const char *text, struct err *
     return 0;
 }
 
-/* Validates and appends a single value. It loses leading zeros or is folded, because values are compared as text. */
+/* Validates a single-valued attribute and appends it to the spec's strings, even if it is invalid. A number loses its
+ * leading zeros and a region is normalized, because values are compared as text. Returns 0 or ERR_BADARG. */
 static int fill_value(struct spec_builder *f, const struct attribute *a, const char *text, struct err *e)
 {
     int rc = check_value(a, text, e);
@@ -493,12 +494,13 @@ static size_t aligned(size_t size)
     return (size + 7) & ~(size_t)7;
 }
 
-/* Allocates the block for a spec, with this layout:
+/* Allocates the block for a spec, copies the fixed part `h` into it, and sets up `f` for filling in the rest. Returns 0
+ * or ERR_NOMEM. The block has this layout:
  *
  *     spec, id | more | extra | checks | metadata | addresses | tags | ports | strings
  *
  * Alignment decreases, so there is no padding. If `more` would be empty, the block ends with the ID. */
-static int fill_begin(struct spec_builder *f, const struct spec_head *h, const struct spec_input *in)
+static int allocate_block(struct spec_builder *f, const struct spec_head *h, const struct spec_input *in)
 {
     size_t fixed_size = offsetof(struct instance_spec, id) + strlen(h->fixed.d.id) + 1;
     bool has_extra = h->present != 0 || in->n_region_addresses > 0;
@@ -556,7 +558,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
         rc = parse_head(&h, in, e);
     if (rc != 0)
         return rc;
-    rc = fill_begin(&f, &h, in);
+    rc = allocate_block(&f, &h, in);
     if (rc != 0)
         return err_set(e, rc, "out of memory");
     rc = fill_tags(&f, e);

@@ -155,8 +155,8 @@ bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 /* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT and the author. */
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
-/* Returns the cluster node on whose host the instance is known to run, or NULL. ATTRIBUTE_NODE alone only records
- * where it was registered. */
+/* Returns the cluster node on whose host the instance is known to run, or NULL. That is known for an instance that is
+ * bound to its node, or that a Consul client on the node's host has registered, unless it names an external node. */
 const char *spec_local_node(const struct instance_spec *d);
 /* Returns whether only the node in ATTRIBUTE_NODE may own the instance (docs/design/lease-protocol.md). */
 bool spec_is_bound(const struct instance_spec *d);
@@ -173,7 +173,8 @@ const struct named_port *spec_port(const struct instance_spec *d, const char *fo
 const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
-/* Returns a CheckID, which points into `d` or `buffer`, or NULL if only its text identifies the check. */
+/* Returns the Consul CheckID of the check at index `k`: the stored one, or the default for the instance's ServiceID. It
+ * points into `d` or `buffer`. Returns NULL if the instance has neither. */
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE]);
 /* Compares only the addresses or host name, and the port. */
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
@@ -181,10 +182,11 @@ bool spec_same_checks(const struct instance_spec *a, const struct instance_spec 
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 /* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
 const struct spec_extra *spec_extra(const struct instance_spec *d);
-/* These format an address as "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com", and return
- * `out`. */
 #define ADDRESS_TEXT_MAX (HOST_NAME_LEN_MAX + 1)
+/* Formats the instance's address as "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com". Returns
+ * `out`. */
 char *spec_address(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
+/* Formats a region's address as "10.0.0.5", "2001:db8::1" or "10.0.0.5,2001:db8::1". Returns `out`. */
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX]);
 /* Formats a single address to connect to, preferring IPv4. `resolved` holds the addresses of the instance's host name;
  * if it is NULL, the spec's own address or host name is used. Returns `out`. */
@@ -192,15 +194,23 @@ char *spec_target(const struct instance_spec *d, const struct host_addresses *re
 
 /* Check tags (check_tags.c) are the tags that an instance has because a check with `tag=` passes. They are not part of
  * the registration, so ATTRIBUTE_TAG omits them. In these functions, `tags` is a list separated by commas. */
+
+/* Returns the number of tags that the client registered. They precede the tags that passing checks grant. */
 static inline size_t spec_n_registered_tags(const struct instance_spec *d)
 {
     return (size_t)d->n_tags - d->n_check_tags;
 }
-char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE]); /* Returns `out`. */
+/* Lists the tags that the instance has from passing checks (check tags), separated by commas. Returns `out`. */
+char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE]);
+/* Returns whether the tags that the instance has from passing checks are exactly the comma-separated `tags`, in
+ * order. */
 bool spec_check_tags_are(const struct instance_spec *d, const char *tags);
+/* Returns whether the instance has `tag` from a passing check, as opposed to its registration. */
 bool spec_has_check_tag(const struct instance_spec *d, const char *tag);
+/* Returns whether `tag` is an element of the comma-separated `list`. */
 bool check_tags_contain(const char *list, const char *tag);
-/* Appends the tag of a passing check, if it has one, to the check tags for `d`. */
+/* Appends the tag of a passing check to the comma-separated `tags`, unless it has none or `d` has registered that
+ * tag. */
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
 /* Returns ERR_BADARG if a check's tag has another source too, or ERR_LIMIT if the tags of all checks are too long. */
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CHECK;
@@ -227,15 +237,17 @@ char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1]);
 /* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud
  * region names. Region names are compared after label_fold. */
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
-/* A node name consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. The check returns 0 or ERR_BADARG. */
+/* Returns whether `name` consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. */
 bool node_name_is_valid(const char *name);
+/* Returns 0 for a valid node name, and otherwise ERR_BADARG with a message. */
 int node_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
 bool tag_is_label(const char *tag);
 #define TAG_NAME_MAX   249    /* A longer tag leaves no room in a DNS name for a service and a domain. */
 #define TAG_LABELS_MAX 16     /* Each label needs a node in the answer database. */
 #define TAG_SYMBOLS    "=:+/" /* valid in DNS (RFC 2181 section 11), but not in host names */
-/* Returns whether the tag is 1 to TAG_LABELS_MAX such labels, separated by dots, with TAG_SYMBOLS allowed inside. */
+/* Returns whether a tag can be queried in DNS: it has at most TAG_NAME_MAX bytes in 1 to TAG_LABELS_MAX labels,
+ * separated by dots. A label is up to 63 letters and digits, with '-', '_' and TAG_SYMBOLS allowed inside. */
 bool tag_is_name(const char *tag);
 
 /* The labels that take precedence over IDs and tags in the DNS names below a service. */
@@ -243,7 +255,8 @@ bool tag_is_name(const char *tag);
 #define LABEL_PEERS "peers"
 /* Returns whether `label` is the first label of the dotted `text`, ignoring case. */
 bool label_is_first(const char *label, const char *text);
-/* Returns whether a tag or ID starts with one of those labels. Its DNS name then needs "all." in front. */
+/* Returns whether the first label of a tag or ID is "all" or "peers", which have their own meaning in the DNS names
+ * below a service. Its DNS name then needs "all." in front. */
 bool label_is_reserved(const char *text);
 
 #endif

@@ -27,6 +27,8 @@ static inline void lookups_abandon(struct lookups *l, uint64_t client, uint64_t 
     l->next = (l->next + 1) % LOOKUPS_ABANDONED_MAX;
 }
 
+/* Returns whether `client` must not start a host name lookup: LOOKUPS_ABANDONED_MAX lookups of timed-out probes may
+ * still be running, and so may one of its own. */
 static inline bool lookups_at_limit(const struct lookups *l, uint64_t client, uint64_t now_ms)
 {
     bool is_ring_full = l->end_ms[l->next] > now_ms; /* Even the oldest lookup may still be running. */

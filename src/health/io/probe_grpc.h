@@ -7,11 +7,13 @@
 
 struct probe_grpc;
 
-/* Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and arg. Returns 0 or ERR_NOMEM. */
+/* Creates the prober for gRPC checks. Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and arg.
+ * Returns 0 or ERR_NOMEM. */
 int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out) MUST_CHECK;
 /* Cancels running probes. Accepts NULL. */
 void probe_grpc_free(struct probe_grpc *p);
-/* Implements prober_start for CHECK_GRPC and CHECK_GRPCS. */
+/* Starts a CHECK_GRPC or CHECK_GRPCS probe, whose result goes to the `done` callback later. Returns 0, or an error
+ * after which `done` is not called. */
 int probe_grpc_start(struct probe_grpc *p, const struct probe_job *job, const struct probe_target *target,
                      struct err *e) MUST_CHECK;
 

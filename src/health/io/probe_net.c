@@ -29,7 +29,7 @@
 #include "net/curl_loop.h"
 #include "base/minmax.h"
 
-#define SHARDS         64    /* targets are spread over this many libcurl multi handles; see shard_of */
+#define SHARDS         64    /* targets are spread over this many libcurl multi handles; see get_or_create_shard */
 #define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
 #define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
 #define POOL_MAX       128   /* maximum number of spare libcurl handles kept for reuse */
@@ -283,7 +283,7 @@ static curl_done_fn on_done;
  * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
  * are therefore spread over many shards without DNS caching. Those that need cached CA certificates or lookups share a
  * few separate shards. */
-static int shard_of(struct probe_net *n, const struct probe_request *r, struct curl_loop **out)
+static int get_or_create_shard(struct probe_net *n, const struct probe_request *r, struct curl_loop **out)
 {
     const char *host = target_address(&r->target, r->host);
     uint64_t hash = hash_bytes(host, strlen(host), n->seed + r->port);
@@ -334,7 +334,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     t->is_connect_late = false;
     t->open_errno = 0;
     t->error[0] = '\0';
-    if (shard_of(n, &t->request, &t->loop) != 0)
+    if (get_or_create_shard(n, &t->request, &t->loop) != 0)
         return ERR_NOMEM;
     if (!request_apply(&t->request, t->easy))
         return ERR_NOMEM;
@@ -350,7 +350,8 @@ static CURLcode set_error(struct probe_transfer *t, CURLcode code, const char *m
     return code;
 }
 
-/* Starts the transfer for a redirect. Returns CURLE_OK, or the error that ends the probe. */
+/* Starts the transfer for a redirect to `location`. Once a redirect has left the origin, the probe may reach only what
+ * the redirecting server could. Returns CURLE_OK, or the error with which the caller ends the probe. */
 static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long status, const char *location)
 {
     struct probe_request *r = &t->request;
@@ -460,14 +461,14 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
 
     curl_off_t responded_us = 0;
     curl_easy_getinfo(t->easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
-    bool has_partial_header = responded_us > 0 && !r->has_headers && !is_connect_only(r->spec);
+    bool has_partial_header = responded_us > 0 && !r->is_header_complete && !is_connect_only(r->spec);
     /* libcurl accepts a truncated header, and reports a line over 100 KiB as a lack of memory. */
     if (has_partial_header && (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY))
         return set_error(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
 
     if (r->body_len > REQUEST_BODY_MAX) /* We ended the transfer ourselves. */
         return CURLE_OK;
-    bool has_final_header = r->has_headers && http_status >= 200;
+    bool has_final_header = r->is_header_complete && http_status >= 200;
     if (r->spec->is_consul && has_final_header) /* Consul ignores errors while it reads the body. */
         return CURLE_OK;
     return code;

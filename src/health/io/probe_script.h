@@ -11,7 +11,8 @@ struct script_runner;
 int script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg, struct script_runner **out) MUST_CHECK;
 /* Kills running scripts. Accepts NULL. */
 void script_runner_free(struct script_runner *r);
-/* Implements prober_start for CHECK_SCRIPT. Does not retain `s`. Returns 0, ERR_NOMEM or ERR_IO. */
+/* Runs the script `s` for a probe, whose result goes to the `done` callback later. Does not retain `s`. Returns 0,
+ * ERR_NOMEM or ERR_IO. */
 int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job,
                  struct err *e) MUST_CHECK;
 

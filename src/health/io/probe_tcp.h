@@ -14,7 +14,8 @@ struct probe_tcp { /* The caller sets all members, and initialises the list. */
     void *arg;
 };
 
-/* Implements prober_start for CHECK_TCP. The target must not need a lookup. */
+/* Starts a TCP probe of a target that needs no name lookup. Its result goes to the `done` callback later. Returns 0, or
+ * an error after which `done` is not called. */
 int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const struct probe_target *target,
                     struct err *e) MUST_CHECK;
 /* Cancels running probes. */

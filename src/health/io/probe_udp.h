@@ -16,7 +16,8 @@ struct probe_udp {
     struct list running;
 };
 
-/* Implements prober_start for CHECK_UDP. */
+/* Starts a UDP probe, whose result goes to the `done` callback later. Returns 0, or an error after which `done` is not
+ * called. */
 int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const struct probe_target *target,
                     struct err *e) MUST_CHECK;
 /* Cancels running probes. */

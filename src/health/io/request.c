@@ -94,7 +94,7 @@ static void reset_exchange(struct probe_request *r)
     curl_slist_free_all(r->headers);
     curl_slist_free_all(r->connect_to);
     r->headers = r->connect_to = NULL;
-    r->has_headers = false;
+    r->is_header_complete = false;
     r->body_len = 0;
     buf_reset(&r->body);
 }
@@ -155,10 +155,10 @@ static size_t on_header(char *line, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
     if (len >= 5 && memcmp(line, "HTTP/", 5) == 0) /* The previous header was that of a 1xx response. */
-        r->has_headers = false;
+        r->is_header_complete = false;
     bool is_empty_line = len > 0 && (*line == '\r' || *line == '\n');
     if (is_empty_line)
-        r->has_headers = true;
+        r->is_header_complete = true;
     return len;
 }
 
@@ -174,7 +174,8 @@ static size_t on_body(char *data, size_t size, size_t len, void *arg)
     return len;
 }
 
-/* Overwrites each occurrence of a secret in `out`, a copy of the excerpt, including one that the excerpt cuts off. */
+/* Overwrites with '*' each occurrence of a secret in `out`, which is a copy of the start of the response body. That
+ * includes a secret that the end of `out` cuts off. */
 static void mask(const struct probe_request *r, const char *secret, size_t secret_len, char *out)
 {
     size_t len = strlen(out);
@@ -188,7 +189,8 @@ static void mask(const struct probe_request *r, const char *secret, size_t secre
     }
 }
 
-/* Masks the parts of the value in "NAME:VALUE" or "?QUERY" separately, since a response may quote only one. */
+/* Overwrites a secret with '*' wherever the excerpt `out` of the response shows it. `pair` is "NAME:VALUE" or "?QUERY".
+ * Each part of its value with at least `min_len` bytes is masked separately, since a response may quote only one. */
 static void mask_value(const struct probe_request *r, const char *pair, size_t min_len, char *out)
 {
     const char *at = pair;

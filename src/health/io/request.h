@@ -21,7 +21,7 @@ struct probe_request {
     bool has_left_origin, has_dropped_body;
     struct curl_slist *headers, *connect_to;
 
-    bool has_headers;          /* The response header is complete. */
+    bool is_header_complete;
     size_t body_len, keep_len; /* `keep_len` is REQUEST_BODY_MAX only if the check has `match`. */
     struct buf body;           /* at most `keep_len` of the `body_len` bytes received */
 };

@@ -36,7 +36,7 @@ static bool is_configured(const struct probe_target *t, const struct probe_job *
 {
     bool is_service_check = job->spec->n_checks == 0;
     bool names_port = job->check_spec->port != 0;
-    bool names_host = target_address(t, t->host) == t->host;
+    bool names_host = target_address(t, t->host) == t->host; /* The instance's address does not replace it. */
     return is_service_check && names_port && names_host;
 }
 

@@ -21,23 +21,28 @@ struct probe_target {
 
 /* Derives the host and port of a probe from its check and instance, and which addresses it may connect to. */
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard);
-/* Applies guard_denial to a numeric address. Returns NULL for a host name. */
+/* Returns why the probe must not connect to this numeric address and port, or NULL if it may. A host name yields
+ * NULL. */
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port);
-/* Applies guard_denial to a socket address. This is a dial_filter_fn whose argument is the probe_target. */
+/* Returns why the probe must not connect to a socket address, or NULL if it may. This is a dial_filter_fn whose
+ * argument is the probe_target. */
 const char *target_filter(const void *target, const struct sockaddr *to);
-/* Limits the reach to that of a client at `address`, which has chosen the next destination with a redirect. */
+/* Restricts what the probe may connect to after the server at `address`, which may be NULL, has redirected it. The
+ * probe can no longer reach rollcall or etcd, and keeps any access to loopback only if that server is on this host. */
 void target_redirected(struct probe_target *t, const char *address);
-/* Returns what to connect to for `host`, which is t->host or the host of a redirect: `host` or t->instance. */
+/* Returns what to connect to for `host`, which is t->host or the host of a redirect. That is the instance's address if
+ * `host` stands for the instance: as the default host of the check, or as a loopback host in Consul's mode. Otherwise
+ * it is `host` itself. */
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
-/* Returns how often a probe tests whether its TCP connection is established, or 0 for never. A probe with a connect
- * timeout fails at the first test. Another adaptive probe that is late, usually because a SYN was lost, gets its whole
- * timeout again once it has connected, so that the delay does not add to a pause of the target. */
+/* Returns how often, in seconds, a probe tests whether its TCP connection is established: the job's connect timeout if
+ * it has one, else a short period for an adaptive check, else 0 for never. An adaptive probe that connects late,
+ * usually because a SYN was lost, then gets its whole timeout again. */
 double target_connect_period_s(const struct probe_job *job);
 #define TARGET_TIMEOUT_MAX 64
-/* Writes the output of a probe that timed out, and returns `out`. A TCP probe reports a shorter connect timeout in
- * the same words, because it continues a full timeout, and each change of the output wakes up blocking queries. */
+/* Writes the output of a probe that timed out, such as "timeout after 2s", and returns `out`. A TCP probe passes its
+ * full timeout even after a shorter connect timeout, because each change of the output wakes up blocking queries. */
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX]);
 /* Copies a probe's output to `out`, adds a note if the check's host was replaced, and returns `out`. */
 char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX]);

@@ -188,8 +188,8 @@ static void on_file_removed(void *arg, const char *name)
 }
 
 /* Records whether the directory exists. A missing one is logged as a warning if it existed before, and otherwise only
- * in a forced scan. */
-static void log_missing_dir(struct services *v, bool exists, bool is_forced)
+ * at startup or on a reload (`is_forced`). */
+static void record_dir_presence(struct services *v, bool exists, bool is_forced)
 {
     const char *path = v->dir;
     bool is_missing = path != NULL && !exists;
@@ -211,7 +211,7 @@ static int scan_dir(struct dir_scan *r)
     if (path != NULL)
         rc = services_dir_read(path, on_file, r, &e);
     if (rc == 0 || rc == ERR_NOTFOUND) {
-        log_missing_dir(v, rc == 0, v->is_forced);
+        record_dir_presence(v, rc == 0, v->is_forced);
         static_set_prune(v->set, has_name, on_file_removed, r);
         return 0;
     }
@@ -326,7 +326,9 @@ static bool apply_step(struct services *v)
     return has_more;
 }
 
-/* Continues the scan until it ends or must wait. A scan that is not large never waits. */
+/* Takes the scan through its stages: planning, applying the plan to the registry, and recording the result. A small
+ * scan is complete on return. A large one returns while its thread is running, and after each step that leaves more to
+ * apply. */
 static void continue_scan(struct services *v)
 {
     while (v->stage != STAGE_IDLE && (!v->has_thread || v->is_thread_done)) {
@@ -458,7 +460,7 @@ static void reloaded(void *self, const struct module_settings *settings)
     v->is_reload_due = true;
 }
 
-/* Reports a reload as unfinished while a forced scan is due or running. */
+/* Reports a reload as unfinished while the scan that follows it, which parses all files again, is due or running. */
 static void status(const void *self, struct module_status *out)
 {
     const struct services *v = self;

@@ -33,7 +33,7 @@ int servicefile_module_start(struct services *v, const struct servicefile_module
 int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text)) MUST_CHECK;
 
 extern const struct metric_table servicefile_metrics;
-/* Emits the service file metrics. `set` and `dir` may be NULL. */
+/* Emits the service file metrics. `dir` may be NULL. */
 void services_collect(const struct static_counts *counts, const char *dir, struct metric_sink *sink);
 
 #endif

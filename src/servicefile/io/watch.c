@@ -242,7 +242,8 @@ static size_t basename_offset(const char *path, size_t *len)
     return begin;
 }
 
-/* Returns true if a new entry, such as a link, is complete already. A new regular file must await IN_CLOSE_WRITE. */
+/* Returns whether an entry that was just created in the watched directory can be read at once, as a link can. Returns
+ * false only for a new regular file, which must await IN_CLOSE_WRITE. */
 static bool is_created_complete(const struct services_watch *w, const char *name)
 {
     char path[PATH_MAX];

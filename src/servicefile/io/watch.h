@@ -13,12 +13,15 @@
 
 #define SERVICES_FILES_MAX 4096
 
-/* services_dir_read calls `each` for every file in name order, skipping files deleted meanwhile. For an unreadable
- * file, `text` is NULL and `error` is set. An error from `each` stops the scan. Returns 0, ERR_NOTFOUND if the
- * directory does not exist, ERR_IO or ERR_LIMIT if it cannot be listed, or ERR_NOMEM. */
+/* Receives the contents of a file. For an unreadable file, `text` is NULL and `error` is set. */
 typedef int services_file_fn(void *arg, const char *name, const char *text, size_t len, const struct err *error);
+/* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
+ * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, ERR_IO or ERR_LIMIT if it
+ * cannot be listed, or ERR_NOMEM. */
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
-bool services_dir_is_small(const char *path); /* Returns true if a scan takes only a few milliseconds. */
+/* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
+ * cannot be opened counts as small. */
+bool services_dir_is_small(const char *path);
 
 /* ── change detection ── */
 
