@@ -32,7 +32,7 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
      * queries skip instances. */
     struct template_entry start = {.position = 0};
     if (!node_is_static(sel->node))
-        start.position = (uint32_t)rng_u64(&resp->reader->rng) >> 1;
+        start.position = (uint32_t)rng_u64(&resp->reader->rng) >> 1; /* Halved to stay below template_set.wrap. */
     if (sel->tmpl == &template_registered) {
         source_set_key(sel, type);
         (void)source_find_entry(resp->reader, sel);
@@ -53,7 +53,7 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
     struct selection v4 = find_target(resp, type == DNS_NS);
     if (v4.node == NULL)
         return true;
-    source_begin(resp, &v4);
+    source_set_template_and_regions(resp, &v4);
     struct selection v6 = v4;
     /* put_family writes answer records, so its effects on the header are undone afterwards. */
     uint8_t *at = resp->at;
@@ -68,7 +68,7 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
     resp->n_answers = n_answers;
     resp->flags = flags;
     if (fits)
-        resp->n_extra = (uint16_t)(resp->n_extra + n);
+        resp->n_additional = (uint16_t)(resp->n_additional + n);
     else
         resp->at = at;
     return fits;

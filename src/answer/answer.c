@@ -100,7 +100,7 @@ static inline void response_begin(struct response *resp, size_t cap)
     if (resp->end < resp->at) /* The caller's buffer is smaller than the documented minimum. */
         resp->end = resp->at;
     resp->is_forwarded = false;
-    resp->n_answers = resp->n_authority = resp->n_extra = 0;
+    resp->n_answers = resp->n_authority = resp->n_additional = 0;
     resp->flags = 0;
     resp->rcode = DNS_NOERROR;
     resp->ede = NULL;
@@ -171,7 +171,7 @@ static inline void put_opt(struct response *resp)
     opt[OPT_RCODE_AT] = (uint8_t)(resp->rcode >> 4);    /* The header has the lower four bits. */
     opt[OPT_FLAGS_AT] = (uint8_t)(resp->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
     resp->at += DNS_OPT_LEN;
-    resp->n_extra++;
+    resp->n_additional++;
     if (resp->ede != NULL || resp->q->extras != 0)
         put_options(resp);
 }
@@ -188,7 +188,7 @@ static inline size_t response_finish(struct response *resp)
     wire_put16(packet + 4, q->end != 0);
     wire_put16(packet + 6, resp->n_answers);
     wire_put16(packet + 8, resp->n_authority);
-    wire_put16(packet + 10, resp->n_extra);
+    wire_put16(packet + 10, resp->n_additional);
     return (size_t)(resp->at - packet);
 }
 
@@ -199,9 +199,9 @@ static const struct snapshot *current_snapshot(const struct answer_reader *r)
     return atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
 }
 
-/* Completes the response to a signed query and returns its length. The server has no TSIG keys, so a signed query gets
- * NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945 section 5.2.1). TSIG must be the last record, so OPT
- * is written first. */
+/* Completes the response to a signed query and returns its length. The server has no TSIG keys, so the response has
+ * NOTAUTH and, if it fits, an unsigned TSIG record with error BADKEY (RFC 8945 section 5.2.1). TSIG must be the last
+ * record, so OPT is written first. */
 static size_t answer_tsig(struct response *resp)
 {
     uint8_t record[QUERY_BADKEY_MAX];
@@ -213,7 +213,7 @@ static size_t answer_tsig(struct response *resp)
     if (total_room(resp) >= len) {
         memcpy(resp->at, record, len);
         resp->at += len;
-        resp->n_extra++;
+        resp->n_additional++;
     }
     return response_finish(resp);
 }
@@ -241,8 +241,8 @@ static size_t mark_forwarded(struct response *resp, struct answer_item *item)
     return 0;
 }
 
-/* Rebuilds a query that fails over, or whose response is partial, and marks it for the forwarder. Returns 0 as the
- * response length. */
+/* Hands a query for a local name to the forwarder, for failover or to complete a partial response. First restores the
+ * query in the packet, which the response has partly overwritten. Returns 0 as the response length. */
 __attribute__((noinline, cold)) static size_t forward_local(struct response *resp, struct answer_item *item)
 {
     item->len = query_rebuild(resp->q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
@@ -323,7 +323,7 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
         return answer_out_of_zone(resp, item);
     }
     if (resp->snapshot->has_failover)
-        resp->is_forwarded = response_failover_missing(resp, d);
+        resp->is_forwarded = response_try_failover_missing(resp, d);
     if (!resp->is_forwarded) {
         resp->rcode = DNS_NXDOMAIN;
         response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
@@ -410,7 +410,7 @@ __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *
 {
     bool is_answered = false;
     if (resp->snapshot != NULL)
-        is_answered = answer_search_early(resp, view);
+        is_answered = answer_search_while_loading(resp, view);
     if (!is_answered) {
         response_begin(resp, resp->item->cap);
         set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
@@ -509,7 +509,7 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
-static bool is_local_name(const struct snapshot *snap, const struct answer_item *item, const struct parsed_query *q)
+static bool needs_registry(const struct snapshot *snap, const struct answer_item *item, const struct parsed_query *q)
 {
     if (snapshot_domain_of(snap, q->exact, q->name_len) != NULL)
         return true;
@@ -527,7 +527,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
             continue;
         if (b->view != VIEW_NONE)
             p->q.extras |= QUERY_STALE;
-        if (is_loading && is_local_name(b->resp.snapshot, &b->items[i], &p->q))
+        if (is_loading && needs_registry(b->resp.snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;
     }
 }
@@ -592,7 +592,8 @@ static void enter_cache(struct answer_batch *b)
         prefetch_instances(&b->resp, missing, n_missing);
 }
 
-/* Loads the template of query i and selects its RRset. Does nothing beyond the end of the batch, or without a node. */
+/* Finds or builds the template of query i, selects its RRset and advances the rotation as response_select does. Does
+ * nothing beyond the end of the batch, or if the table lookup has found no records. */
 static inline void select_rrset(struct answer_batch *b, size_t i)
 {
     if (i >= b->n || b->pending[i].sel.tmpl == NULL)

@@ -84,7 +84,7 @@ static bool is_peers_name(const struct parsed_query *q, const struct snapshot_do
     return at + label_len < apex_at && memcmp(q->exact + at, label, label_len) == 0;
 }
 
-bool response_failover_missing(struct response *resp, const struct snapshot_domain *d)
+bool response_try_failover_missing(struct response *resp, const struct snapshot_domain *d)
 {
     const struct parsed_query *q = resp->q;
     if (!may_fail_over(q, true) || is_peers_name(q, d))

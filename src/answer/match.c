@@ -120,8 +120,8 @@ static const struct answer_node *find_child(const struct response *resp, const v
     return find(resp, loose, exact, 1 + len + parent_len);
 }
 
-/* Finds the service that would own the missing name at offset `at`: NAME directly below the apex, or the NAME of
- * _NAME._tcp and _NAME._TAG. Returns false if there is none. */
+/* Sets `*label` and `*len` to the service that would own the missing name at offset `at`: NAME directly below the apex,
+ * or the NAME of _NAME._tcp and _NAME._TAG. Returns false if the name has neither form. */
 static bool service_label(const struct parsed_query *q, size_t apex_at, size_t at, const uint8_t **label, size_t *len)
 {
     size_t second_at = 1U + q->exact[0];
@@ -147,7 +147,7 @@ static bool is_known_service(const struct response *resp, size_t apex_at, const 
 }
 
 /* Sets m->node to the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). No wildcard covers
- * the names of a known service. */
+ * the names of a known service. If it covers a name that a service could own, sets m->is_unknown_service. */
 static void match_wildcard(const struct response *resp, const struct snapshot_domain *d, struct name_match *m)
 {
     if (m->at != 0) {

@@ -58,7 +58,7 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
         return;
     }
     if (d == NULL) /* A reverse name out of zone, for which an upstream may have other records. */
-        response_continue(resp);
+        response_forward_partial(resp);
     if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->has_records) {
         put_any(resp, compression_pointer(name_at));
         return;
@@ -102,7 +102,7 @@ struct chain {
     size_t name_at;                                /* Offset in the packet of the current name, which is in resp->q. */
     uint64_t names[CHAIN_LINKS + 1];               /* Hashes of the names so far. One node can stand for many names. */
     const struct answer_node *dnames[CHAIN_LINKS]; /* The DNAME behind each link, or NULL. */
-    enum answer_db_view view;                      /* VIEW_CURRENT, except in answer_search_early. */
+    enum answer_db_view view;                      /* VIEW_CURRENT, except in answer_search_while_loading. */
     bool needs_registry;                           /* The chain has reached a name that is unknown in this view. */
 };
 
@@ -124,17 +124,17 @@ static void put_ancestor(struct response *resp, const struct name_match *m, size
     response_put_set(resp, &sel, compression_pointer(owner_at));
 }
 
-/* Writes the NS RRset of a zone cut as the authority section. put_ancestor counts its records as answers. If the client
- * may recurse, the forwarder takes over to follow the referral. */
+/* Writes the NS RRset of a zone cut as the authority section, and clears AA unless an answer record precedes it. If the
+ * client may recurse, the forwarder takes over to follow the referral. */
 static void put_referral(struct response *resp, const struct name_match *m, size_t name_at)
 {
     uint16_t n_answers = resp->n_answers;
-    put_ancestor(resp, m, name_at, DNS_NS);
+    put_ancestor(resp, m, name_at, DNS_NS); /* This counts the records as answers. */
     resp->n_authority = (uint16_t)(resp->n_answers - n_answers);
     resp->n_answers = n_answers;
     if (n_answers == 0) /* AA refers to the first owner name in the answer (RFC 1035 section 4.1.1). */
         resp->flags &= (uint16_t)~DNS_AA;
-    response_continue(resp);
+    response_forward_partial(resp);
 }
 
 /* Records the DNAME as the chain's current link and writes it, unless the chain has used it before. */
@@ -176,9 +176,10 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
     return follows_cname(resp->q);
 }
 
-/* Returns true if the name can be answered before the registry is loaded. A name with records also gets NODATA for the
- * other types, because some clients fail if either their A or their AAAA query does. */
-static bool is_known_early(const struct name_match *m, const struct selection *sel, enum answer_db_view view)
+/* Returns true if the name can be answered before the registry is loaded: it is under a delegation or DNAME, has static
+ * records that are not from a wildcard, or has registered records from saved data (VIEW_SAVED). The query type is
+ * ignored, because some clients fail if either their A or their AAAA query does. */
+static bool is_known_while_loading(const struct name_match *m, const struct selection *sel, enum answer_db_view view)
 {
     if (m->kind != MATCH_NODE)
         return m->kind != MATCH_MISSING;
@@ -222,7 +223,7 @@ static const uint8_t *put_dname_link(struct response *resp, const struct name_ma
 static void put_missing(struct response *resp, const struct snapshot_domain *d, size_t name_at)
 {
     if (resp->snapshot->has_failover)
-        resp->is_forwarded = response_failover_missing(resp, d);
+        resp->is_forwarded = response_try_failover_missing(resp, d);
     if (resp->is_forwarded)
         return;
     resp->rcode = DNS_NXDOMAIN;
@@ -237,7 +238,7 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     struct selection sel = {.node = m.node, .member = m.member};
     if (m.kind == MATCH_NODE)
         source_select(resp, &sel);
-    c->needs_registry = c->view != VIEW_CURRENT && !is_known_early(&m, &sel, c->view);
+    c->needs_registry = c->view != VIEW_CURRENT && !is_known_while_loading(&m, &sel, c->view);
     if (c->needs_registry)
         return NULL;
     switch (m.kind) {
@@ -261,7 +262,7 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
 static void follow_chain(struct response *resp, struct chain *c, const uint8_t *link)
 {
     struct parsed_query *q = resp->q;
-    (void)response_is_repeated(resp, c->names, 0);
+    (void)response_is_repeated(resp, c->names, 0); /* Records the first name, to detect a loop back to it. */
     while (link != NULL) {
         bool did_fit = resp->at > link && (resp->flags & DNS_TC) == 0; /* Over TCP, TC is not set. */
         if (!did_fit)
@@ -272,7 +273,7 @@ static void follow_chain(struct response *resp, struct chain *c, const uint8_t *
         query_fold(q, target.wire, target.len, target.len);
         const struct snapshot_domain *d = response_domain(resp);
         if (d == NULL) {
-            response_continue(resp);
+            response_forward_partial(resp);
             return;
         }
         c->n++;
@@ -294,7 +295,7 @@ void answer_search(struct response *resp, const struct snapshot_domain *d)
     follow_chain(resp, &c, put_link(resp, d, &c));
 }
 
-bool answer_search_early(struct response *resp, enum answer_db_view view)
+bool answer_search_while_loading(struct response *resp, enum answer_db_view view)
 {
     const struct snapshot_domain *d = response_domain(resp);
     if (d == NULL)
@@ -308,8 +309,10 @@ bool answer_search_early(struct response *resp, enum answer_db_view view)
 void answer_node(struct response *resp, const struct selection *sel)
 {
     const uint8_t *link = resp->at;
-    if (put_node(resp, sel, DNS_HEADER_LEN))
+    bool has_cname_to_follow = put_node(resp, sel, DNS_HEADER_LEN);
+    if (has_cname_to_follow)
         answer_chain(resp, link);
     else if (resp->q->type == DNS_PTR && response_domain(resp) == NULL)
-        response_continue(resp); /* Registering an instance must not rename its host. */
+        response_forward_partial(
+            resp); /* The upstream comes first: registering an instance must not rename its host. */
 }

@@ -50,8 +50,9 @@ static size_t records_to_fill_response(const struct rrset_builder *b, bool is_tc
     return response_max / (RR_FIXED + rdata_min) + 1;
 }
 
-/* Adds the RRset of the members that pass the filter, or of one window of them. Members may share addresses, so the
- * window grows until it has enough records. Returns the RRset, and describes the window in `extent`. */
+/* Adds the RRset of the members that pass the filter or, if they are too many, of a subset of them called a window.
+ * Members may share addresses, so the RRset is rebuilt with a larger window until it has enough records. Returns the
+ * RRset, and describes the window in `extent`. Errors are sticky in b->source. */
 static struct template_set_source *add_sampled_set(struct rrset_builder *b, struct member_filter filter, bool is_tcp,
                                                    struct records_extent *extent)
 {
@@ -182,15 +183,15 @@ static void fill_service(struct rrset_builder *b, const struct selection *sel, b
 {
     const struct member_list *list = b->view.list;
     struct template_source *s = b->source;
-    uint8_t region = sel->target;
+    uint8_t region = sel->target_region;
     if (region != 0 && !region_has_address(&b->view, region, MEMBER_ANY_FAMILY))
         region = 0; /* All regions stand in for one that has nothing to offer. */
     if (is_member_type(b->type))
         add_served_set(b, sel->node, region, is_tcp, extent);
-    template_source_limit_expiry(s, region_spillover_expiry_ms(&b->view, sel->target));
+    template_source_limit_expiry(s, region_spillover_expiry_ms(&b->view, sel->target_region));
     s->has_records = s->n_rrs > 0 || region_has_address(&b->view, region, MEMBER_ANY_FAMILY);
 
-    uint32_t n_served = member_list_served(list);
+    uint32_t n_served = member_list_count_served(list);
     bool is_protected = n_served > list->n_healthy;
     if (n_served == 0 || is_protected)
         add_ede(s, list, n_served);
@@ -271,7 +272,7 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
     if (node_has_role(sel->node, NODE_SRV_ONLY) && type != DNS_SRV)
         type = NO_TYPE;
     const struct member_list *list;
-    if (sel->target != 0)
+    if (sel->target_region != 0)
         list = sel->list; /* The target is a region number of this list's plan. */
     else
         list = name_list(sel->name);
@@ -283,7 +284,7 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
         .source = source,
         .name = sel->name,
         .domain = domain_of(resp, sel->node),
-        .view = {.list = list, .regions = resp->snapshot->regions, .client = sel->client},
+        .view = {.list = list, .regions = resp->snapshot->regions, .client_region = sel->client_region},
         .type = type,
         .ttl_s = response_ttl_s(resp, list),
     };

@@ -40,21 +40,21 @@ void region_select(struct response *resp, struct selection *sel)
     const struct member *instance = selection_instance(sel, list);
     if (instance != NULL) {
         if (spec_extra(instance->spec)->n_addresses > 0)
-            sel->client = client_region(resp, resp->snapshot->regions);
+            sel->client_region = client_region(resp, resp->snapshot->regions);
         return;
     }
     if (list->n_regional == 0)
         return;
-    sel->client = client_region(resp, resp->snapshot->regions);
+    sel->client_region = client_region(resp, resp->snapshot->regions);
 
     const struct member_plan *plan = list->plan;
     if (plan == NULL || node_has_role(sel->node, NODE_PEERS))
         return;
-    uint8_t client = sel->client;
+    uint8_t client = sel->client_region;
     if (plan->regions != resp->snapshot->regions) /* After a reload, the plan may number the regions differently. */
         client = client_region(resp, plan->regions);
     if (client != 0)
-        sel->target = spillover_pick(plan->shares, plan->regions->n, client, &resp->reader->rng);
+        sel->target_region = spillover_pick(plan->shares, plan->regions->n, client, &resp->reader->rng);
 }
 
 uint32_t region_active_priority(const struct member_view *view, uint8_t region, uint8_t families)
@@ -94,7 +94,7 @@ uint64_t region_spillover_expiry_ms(const struct member_view *view, uint8_t targ
     const struct member_plan *plan = view->list->plan;
     if (target == 0 || plan->regions != view->regions)
         return UINT64_MAX;
-    const uint8_t *shares = &plan->shares[(view->client - 1U) * plan->regions->n];
+    const uint8_t *shares = &plan->shares[(view->client_region - 1U) * plan->regions->n];
     if (shares[target - 1] == SPILLOVER_SLOTS)
         return UINT64_MAX;
     uint64_t earliest_ms = UINT64_MAX;

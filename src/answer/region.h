@@ -10,15 +10,15 @@
 
 #define NO_PRIORITY (UINT16_MAX + 1U) /* Greater than every priority value. */
 
-/* If the response for a registered name depends on the client, sets sel->client and sel->target. During spillover, the
- * target is chosen at random. The snapshot must have regions. */
+/* If the response for a registered name depends on the client, sets sel->client_region and sel->target_region. During
+ * spillover, the target is chosen at random. The snapshot must have regions. */
 void region_select(struct response *resp, struct selection *sel);
 
 /* The members of a name as the clients of one region see them. */
 struct member_view {
     const struct member_list *list;
-    const struct regions *regions; /* May be NULL if `client` is 0. */
-    uint8_t client;
+    const struct regions *regions; /* May be NULL if client_region is 0. */
+    uint8_t client_region;
 };
 
 /* Returns the member's addresses for the view's clients: those registered for their region, or else those of its host
@@ -28,8 +28,8 @@ region_addresses_of(const struct member_view *view, const struct member *m, stru
 {
     const struct instance_spec *spec = m->spec;
     const struct region_address *regional = NULL;
-    if (view->client != 0)
-        regional = regions_address(view->regions, spec, view->client);
+    if (view->client_region != 0)
+        regional = regions_address(view->regions, spec, view->client_region);
     if (regional != NULL) {
         scratch->n_v4 = regional->has_v4;
         scratch->n_v6 = regional->has_v6;

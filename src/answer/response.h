@@ -29,7 +29,7 @@ struct response {
     uint8_t *at;    /* Write position of the next record. */
     uint8_t *end;   /* End of the space for records; the remainder is reserved for OPT. */
     uint8_t *limit; /* End of the space for the whole response. */
-    uint16_t n_answers, n_authority, n_extra;
+    uint16_t n_answers, n_authority, n_additional;
     uint16_t flags; /* Header flags to set, such as AA and TC. */
     uint16_t ra;    /* DNS_RA if the client may use forwarding or RA is always set; otherwise 0. */
     uint16_t rcode; /* Includes the EDNS extended RCODE bits. */
@@ -85,7 +85,7 @@ static inline bool response_may_recurse(const struct answer_item *item, const st
 
 /* Hands an incomplete local response to the forwarder (see answer_item.is_partial). Does nothing if the client may not
  * recurse or the query is already marked for forwarding. */
-static inline void response_continue(struct response *resp)
+static inline void response_forward_partial(struct response *resp)
 {
     if (resp->is_forwarded || !response_may_recurse(resp->item, resp->q))
         return;
@@ -107,7 +107,8 @@ struct selection {
     /* With a target, the list whose plan chose it, and the name's version at that time. */
     const struct member_list *list;
     uint64_t version;
-    uint8_t client, target;  /* The client's region, and the region whose instances it receives; 0 for none and all. */
+    uint8_t client_region;   /* The client's region, or 0 for none. */
+    uint8_t target_region;   /* The region whose instances it receives, or 0 for all. */
     uint32_t rotation_index; /* This and `first` are not set for TEMPLATE_BALANCED. */
     uint32_t first;          /* Index in the first priority group of the record that starts the answer. */
 };
@@ -154,11 +155,12 @@ void response_put_negative(struct response *resp, const struct snapshot_domain *
 void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
                          const void *rdata, uint16_t len);
 
-/* Marks an eligible query for failover to the clusters of its registered name. Returns true if it did. */
+/* Marks the query for failover to the remote clusters of its registered name. Only a query with RD is eligible, and
+ * only for A, AAAA or SRV unless it would get NXDOMAIN. Returns true if it was marked. */
 bool response_try_failover(struct response *resp, const struct selection *sel);
 /* Marks an eligible query for a name that does not exist in `d` for failover to remote clusters: those of the service
  * above the name, or the domain's for an unknown service. Returns true if it did. */
-bool response_failover_missing(struct response *resp, const struct snapshot_domain *d);
+bool response_try_failover_missing(struct response *resp, const struct snapshot_domain *d);
 /* Writes the records for an existing name after response_select, following CNAMEs. The name may instead get a negative
  * response, or the query may be marked for the forwarder (resp->is_forwarded). */
 void answer_node(struct response *resp, const struct selection *sel);
@@ -167,7 +169,7 @@ void answer_node(struct response *resp, const struct selection *sel);
 void answer_search(struct response *resp, const struct snapshot_domain *d);
 /* Like answer_search, while the registry is loading (VIEW_SAVED or VIEW_NONE). Returns false if the name is out of
  * zone, the result is NXDOMAIN or the response needs the current registry; the caller must then discard it. */
-bool answer_search_early(struct response *resp, enum answer_db_view view);
+bool answer_search_while_loading(struct response *resp, enum answer_db_view view);
 /* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);
 /* Answers a class CH query, or sets REFUSED. */

@@ -279,7 +279,7 @@ __attribute__((noinline)) static bool put_extra_uncompressed(struct response *re
         resp->at += name_len + tail_len;
         src += 2 + tail_len;
     }
-    resp->n_extra = (uint16_t)(resp->n_extra + n);
+    resp->n_additional = (uint16_t)(resp->n_additional + n);
     return true;
 }
 
@@ -295,7 +295,7 @@ static bool put_extra(struct response *resp, const uint8_t *src, const uint8_t *
         return false;
     memcpy(resp->at, src, len);
     uint16_t n = patch_extra(resp->at, resp->at + len, compression_pointer(target_at), x);
-    resp->n_extra = (uint16_t)(resp->n_extra + n);
+    resp->n_additional = (uint16_t)(resp->n_additional + n);
     resp->at += len;
     return true;
 }
@@ -334,7 +334,7 @@ static bool put_equal_extras(struct response *resp, const struct template_group 
         for (uint8_t *at = resp->at; at < end; at += step, pointer += rr_len)
             n = (uint16_t)(n + patch_extra(at, at + step, (uint16_t)pointer, x));
     }
-    resp->n_extra = (uint16_t)(resp->n_extra + n);
+    resp->n_additional = (uint16_t)(resp->n_additional + n);
     resp->at = end;
     return true;
 }

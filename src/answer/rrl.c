@@ -121,7 +121,7 @@ void rrl_report(struct rrl_networks *l, uint64_t now_ms, void (*report)(uint64_t
 /* ── token buckets ── */
 
 /* Returns the network's bucket. If it has none, a full one replaces the bucket with the most tokens in its row. */
-static struct rrl_bucket *bucket_of(struct rrl *l, uint64_t network)
+static struct rrl_bucket *find_or_claim_bucket(struct rrl *l, uint64_t network)
 {
     struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS];
     struct rrl_bucket *victim = row;
@@ -139,7 +139,7 @@ bool rrl_permits(struct rrl *l, const uint8_t *address, size_t len, uint64_t now
 {
     uint64_t network = network_of(address, len);
     uint64_t now_ns = now_ms * MS;
-    struct rrl_bucket *bucket = bucket_of(l, network);
+    struct rrl_bucket *bucket = find_or_claim_bucket(l, network);
     uint64_t full_ns = MAX(bucket->full_ns, now_ns) + l->cost_ns;
     if (full_ns <= now_ns + SECOND) {
         bucket->full_ns = full_ns;

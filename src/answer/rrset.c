@@ -171,7 +171,7 @@ static void add_srv_record(const struct rrset_builder *b, const struct member *m
     const struct host_addresses *a = region_addresses_of(&b->view, m, &scratch);
     if (a->n_v4 + a->n_v6 == 0)
         return; /* The host name is unresolved, and a target without an address is useless. */
-    struct template_rr *rr = template_source_rr(s);
+    struct template_rr *rr = template_source_begin_rr(s);
     if (rr == NULL)
         return;
     rr->priority = m->priority;
@@ -181,11 +181,11 @@ static void add_srv_record(const struct rrset_builder *b, const struct member *m
     wire_put16(head + SRV_PORT_AT, port_of(b->name, m));
     buf_append(&s->bytes, head, sizeof(head));
     put_target(&s->bytes, m, b->view.list->upper_case, &b->domain->apex);
-    template_source_end(s, rr);
+    template_source_end_rr(s, rr);
     for (unsigned i = 0; i < a->n_v4; i++)
-        template_source_extra(s, rr, DNS_A, b->ttl_s, a->v4[i], sizeof(a->v4[i]));
+        template_source_add_extra(s, rr, DNS_A, b->ttl_s, a->v4[i], sizeof(a->v4[i]));
     for (unsigned i = 0; i < a->n_v6; i++)
-        template_source_extra(s, rr, DNS_AAAA, b->ttl_s, a->v6[i], sizeof(a->v6[i]));
+        template_source_add_extra(s, rr, DNS_AAAA, b->ttl_s, a->v6[i], sizeof(a->v6[i]));
 }
 
 /* Fills an SRV RRset with one record per member that has an address. Errors are sticky in b->source. */
@@ -210,13 +210,13 @@ static void add_srv(const struct rrset_builder *b, struct template_set_source *s
 void rrset_add_pointers(const struct response *resp, struct template_source *s, const struct snapshot_domain *domain,
                         const struct member_sample *sample)
 {
-    struct template_set_source *set = template_source_set(s, DNS_PTR, UINT32_MAX);
+    struct template_set_source *set = template_source_begin_set(s, DNS_PTR, UINT32_MAX);
     for (size_t i = 0; i < sample->n; i++) {
         const struct member *m = sample->members[i];
         const struct member_list *list = name_list(m->service);
-        struct template_rr *rr = template_source_rr(s);
+        struct template_rr *rr = template_source_begin_rr(s);
         put_target(&s->bytes, m, list->upper_case, &domain->apex);
-        template_source_end(s, rr);
+        template_source_end_rr(s, rr);
         if (s->failed)
             return;
         if (s->bytes.len + set->n * RR_FIXED > PTR_BYTES_MAX) {
@@ -235,7 +235,7 @@ void rrset_add_pointers(const struct response *resp, struct template_source *s, 
  * are too long for a string, or for the rest of the record, are skipped. */
 static void add_txt(struct template_source *s, const struct instance_spec *spec)
 {
-    struct template_rr *rr = template_source_rr(s);
+    struct template_rr *rr = template_source_begin_rr(s);
     struct buf *out = &s->bytes;
     for (unsigned i = 0; i < spec->n_meta; i++) {
         const char *key = spec->more->meta[i].key;
@@ -252,12 +252,12 @@ static void add_txt(struct template_source *s, const struct instance_spec *spec)
     }
     if (out->len == 0)
         buf_putc(out, 0);
-    template_source_end(s, rr);
+    template_source_end_rr(s, rr);
 }
 
 struct template_set_source *rrset_add(struct rrset_builder *b, const struct member_sample *sample)
 {
-    struct template_set_source *set = template_source_set(b->source, b->type, b->ttl_s);
+    struct template_set_source *set = template_source_begin_set(b->source, b->type, b->ttl_s);
     set->order = b->view.list->order;
     for (size_t i = 0; i < sample->n; i++)
         template_source_limit_expiry(b->source, member_expiry_ms(sample->members[i]));

@@ -15,7 +15,7 @@
 #define TRIVIAL_MAX    64  /* A template of one member is trivial to rebuild if the list has at most this length. */
 
 /* Returns when to rebuild a template only to update its TTL: once its earliest lease would shorten the TTL, but not
- * sooner than the cost of the rebuild allows. */
+ * sooner than the cost of the rebuild allows. Returns UINT64_MAX if it has no records or they never expire. */
 static uint64_t stale_ms_of(const struct response_template *t, const struct records_extent *extent, uint64_t now_ms)
 {
     if (t->n_sets == 0 || t->expiry_ms == UINT64_MAX)
@@ -51,13 +51,14 @@ static struct cached_template *build(struct response *resp, const struct selecti
     return c;
 }
 
-/* Prepares a template that was just built for its window of a long member list. In a new window without a fixed part,
- * the rotation starts at random, or some members could be skipped in every cycle. */
+/* Prepares a template that was just built for a window (subset) of a long member list, and marks the window as used. A
+ * new window gets a random rotation position and salt, or some members could be skipped in every cycle. That is omitted
+ * if it has a fixed part, which means members that are in every window. */
 static void enter_window(struct answer_reader *r, struct template_entry *entry, struct cached_template *c)
 {
     if (c->window.is_new && !c->window.has_fixed_part) {
         c->window.salt = (uint32_t)rng_u64(&r->rng);
-        entry->position = c->window.salt >> 1;
+        entry->position = c->window.salt >> 1; /* Halved to stay below the point at which it wraps. */
     }
     c->window.is_new = false;
     c->tmpl.salt = c->window.salt;
@@ -99,7 +100,7 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
 
 /* Resets the selection for an instance name or a PTR name, with the placeholder template_registered. Their nodes stand
  * for many names, so the hash is that of the query name. */
-static void use_indexed_name(const struct response *resp, struct selection *sel)
+static void use_instance_or_ptr_name(const struct response *resp, struct selection *sel)
 {
     const struct member *instance = sel->member;
     /* The exact form keeps domains apart that differ only in '_' and '-'. */
@@ -111,10 +112,10 @@ static void use_indexed_name(const struct response *resp, struct selection *sel)
     }
 }
 
-void source_begin(struct response *resp, struct selection *sel)
+void source_set_template_and_regions(struct response *resp, struct selection *sel)
 {
     if (sel->node == &instance_node || sel->node == &pointer_node)
-        use_indexed_name(resp, sel);
+        use_instance_or_ptr_name(resp, sel);
     else
         source_use_node(resp->reader, sel, resp->q->type);
     bool has_members = sel->tmpl == &template_registered && sel->name != NULL;
@@ -124,7 +125,7 @@ void source_begin(struct response *resp, struct selection *sel)
 
 void source_select(struct response *resp, struct selection *sel)
 {
-    source_begin(resp, sel);
+    source_set_template_and_regions(resp, sel);
     if (sel->tmpl == &template_registered) {
         source_set_key(sel, resp->q->type);
         sel->entry = cache_find(&resp->reader->cache, sel->key);

@@ -15,7 +15,7 @@ static inline void source_set_key(struct selection *sel, uint16_t type)
 {
     if (type > DNS_SRV)
         type = 0;
-    uint64_t variant = type | (uint32_t)sel->client << 8 | (uint32_t)sel->target << 16;
+    uint64_t variant = type | (uint32_t)sel->client_region << 8 | (uint32_t)sel->target_region << 16;
     sel->key = sel->hash + variant * HASH_C1;
 }
 
@@ -31,8 +31,8 @@ static inline void source_use_node(const struct answer_reader *r, struct selecti
     }
     sel->name = node_members(sel->node);
     sel->member = NULL;
-    sel->client = 0;
-    sel->target = 0;
+    sel->client_region = 0;
+    sel->target_region = 0;
     sel->hash = sel->node->hash;
     source_set_key(sel, type);
     __builtin_prefetch(sel->name);
@@ -53,7 +53,7 @@ static inline bool source_find_entry(const struct answer_reader *r, struct selec
 /* Returns the version of the published data from which the selection's template is to be built. */
 static inline uint64_t source_version(const struct response *resp, const struct selection *sel)
 {
-    if (sel->target != 0) /* The list was read when the region was chosen. */
+    if (sel->target_region != 0) /* The list was read when the region was chosen. */
         return sel->version;
     if (sel->name == NULL) /* A PTR name may have instances of any service. */
         return atomic_load_explicit(&resp->reader->db->version, memory_order_acquire);
@@ -94,9 +94,10 @@ static inline void source_load(struct response *resp, struct selection *sel, uin
     sel->tmpl = &c->tmpl;
 }
 
-/* Starts a selection for any node: sets sel->tmpl, which is the placeholder template_registered for a registered name,
- * and chooses the regions for such a name. instance_node requires sel->member. */
-void source_begin(struct response *resp, struct selection *sel);
+/* Sets sel->tmpl for sel->node: a static name's own template, or the placeholder template_registered for a registered
+ * name, whose records source_load supplies later. If regions are configured, also chooses the client's region and the
+ * region that serves it, except for a PTR name. instance_node requires sel->member. */
+void source_set_template_and_regions(struct response *resp, struct selection *sel);
 /* Finds or builds the template of sel->node, and selects its RRset of the queried type as response_select does. */
 void source_select(struct response *resp, struct selection *sel);
 

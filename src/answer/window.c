@@ -27,8 +27,10 @@ static size_t priority_start(const struct member_sample *s, uint32_t priority)
     return low;
 }
 
-/* Reduces the sample to the members of window number w->index. With by_priority, the priorities that fit within the
- * limit are in every window, the first that does not fit is divided among the windows, and the others are dropped. */
+/* Reduces a long sample in place to window number w->index, a subset of about rq->limit members that has one member of
+ * each consecutive block. With by_priority, the priorities that fit within the limit are in every window, the first
+ * that does not fit is divided among the windows, and the others are dropped. Wraps w->index to the number of windows,
+ * and sets w->n_members and w->has_fixed_part. */
 static void keep_window(struct member_sample *s, const struct sample_request *rq, struct member_window *w)
 {
     size_t first = 0; /* The members from `first` to `end` are divided. */
@@ -56,8 +58,9 @@ static void keep_window(struct member_sample *s, const struct sample_request *rq
     }
 }
 
-/* Sets the window's total weight. The weight that a query spends is the mean weight of a member, which is first taken
- * from this window, and later from each complete cycle. */
+/* Sets the size and total weight of a window, the subset `s` of a long member list that serves queries until they have
+ * spent that weight. If w->unit, the weight that one query spends, is unset or far too small, makes it the mean weight
+ * of these members and starts the window afresh. */
 static void weigh_window(const struct member_sample *s, struct member_window *w)
 {
     w->n = (uint32_t)s->n;
@@ -97,8 +100,9 @@ int window_gather(struct answer_reader *r, const struct sample_request *rq, stru
         return ERR_NOMEM;
     struct member_cursor at = {.list = rq->list};
     out->n = member_collect(&at, rq->filter, out->members, rq->list->n);
-    out->is_partial = out->n / 2 >= rq->limit;
+    out->is_partial = out->n / 2 >= rq->limit; /* There are enough members for two windows. */
 
+    /* With a fixed order, the first members are the only window. */
     bool is_moving = out->is_partial && rq->list->order != ORDER_FIXED;
     if (is_moving) {
         if (window->unit == 0) /* The first window is random, because workers must not move in step. */

@@ -71,7 +71,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
         int rc = parse_label(text, &at, label, e);
         if (rc != 0)
             return rc;
-        if (len + 1 + label[0] + 1 > DNS_NAME_MAX)
+        if (len + 1 + label[0] + 1 > DNS_NAME_MAX) /* With its length byte and the root label. */
             return err_set(e, ERR_BADARG, "invalid name '%.120s': exceeds 255 bytes in wire format", text);
         memcpy(name.wire + len, label, 1 + (size_t)label[0]);
         len += 1 + (size_t)label[0];
@@ -144,7 +144,7 @@ void dns_name_fold_loose(struct dns_name *n)
 {
     dns_name_fold_exact(n);
     for (uint8_t *label = n->wire; *label != 0; label += 1 + *label)
-        for (size_t i = 2; i <= *label; i++)
+        for (size_t i = 2; i <= *label; i++) /* Skips the length byte and the first character. */
             if (label[i] == '_')
                 label[i] = '-';
 }

@@ -21,15 +21,16 @@ struct dns_name {
 /* Parses an absolute name in presentation format (RFC 1035 section 5.1); the final dot is optional. Returns ERR_BADARG
  * for an empty or overlong label, an overlong name, an invalid escape, or an unescaped space or control character. */
 int dns_name_parse(const char *text, struct dns_name *out, struct err *e) MUST_CHECK;
-/* Formats a valid wire-format name as "a.b.c.", with zone file escapes. The root is ".". Returns `out`. */
 #define DNS_NAME_TEXT_MAX 1025
+/* Formats a valid wire-format name as "a.b.c.", with zone file escapes. The root is ".". Returns `out`. */
 char *dns_name_text(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]);
 /* Returns the length of the wire-format name at `wire`, or 0 if it is compressed, too long, or exceeds `cap` bytes. */
 size_t dns_name_len(const uint8_t *wire, size_t cap);
 /* Prepends a label of 1 to 63 raw bytes. Returns ERR_SPACE and leaves `name` unchanged if it would exceed 255 bytes. */
 int dns_name_prepend(struct dns_name *name, const char *label, size_t len) MUST_CHECK;
-/* Both convert a name to lower case in place. The loose form also maps '_' to '-', except at the start of a label. */
+/* Converts a name to lower case in place. */
 void dns_name_fold_exact(struct dns_name *n);
+/* Converts a name to lower case in place, and replaces '_' by '-' except at the start of a label. */
 void dns_name_fold_loose(struct dns_name *n);
 bool dns_name_is_equal(const struct dns_name *a, const struct dns_name *b); /* Case-sensitive; fold both first. */
 /* Returns whether `name` equals `suffix` or is a subdomain of it. The comparison is case-sensitive. */

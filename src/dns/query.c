@@ -162,11 +162,11 @@ static bool read_cookie(struct parsed_query *q, const uint8_t *cookie, uint16_t 
     return true;
 }
 
-/* Copies the client subnet option. It is validated later, and only if the server trusts it. */
+/* Copies the client subnet option into `q` without validating it; see query_subnet_is_valid. */
 static void read_subnet(struct parsed_query *q, const uint8_t *subnet, uint16_t len)
 {
     q->extras |= QUERY_SUBNET;
-    q->subnet_len = (uint8_t)MIN(len, SUBNET_MAX + 1);
+    q->subnet_len = (uint8_t)MIN(len, SUBNET_MAX + 1); /* SUBNET_MAX + 1 marks an option that is too long. */
     memcpy(q->subnet, subnet, MIN(len, SUBNET_MAX));
 }
 

@@ -59,25 +59,28 @@ static inline const uint8_t *wire_take(struct wire_reader *r, size_t n)
     return r->at - n;
 }
 
-static inline uint8_t wire_u8(struct wire_reader *r) /* wire_u8, wire_u16 and wire_u32 consume one integer. */
+/* Consumes and returns one byte. Sets `failed` and returns 0 if none remains. */
+static inline uint8_t wire_u8(struct wire_reader *r)
 {
     const uint8_t *p = wire_take(r, 1);
     return p != NULL ? *p : 0;
 }
 
+/* Consumes and returns a big-endian integer. Sets `failed` and returns 0 if fewer than two bytes remain. */
 static inline uint16_t wire_u16(struct wire_reader *r)
 {
     const uint8_t *p = wire_take(r, 2);
     return p != NULL ? wire_get16(p) : 0;
 }
 
+/* Consumes and returns a big-endian integer. Sets `failed` and returns 0 if fewer than four bytes remain. */
 static inline uint32_t wire_u32(struct wire_reader *r)
 {
     const uint8_t *p = wire_take(r, 4);
     return p != NULL ? wire_get32(p) : 0;
 }
 
-/* Skips a possibly compressed name without following its pointer. */
+/* Skips a possibly compressed name without following its pointer. Sets `failed` if it is malformed or incomplete. */
 static inline void wire_skip_name(struct wire_reader *r)
 {
     for (int labels = 0; labels <= 127; labels++) { /* A 255-byte name has at most 127 labels. */
@@ -113,11 +116,13 @@ struct wire_writer {
     bool failed;
 };
 
-static inline struct wire_writer wire_writer(void *data, size_t cap) /* The wire_write functions fill `data`. */
+/* Returns a writer that fills the `cap` bytes at `data`, which it borrows. */
+static inline struct wire_writer wire_writer(void *data, size_t cap)
 {
     return (struct wire_writer){.at = data, .end = (uint8_t *)data + cap};
 }
 
+/* Appends `n` bytes. If they do not fit or the writer has already failed, sets `failed` and writes nothing. */
 static inline void wire_write(struct wire_writer *w, const void *data, size_t n)
 {
     if (w->failed || (size_t)(w->end - w->at) < n) {

@@ -179,7 +179,7 @@ static int read_record(struct zone_parser *parser, const char *text)
 static int read_file(struct zone_parser *parser, const char *name, const char *text, size_t len);
 
 /* Reads the file `name`, which is absolute or relative to the directory of the file `base`, into `text`. Outputs its
- * full name in `path`. */
+ * full name in `path`. Returns ERR_LIMIT if that is too long, or else the result of the source's `read`. */
 static int fetch(const struct zone_parser *parser, const char *base, struct zone_word name, char path[PATH_MAX],
                  struct buf *text, struct err *e)
 {
@@ -274,6 +274,7 @@ static int read_directive(struct zone_parser *parser, const char *at)
     return read_name(parser, &value, &parser->origin);
 }
 
+/* Applies each logical line of a file as a directive or a record. Returns 0, or the first ERR_FORMAT or ERR_NOMEM. */
 static int read_lines(struct zone_parser *parser, struct zone_text *t)
 {
     for (;;) {

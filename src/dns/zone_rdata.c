@@ -42,7 +42,7 @@ int zone_name_parse(const struct zone_word *w, const struct dns_name *origin, st
     size_t len = 0;
     const struct zone_word bare = zone_word_unquote(*w);
     for (size_t i = 0; i < bare.len; i++) {
-        if (len + 3 > sizeof(text))
+        if (len + 3 > sizeof(text)) /* A backslash, a character and the final NUL must fit. */
             return err_set(e, ERR_FORMAT, "the name exceeds 255 bytes");
         if (bare.at[i] == '\\') /* Copy an escape as it is. */
             text[len++] = bare.at[i++];
@@ -165,7 +165,7 @@ static int check_syntax(ldns_rdf_type field, const char *text)
 }
 
 /* Converts p->text with ldns, and appends the result to p->out. Returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
-static int convert(struct rdata_parser *p, ldns_rdf_type field)
+static int append_converted(struct rdata_parser *p, ldns_rdf_type field)
 {
     const char *text = buf_cstr(&p->text);
     int rc = check_syntax(field, text);
@@ -185,11 +185,12 @@ static int convert(struct rdata_parser *p, ldns_rdf_type field)
     return 0;
 }
 
-/* Converts the word `w` as a field of this format, and appends its wire form to p->out. */
+/* Converts the word `w` as a field of this format, and appends its wire form to p->out. The scratch buffer p->text must
+ * be empty. Returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
 static int read_word(struct rdata_parser *p, ldns_rdf_type field, struct zone_word w)
 {
     buf_append(&p->text, w.at, w.len);
-    return convert(p, field);
+    return append_converted(p, field);
 }
 
 /* Returns 0 if the word is a decimal number up to `max`, or else ERR_FORMAT with p->reason. */
@@ -212,7 +213,8 @@ static int read_number(struct rdata_parser *p, ldns_rdf_type field, ldns_rdf_typ
     return read_word(p, integer, p->word);
 }
 
-/* Appends the current word, a time in seconds or a duration such as 1h30m, to p->out as 32-bit seconds. */
+/* Appends the current word, a time in seconds or a duration such as 1h30m, to p->out as 32-bit seconds. The scratch
+ * buffer p->text must be empty. Returns 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
 static int read_period(struct rdata_parser *p)
 {
     uint32_t period_s;
@@ -220,7 +222,7 @@ static int read_period(struct rdata_parser *p)
         return FIELD_ERROR(p, "invalid time '%.*s': expected seconds, or a duration such as 1h30m",
                            WORD_ARGS(&p->word));
     buf_printf(&p->text, "%u", period_s);
-    return convert(p, LDNS_RDF_TYPE_INT32);
+    return append_converted(p, LDNS_RDF_TYPE_INT32);
 }
 
 /* Appends the current word to p->out as an uncompressed name. A relative name gets the origin. */
@@ -254,7 +256,8 @@ static int read_hex(struct rdata_parser *p, const char *at)
     return 0;
 }
 
-/* Reads `n` hexadecimal groups of `size` bytes (1 or 2), such as a MAC address. ldns would require leading zeros. */
+/* Appends the current word, `n` hexadecimal groups of `size` bytes (1 or 2) as in a MAC address, to p->out. ldns would
+ * require leading zeros. Returns 0 or ERR_FORMAT. */
 static int read_groups(struct rdata_parser *p, size_t n, size_t size, char separator)
 {
     const char *at = p->word.at;
@@ -274,7 +277,8 @@ static int read_groups(struct rdata_parser *p, size_t n, size_t size, char separ
     return 0;
 }
 
-/* Reads one type, or all remaining words as a type bitmap. */
+/* Appends the current word to p->out as a record type or, for LDNS_RDF_TYPE_NSEC, all remaining words as a type bitmap.
+ * The scratch buffer p->text must be empty. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 static int read_types(struct rdata_parser *p, ldns_rdf_type field)
 {
     do {
@@ -284,7 +288,7 @@ static int read_types(struct rdata_parser *p, ldns_rdf_type field)
         separate(p, " ");
         buf_printf(&p->text, "TYPE%u", type);
     } while (field == LDNS_RDF_TYPE_NSEC && next_word(p));
-    return convert(p, field);
+    return append_converted(p, field);
 }
 
 /* Returns the length of the escaped backslash at `at`, which is \\ or \092. Returns 0 if there is none, or if nothing
@@ -366,7 +370,8 @@ static size_t count_list_items(struct zone_word list)
     return n;
 }
 
-/* Reads all remaining words as the SvcParams of an SVCB or HTTPS record. */
+/* Appends the remaining words to p->out as the SvcParams of an SVCB or HTTPS record. Returns 0, ERR_NOMEM, or
+ * ERR_FORMAT for an invalid parameter or a key that mandatory= lists twice. */
 static int read_params(struct rdata_parser *p)
 {
     size_t n_mandatory = 0;
@@ -378,7 +383,7 @@ static int read_params(struct rdata_parser *p)
             n_mandatory += count_list_items(param.value);
     } while (next_word(p));
     size_t start = p->out->len;
-    int rc = convert(p, LDNS_RDF_TYPE_SVCPARAMS);
+    int rc = append_converted(p, LDNS_RDF_TYPE_SVCPARAMS);
     /* ldns removes duplicates from the list. In wire format it is the first parameter: its key, its length, and then
      * the keys that it lists, two bytes each. */
     if (n_mandatory > 0 && p->out->len >= start + 4) {
@@ -398,8 +403,8 @@ static bool is_minutes_or_seconds(size_t n)
     return n % ANGLE_WORDS == MINUTES || n % ANGLE_WORDS == SECONDS;
 }
 
-/* Reads a LOC record. Supplies omitted minutes and seconds, because ldns would copy them from the latitude to the
- * longitude. */
+/* Appends the remaining words to p->out as the data of a LOC record. Supplies omitted minutes and seconds, because ldns
+ * would copy them from the latitude to the longitude. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 static int read_location(struct rdata_parser *p)
 {
     size_t n_words = 0;
@@ -411,7 +416,7 @@ static int read_location(struct rdata_parser *p)
         buf_append(&p->text, p->word.at, p->word.len);
         n_words++;
     } while (next_word(p));
-    return convert(p, LDNS_RDF_TYPE_LOC);
+    return append_converted(p, LDNS_RDF_TYPE_LOC);
 }
 
 /* Returns true if the RDATA of a WKS record has protocol 0 or lists port 0 (RFC 1035 section 3.4.2). */
@@ -423,7 +428,8 @@ static bool has_zero_service(const struct buf *rdata)
     return rdata->data[PROTOCOL_AT] == 0 || (rdata->data[BITMAP_AT] & PORT_0_BIT) != 0;
 }
 
-/* Reads the protocol and ports of a WKS record. ldns converts an unknown name to 0. */
+/* Appends the remaining words to p->out as the protocol and ports of a WKS record. ldns converts an unknown name to 0,
+ * so a 0 that the text does not have is an error. p->text must be empty. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 static int read_services(struct rdata_parser *p)
 {
     bool text_has_zero = false;
@@ -435,13 +441,14 @@ static int read_services(struct rdata_parser *p)
         text_has_zero |= p->word.at[0] == '0';
         buf_printf(&p->text, "%.*s ", (int)p->word.len, p->word.at);
     } while (next_word(p));
-    int rc = convert(p, LDNS_RDF_TYPE_WKS);
+    int rc = append_converted(p, LDNS_RDF_TYPE_WKS);
     if (!text_has_zero && has_zero_service(p->out))
         return FIELD_ERROR(p, "unknown protocol or service in '%.60s'; use numbers", buf_cstr(&p->text));
     return rc;
 }
 
-/* Reads a character string. Outside SvcParams, key="value" is two strings, so the word ends before the quote. */
+/* Appends the current word to p->out as a character string. Outside SvcParams, key="value" is two strings, so the word
+ * is cut before the quote, and the parser moves back to read the rest as the next word. */
 static int read_string(struct rdata_parser *p, ldns_rdf_type field)
 {
     bool is_quoted = p->word.at[0] == '"';
@@ -455,7 +462,9 @@ static int read_string(struct rdata_parser *p, ldns_rdf_type field)
     return read_word(p, field, zone_word_unquote(p->word));
 }
 
-/* Joins up to `n_words` words, from the current one, with `separator`, and appends them to p->out as one field. */
+/* Joins the current word and those after it, at most `n_words` (at least 1) in all, with `separator`. Converts them as
+ * one field and appends that to p->out. They are joined in p->text, which must be empty. Returns 0, ERR_NOMEM, or
+ * ERR_FORMAT with p->reason. */
 static int read_words(struct rdata_parser *p, ldns_rdf_type field, const char *separator, size_t n_words)
 {
     do {
@@ -463,10 +472,11 @@ static int read_words(struct rdata_parser *p, ldns_rdf_type field, const char *s
         buf_append(&p->text, p->word.at, p->word.len);
         n_words--;
     } while (n_words > 0 && next_word(p));
-    return convert(p, field);
+    return append_converted(p, field);
 }
 
-/* Reads the gateway of an IPSECKEY record, whose second field gives its format (RFC 4025 section 2.3). */
+/* Appends the current word to p->out as the gateway of an IPSECKEY record. The second byte in p->out gives its format
+ * (RFC 4025 section 2.3); "no gateway" appends nothing. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 static int read_gateway(struct rdata_parser *p)
 {
     enum { GATEWAY_NONE, GATEWAY_V4, GATEWAY_V6, GATEWAY_NAME };
@@ -482,7 +492,7 @@ static int read_gateway(struct rdata_parser *p)
     return FIELD_ERROR(p, "invalid gateway for type %u", format);
 }
 
-/* Reads a time in seconds, or a date (RFC 4034 section 3.2). */
+/* Appends the current word, a time in seconds or a date (RFC 4034 section 3.2), to p->out as a 32-bit time. */
 static int read_time(struct rdata_parser *p)
 {
     bool is_date = p->word.len == strlen("YYYYMMDDHHmmSS");
@@ -492,7 +502,7 @@ static int read_time(struct rdata_parser *p)
 }
 
 /* Appends one RDATA field of this format to p->out. It starts at the current word and may consume further ones. Returns
- * 0, ERR_NOMEM, or ERR_FORMAT with p->reason. */
+ * 0, ERR_NOMEM, or ERR_FORMAT with p->reason. The scratch buffer p->text must be empty. */
 static int read_field(struct rdata_parser *p, ldns_rdf_type field)
 {
     switch (field) {

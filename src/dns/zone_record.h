@@ -30,8 +30,9 @@ struct zone_records {
     struct zone_file_name *files; /* owned */
 };
 
-/* Initializes an empty list. zone_records_fini frees its contents. */
+/* Initializes an empty list. */
 void zone_records_init(struct zone_records *r);
+/* Frees the list's records, RDATA and file names. */
 void zone_records_fini(struct zone_records *r);
 /* Returns a copy of a file name that lives as long as the list, or NULL if memory runs out. */
 const char *zone_records_add_file(struct zone_records *r, const char *name);

@@ -91,7 +91,7 @@ int zone_records_add(struct zone_records *r, const struct zone_record *record, c
     return 0;
 }
 
-/* Returns a negative number, 0 or a positive number, as the other comparisons below do. */
+/* Returns -1, 0 or 1 if `a` is less than, equal to or greater than `b`. */
 static int compare_numbers(size_t a, size_t b)
 {
     if (a < b)
@@ -301,6 +301,7 @@ static struct zone_store *store_new(struct zone_records *r, const struct dns_nam
         return NULL;
     s->zone.apex = *apex;
     s->zone.n = count_sets(r);
+    /* The spare elements keep calloc from returning NULL for an empty zone. */
     s->zone.rrsets = calloc(s->zone.n + 1, sizeof(s->zone.rrsets[0]));
     s->rdata = calloc(r->n + 1, sizeof(s->rdata[0]));
     if (s->zone.rrsets == NULL || s->rdata == NULL) {

@@ -46,7 +46,7 @@ static void skip_comment(struct zone_text *t)
 }
 
 /* Copies a backslash and the character that it escapes. Returns ERR_FORMAT at the end of the input, or at the end of a
- * line outside quotes. */
+ * line outside quotes. Inside quotes, an escaped line break continues the string. */
 static int take_escape(struct zone_text *t, bool is_quoted)
 {
     buf_putc(&t->record, *t->at++);

@@ -24,6 +24,7 @@ struct zone_text {
 
 /* Starts reading `text`, which must stay valid until zone_text_fini. */
 void zone_text_init(struct zone_text *t, const char *text, size_t len);
+/* Frees the buffer of the logical line, but not the input text. */
 void zone_text_fini(struct zone_text *t);
 /* Reads the next non-empty logical line into t->record and returns 1, or 0 at the end. Returns ERR_NOMEM, or ERR_FORMAT
  * with t->error for unbalanced parentheses or quotes, NUL bytes, or a line over ZONE_LINE_MAX. */

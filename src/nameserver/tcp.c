@@ -30,6 +30,7 @@
 
 /* ── clients by address ── */
 
+/* Copies the peer's IP address, without its port, to `out`. An IPv4-mapped address is stored as IPv4. */
 static void address_of(const struct sockaddr_storage *peer, struct config_network *out)
 {
     struct cookie_client client = acl_client(peer, NULL);
@@ -39,7 +40,7 @@ static void address_of(const struct sockaddr_storage *peer, struct config_networ
 }
 
 /* Finds or creates the entry for a client's IPv4 address or IPv6 /64. Returns NULL if out of memory. */
-static struct tcp_client *client_get(struct tcp *t, const struct config_network *address)
+static struct tcp_client *client_find_or_create(struct tcp *t, const struct config_network *address)
 {
     struct config_network network = *address;
     if (network.is_v6)
@@ -60,7 +61,7 @@ static struct tcp_client *client_get(struct tcp *t, const struct config_network 
 }
 
 /* Frees the entry if the client has no connection. */
-static void client_put(struct tcp *t, struct tcp_client *client)
+static void client_free_if_unused(struct tcp *t, struct tcp_client *client)
 {
     if (client->n == 0) {
         map_remove(&t->clients, &client->node);
@@ -73,11 +74,11 @@ static void client_put(struct tcp *t, struct tcp_client *client)
 /* Sets the timer to the timeout of the longest idle connection. */
 static void arm_idle_timer(struct tcp *t)
 {
-    if (list_is_empty(&t->idle)) {
+    if (list_is_empty(&t->conns)) {
         ev_timer_stop(t->deps.loop, &t->idle_timer);
         return;
     }
-    const struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
+    const struct tcp_conn *oldest = CONTAINER_OF(t->conns.next, struct tcp_conn, link);
     uint64_t now_ms = clock_mono_ms();
     uint64_t timeout_ms = MAX(oldest->active_ms + t->idle_ms, now_ms);
     ev_timer_stop(t->deps.loop, &t->idle_timer);
@@ -91,8 +92,8 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct tcp *t = CONTAINER_OF(timer, struct tcp, idle_timer);
     uint64_t now = clock_mono_ms();
-    while (!list_is_empty(&t->idle)) {
-        struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
+    while (!list_is_empty(&t->conns)) {
+        struct tcp_conn *oldest = CONTAINER_OF(t->conns.next, struct tcp_conn, link);
         if (oldest->active_ms + t->idle_ms > now)
             break;
         if (tcp_conn_has_pending(oldest)) {
@@ -109,16 +110,16 @@ void tcp_conn_touch(struct tcp_conn *c)
 {
     c->active_ms = clock_mono_ms();
     list_remove(&c->link);
-    list_push(&c->tcp->idle, &c->link);
+    list_push(&c->tcp->conns, &c->link);
 }
 
 /* Closes the longest idle connection. Returns false if there is none. */
 static bool close_oldest(struct tcp *t)
 {
-    if (list_is_empty(&t->idle))
+    if (list_is_empty(&t->conns))
         return false;
     counter_add(&t->deps.counters->tcp_evicted, 1);
-    tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
+    tcp_conn_close(CONTAINER_OF(t->conns.next, struct tcp_conn, link));
     return true;
 }
 
@@ -130,7 +131,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
     struct config_network remote;
     address_of(peer, &remote);
-    struct tcp_client *client = client_get(t, &remote);
+    struct tcp_client *client = client_find_or_create(t, &remote);
     if (client == NULL) {
         counter_add(&t->deps.counters->tcp_accept_errors, 1);
         close(fd);
@@ -139,7 +140,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     if (client->n >= t->o.clients_per_address) {
         counter_add(&t->deps.counters->tcp_limited, 1);
         close(fd);
-        client_put(t, client);
+        client_free_if_unused(t, client);
         return;
     }
     if (t->n_conns >= t->o.clients) {
@@ -151,7 +152,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     if (c == NULL) {
         counter_add(&t->deps.counters->tcp_accept_errors, 1);
         close(fd);
-        client_put(t, client);
+        client_free_if_unused(t, client);
         return;
     }
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
@@ -166,7 +167,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     c->active_ms = clock_mono_ms();
     client->n++;
     t->n_conns++;
-    list_push(&t->idle, &c->link);
+    list_push(&t->conns, &c->link);
     counter_add(&t->deps.counters->tcp_accepted, 1);
     atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     if (!ev_is_active(&t->idle_timer))
@@ -182,6 +183,7 @@ static void stop_accepting(struct tcp *t)
     ev_timer_stop(t->deps.loop, &t->pause_timer);
 }
 
+/* Stops accepting connections for PAUSE_S seconds. */
 static void pause_accepting(struct tcp *t)
 {
     stop_accepting(t);
@@ -235,7 +237,7 @@ int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t k
     t->key = key;
     t->idle_ms = TCP_IDLE_MS;
     list_init(&t->listeners);
-    list_init(&t->idle);
+    list_init(&t->conns);
     ev_timer_init(&t->idle_timer, on_idle, 0, 0);
     ev_timer_init(&t->pause_timer, on_pause_end, 0, 0);
     *out = t;
@@ -285,7 +287,7 @@ void tcp_conn_close(struct tcp_conn *c)
     must(t->n_conns > 0 && c->client->n > 0);
     t->n_conns--;
     c->client->n--;
-    client_put(t, c->client);
+    client_free_if_unused(t, c->client);
     atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     free(c->in);
     free(c->out);
@@ -296,8 +298,8 @@ void tcp_free(struct tcp *t)
 {
     if (t == NULL)
         return;
-    while (!list_is_empty(&t->idle))
-        tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
+    while (!list_is_empty(&t->conns))
+        tcp_conn_close(CONTAINER_OF(t->conns.next, struct tcp_conn, link));
     while (!list_is_empty(&t->listeners)) {
         struct tcp_listener *l = CONTAINER_OF(t->listeners.next, struct tcp_listener, link);
         list_remove(&l->link);

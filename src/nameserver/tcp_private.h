@@ -25,7 +25,7 @@ struct tcp_client {
 };
 
 struct tcp_conn {
-    struct list link; /* Entry in tcp->idle, which lists the longest idle connection first. */
+    struct list link; /* Entry in tcp->conns, which lists the longest idle connection first. */
     struct ev_io io;
     struct tcp *tcp;
     struct tcp_client *client;
@@ -50,12 +50,12 @@ struct tcp {
     struct tcp_deps deps;
     struct tcp_options o;
     uint64_t key;
-    struct list listeners, idle;
+    struct list listeners, conns;
     uint32_t n_conns;
     bool is_draining;
     uint32_t idle_ms; /* TCP_IDLE_MS, or TCP_DRAIN_IDLE_MS once draining. */
     struct map clients;
-    struct ev_timer idle_timer;  /* Fires when the first connection in `idle` times out. */
+    struct ev_timer idle_timer;  /* Fires when the first connection in `conns` times out. */
     struct ev_timer pause_timer; /* Resumes accepting after the process ran out of file descriptors. */
     /* Scratch buffers shared by the worker's connections. Leftover bytes are copied to per-connection memory. */
     uint8_t in[TCP_INPUT_MAX];
@@ -72,7 +72,7 @@ static inline bool tcp_conn_has_pending(const struct tcp_conn *c)
 void tcp_conn_start(struct tcp_conn *c);
 /* Closes and frees the connection, abandoning its pending queries. */
 void tcp_conn_close(struct tcp_conn *c);
-/* Records activity: restarts the connection's idle timeout and moves it to the end of the idle list. */
+/* Records activity: restarts the connection's idle timeout and moves it to the end of tcp->conns. */
 void tcp_conn_touch(struct tcp_conn *c);
 
 #endif

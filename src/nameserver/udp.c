@@ -72,9 +72,9 @@ static void reset_headers(struct udp *u, int n)
     }
 }
 
-/* The received control data is reused so that the response comes from the queried address. The interface index is
- * cleared because the return route may differ, except for link-local addresses, which require it.
- * Returns a hash of the queried address. */
+/* Turns the packet info of a received query into that of its response, so that the response comes from the queried
+ * address. Clears the interface index because the return route may differ, except for IPv6 link-local addresses, which
+ * require it. Returns a hash of the queried address, or 0 without packet info. */
 static uint32_t prepare_control(struct msghdr *h)
 {
     uint32_t hash = 0;
@@ -203,7 +203,7 @@ static void answer_all(struct udp *u, int n)
         run = i + 1;
     }
     sent += send_run(u, run, n);
-    for (int i = 0; u->o.log->wall_us != 0 && i < n; i++)
+    for (int i = 0; u->o.log->wall_us != 0 && i < n; i++) /* The time is 0 while logging is off. */
         query_ring_log(u->o.log, &u->peers[i], false, u->slots[i], items[i].len);
     struct io_counters *c = u->o.counters;
     counter_add(&c->udp_received, (uint64_t)n);
@@ -213,8 +213,9 @@ static void answer_all(struct udp *u, int n)
     counter_add(&c->udp_send_errors, responses - sent);
 }
 
-/* Processes up to ROUNDS batches. Stops and returns false after a batch of fewer than `min_batch` datagrams. */
-static bool drain(struct udp *u, int min_batch)
+/* Receives and answers up to ROUNDS batches of queries. Returns true if each had at least `min_batch` datagrams, so
+ * that the socket is still busy. Stops and returns false after a smaller one, or if the read fails. */
+static bool answer_batches(struct udp *u, int min_batch)
 {
     for (int round = 0; round < ROUNDS; round++) {
         int n = receive(u);
@@ -233,7 +234,7 @@ static bool drain(struct udp *u, int min_batch)
 static void on_busy(struct ev_loop *loop, struct ev_idle *idle, int events)
 {
     struct udp *u = CONTAINER_OF(idle, struct udp, busy);
-    if (!drain(u, BUSY_MIN)) {
+    if (!answer_batches(u, BUSY_MIN)) {
         ev_idle_stop(loop, idle);
         ev_io_start(loop, &u->io);
     }
@@ -243,7 +244,7 @@ static void on_busy(struct ev_loop *loop, struct ev_idle *idle, int events)
 static void on_readable(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct udp *u = CONTAINER_OF(io, struct udp, io);
-    if (drain(u, BATCH)) {
+    if (answer_batches(u, BATCH)) {
         ev_io_stop(loop, io);
         ev_idle_start(loop, &u->busy);
     }

@@ -28,10 +28,11 @@ struct udp_options {
     const struct cookies *cookies;
 };
 
-/* Starts serving the socket on `loop` until udp_free, which accepts NULL. Returns 0 or ERR_NOMEM. */
+/* Starts serving the socket on `loop` until udp_free. Returns 0 or ERR_NOMEM. */
 int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out) MUST_CHECK;
 /* Stops reading from the socket. Queries that were already received are still answered. */
 void udp_stop(struct udp *u);
+/* Stops reading and frees `u`, but does not close the socket. Accepts NULL. */
 void udp_free(struct udp *u);
 
 #endif

@@ -53,8 +53,9 @@ enum worker_stage worker_stage(const struct worker *w); /* Returns the shutdown 
 /* Stops the thread, if running, and frees the worker. The caller must not be in an RCU read section. */
 void worker_free(struct worker *w);
 int worker_cpu(const struct worker *w); /* Returns the pinned CPU, or WORKER_ANY_CPU. */
-/* Return the worker's transport counters and forwarding state, valid until worker_free. Callable from any thread. */
+/* Returns the worker's transport counters, which are valid until worker_free. Callable from any thread. */
 const struct io_counters *worker_counters(const struct worker *w);
+/* Returns the state of the worker's forwarder, which is valid until worker_free. Callable from any thread. */
 const struct forward *worker_forward(const struct worker *w);
 
 extern const struct metric_table nameserver_metrics;

@@ -71,10 +71,10 @@ struct sharing {
 };
 
 /* Makes the next flush install the name's nodes again. */
-static void reinstall(struct publisher *p, struct pub_name *n)
+static void queue_reinstall(struct publisher *p, struct pub_name *n)
 {
     n->layout &= (uint8_t)~LAYOUT_KNOWN;
-    pub_name_mark(p, n);
+    pub_name_mark_dirty(p, n);
 }
 
 /* Called for a static node. Makes the next flush install the nodes of the registered name with the same DNS name again,
@@ -89,7 +89,7 @@ static void mark_overlapped(void *arg, struct answer_node *node)
             continue;
         struct pub_name *n = pub_name_at(s->p, d, &name);
         if (n != NULL)
-            reinstall(s->p, n);
+            queue_reinstall(s->p, n);
     }
 }
 
@@ -116,7 +116,7 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
             continue;
         MAP_FOR_EACH (struct pub_name, n, &p->names, node)
             if (name_is_port(&n->shared) && (n->layout & LAYOUT_DENIED) != 0) /* See needs_aliases. */
-                reinstall(p, n);
+                queue_reinstall(p, n);
     }
     return s.rc;
 }
@@ -130,8 +130,9 @@ static int create_nodes(struct publisher *p, struct snapshot *snap)
     return 0;
 }
 
-/* Makes the snapshot's region map current, or gives it the current one if they are equal. After a change, each list
- * keeps the regions and the plan that belong together until it is published again in the background. */
+/* Makes the new snapshot's region map the current one, and queues all names to be published with it in the background.
+ * If the region numbers have changed, also discards the names' regional state. If the map equals the current one, the
+ * snapshot shares that instead and no name is queued. */
 static void switch_regions(struct publisher *p, struct snapshot *snap)
 {
     if (regions_are_equal(p->regions, snap->regions)) {
@@ -141,7 +142,7 @@ static void switch_regions(struct publisher *p, struct snapshot *snap)
             p->regions->refs++;
         return;
     }
-    bool is_renumbered = !regions_are_same(p->regions, snap->regions);
+    bool is_renumbered = !regions_have_same_numbers(p->regions, snap->regions);
     p->regions = snap->regions;
     MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
         if (is_renumbered)

@@ -37,7 +37,8 @@ static uint16_t srv_weight_of(const struct instance *i)
     return weight;
 }
 
-/* Returns true if the instance has a member, and that has its current values. `extra` is NULL if it needs none. */
+/* Returns true if the instance's published member exists and still has its spec, order, priority and `extra` values.
+ * `extra` is NULL if the member should have none. */
 static bool has_current_member(const struct instance *i, const struct member_extra *extra)
 {
     const struct member *m = i->publish;
@@ -149,7 +150,7 @@ struct index_keys {
 /* Returns the index hash of ID.SERVICE in wire format. */
 static uint32_t instance_name_hash(const struct publisher *p, const struct member *m)
 {
-    char labels[INSTANCE_ID_MAX + SERVICE_NAME_MAX + 3];
+    char labels[INSTANCE_ID_MAX + SERVICE_NAME_MAX + 3]; /* With two length bytes and a NUL. */
     label_fold(m->spec->id, labels + 1);
     size_t id_len = strlen(labels + 1);
     size_t service_len = strlen(m->service->label);
@@ -241,7 +242,7 @@ static int visit_label(struct publisher *p, const struct name_walk *walk, enum m
     label_fold(label, folded);
     struct pub_name *n;
     if (walk->may_create) {
-        n = pub_name_get(p, walk->head, kind, folded);
+        n = pub_name_find_or_create(p, walk->head, kind, folded);
         if (n == NULL)
             return ERR_NOMEM;
     } else {
@@ -285,11 +286,11 @@ int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub
 static int find_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot *found)
 {
     if (n->has_old_regions) {
-        int rc = pub_name_edit(p, n);
+        int rc = pub_name_open_draft(p, n);
         if (rc != 0)
             return rc;
     }
-    *found = member_find(pub_list(n), member_key(m));
+    *found = member_find(pub_latest_list(n), member_key(m));
     return 0;
 }
 
@@ -298,7 +299,7 @@ static int find_slot(struct publisher *p, struct pub_name *n, const struct membe
 static int replace_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot old,
                         member_slot next)
 {
-    int rc = pub_name_edit(p, n);
+    int rc = pub_name_open_draft(p, n);
     if (rc != 0)
         return rc;
     rc = member_list_set(&n->draft, member_key(m), next, &p->replaced);
@@ -336,7 +337,7 @@ static int unlink_name(struct publisher *p, struct pub_name *n, member_slot slot
 /* A callback for pub_member_names that queues each name for the next flush. */
 static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
-    pub_name_mark(p, n);
+    pub_name_mark_dirty(p, n);
     return 0;
 }
 
@@ -347,9 +348,9 @@ static void mark_service_and_id_tag(struct publisher *p, const struct member *m)
     char id[INSTANCE_ID_MAX + 1];
     struct pub_name *head = CONTAINER_OF(m->service, struct pub_name, shared);
     struct pub_name *n = pub_name_find(p, head, NAME_LABEL, label_fold(m->spec->id, id));
-    pub_name_mark(p, head); /* Its version covers the instance names and the PTR names. */
+    pub_name_mark_dirty(p, head); /* Its version covers the instance names and the PTR names. */
     if (n != NULL)
-        pub_name_mark(p, n);
+        pub_name_mark_dirty(p, n);
 }
 
 /* Removes the former members in p->unlinking from the drafts of their names, and retires them. On ERR_NOMEM some
@@ -429,11 +430,12 @@ void pub_instance_renewed(struct publisher *p, const struct instance *i)
 
 /* ── recovery ── */
 
-/* Updates all instances of a service that has needs_sync set or had no name yet. */
+/* Creates the service's name if it has none. If the name is new or has needs_sync set, updates the members of all
+ * instances from the registry and clears that flag. Returns 0 or ERR_NOMEM. */
 static int sync_service(struct publisher *p, struct service *s)
 {
     bool is_new = s->publish == NULL;
-    struct pub_name *head = pub_service_get(p, s);
+    struct pub_name *head = pub_service_ensure_name(p, s);
     if (head == NULL)
         return ERR_NOMEM;
     head->needs_sync |= is_new;

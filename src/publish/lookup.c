@@ -152,7 +152,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
             return;
         if (parts.label != NULL)
             out->label = n->shared.label;
-        out->at.list = pub_list(n);
+        out->at.list = pub_latest_list(n);
     }
     out->service = s;
     out->is_peers = parts.is_peers;

@@ -11,7 +11,7 @@
 #include "base/hash.h"
 #include "base/must.h"
 
-void pub_name_mark(struct publisher *p, struct pub_name *n)
+void pub_name_mark_dirty(struct publisher *p, struct pub_name *n)
 {
     if (!n->is_urgent) {
         list_remove(&n->dirty);
@@ -26,16 +26,16 @@ void pub_name_defer(struct publisher *p, struct pub_name *n)
         list_push(&p->background, &n->dirty);
 }
 
-void pub_name_mark_all(struct publisher *p, struct pub_name *head)
+void pub_service_mark_dirty(struct publisher *p, struct pub_name *head)
 {
-    pub_name_mark(p, head);
+    pub_name_mark_dirty(p, head);
     LIST_FOR_EACH (struct pub_name, n, &head->link, link)
-        pub_name_mark(p, n);
+        pub_name_mark_dirty(p, n);
 }
 
-int pub_name_edit(struct publisher *p, struct pub_name *n)
+int pub_name_open_draft(struct publisher *p, struct pub_name *n)
 {
-    pub_name_mark(p, n);
+    pub_name_mark_dirty(p, n);
     if (n->draft == NULL)
         n->draft = member_list_draft(name_list(&n->shared));
     if (n->draft == NULL)
@@ -68,7 +68,8 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name 
     return NULL;
 }
 
-struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum member_name_kind kind, const char *label)
+struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
+                                         const char *label)
 {
     struct pub_name *n = pub_name_find(p, head, kind, label);
     if (n != NULL)
@@ -89,15 +90,15 @@ struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum m
         list_push(&head->link, &n->link);
     }
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
-    pub_name_mark(p, n);
+    pub_name_mark_dirty(p, n);
     return n;
 }
 
-struct pub_name *pub_service_get(struct publisher *p, struct service *s)
+struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s)
 {
     if (s->publish != NULL)
         return s->publish;
-    struct pub_name *head = pub_name_get(p, NULL, NAME_SERVICE, s->folded);
+    struct pub_name *head = pub_name_find_or_create(p, NULL, NAME_SERVICE, s->folded);
     if (head == NULL)
         return NULL;
     head->service = s;
@@ -127,8 +128,8 @@ static void swap_list(struct publisher *p, struct pub_name *n, struct member_lis
 void pub_name_retire(struct publisher *p, struct pub_name *n)
 {
     struct pub_name *head = pub_head(n);
-    if (pub_list(n) != NULL)
-        member_list_clear(pub_list(n), &p->replaced);
+    if (pub_latest_list(n) != NULL)
+        member_list_retire_chunks(pub_latest_list(n), &p->replaced);
     free(n->draft);
     swap_list(p, n, NULL);
     pub_regions_reset(p, n);
@@ -136,7 +137,7 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     list_remove(&n->link);
     list_remove(&n->dirty);
     if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
-        pub_name_mark(p, head);
+        pub_name_mark_dirty(p, head);
     retire(&p->replaced, &n->retired);
 }
 
@@ -170,7 +171,7 @@ static void set_policy(struct member_list *list, const struct service *s)
         list->states |= MEMBER_FAILED;
         list->protection_end_ms = service_protection_end_ms(s);
     }
-    if (member_list_served(list) == 0 && policy->on_empty == ON_EMPTY_ALL)
+    if (member_list_count_served(list) == 0 && policy->on_empty == ON_EMPTY_ALL)
         list->states = MEMBER_ANY_STATE;
 }
 
@@ -185,13 +186,15 @@ static const struct member *owner_of(const struct pub_name *n, const struct serv
     return owner->publish;
 }
 
-/* Completes the draft of a name whose service exists. Returns the name's enum pub_layout. */
+/* Copies the service's policy into the name's draft, and sets the instance whose ID takes over a tag, and whether an
+ * empty name gets NXDOMAIN. Returns the enum pub_layout flags, which determine the table nodes that the name needs. */
 static unsigned complete_draft(struct pub_name *n, const struct service *s)
 {
     struct member_list *list = n->draft;
     set_policy(list, s);
     list->owner = owner_of(n, s);
-    bool is_denied = list->owner == NULL && member_list_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
+    bool is_denied =
+        list->owner == NULL && member_list_count_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
     /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
     bool has_children = !name_is_port(&n->shared) && list->n > 0;
     list->is_nxdomain = is_denied && !has_children;
@@ -218,7 +221,7 @@ static bool is_removed(const struct pub_name *n)
         return true;
     if (n == pub_head(n))
         return false;
-    const struct member_list *list = pub_list(n);
+    const struct member_list *list = pub_latest_list(n);
     return list == NULL || list->n == 0;
 }
 
@@ -226,7 +229,7 @@ static bool is_removed(const struct pub_name *n)
  * so the nodes must be installed again later. Returns 0 or ERR_NOMEM. */
 static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
-    int rc = pub_name_edit(p, n);
+    int rc = pub_name_open_draft(p, n);
     if (rc != 0)
         return rc;
     rc = pub_regions_plan(p, n);

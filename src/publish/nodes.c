@@ -33,14 +33,14 @@ static int address_template(struct publisher *p, const struct address *a, uint32
                             struct response_template **out)
 {
     template_source_reset(&p->source);
-    if (template_source_set(&p->source, a->has_v4 ? DNS_A : DNS_AAAA, ttl_s) == NULL)
+    if (template_source_begin_set(&p->source, a->has_v4 ? DNS_A : DNS_AAAA, ttl_s) == NULL)
         return ERR_NOMEM;
-    struct template_rr *rr = template_source_rr(&p->source);
+    struct template_rr *rr = template_source_begin_rr(&p->source);
     if (a->has_v4)
         buf_append(&p->source.bytes, a->v4, sizeof(a->v4));
     else
         buf_append(&p->source.bytes, a->v6, sizeof(a->v6));
-    template_source_end(&p->source, rr);
+    template_source_end_rr(&p->source, rr);
     return template_new(&p->source, out);
 }
 
@@ -64,7 +64,7 @@ static int publish_address(struct publisher *p, struct snapshot *snap, const str
     if (rc != 0)
         return rc;
     struct answer_node *n;
-    rc = snapshot_acquire(p->db, snap, &d->apex, name, 0, &state, &n);
+    rc = snapshot_publish(p->db, snap, &d->apex, name, 0, &state, &n);
     if (rc != 0) {
         template_free(state.tmpl);
         return rc;
@@ -86,7 +86,7 @@ static int build_name(struct publisher *p, struct snapshot *snap, const struct s
     if (snapshot_domain_of(snap, name.wire, name.len) != d)
         return 0;
     struct answer_node *n = snapshot_get(p->db, snap, &name, 0);
-    bool is_published = n != NULL && n->is_owned;
+    bool is_published = n != NULL && n->is_published;
     if (is_published && !n->is_cluster_node)
         return 0;
     struct response_template *old = NULL;
@@ -170,8 +170,8 @@ static bool needs_binding(const struct publisher *p, const struct instance_spec 
     return is_local && depends_on_host(d, fallback);
 }
 
-/* Returns true if a bound instance repeats its registration here, with the same checks, although it belongs to another
- * node. Its client has failed over and is remote here, but that node continues to run the same probes. */
+/* Returns true if an instance that is bound to another node repeats its registration here over the network, with the
+ * same checks, and is to stay bound. Its client has then failed over, but the other node still runs the probes. */
 static bool has_failed_over(const struct publisher *p, const struct instance_spec *old, const struct instance_spec *d,
                             const struct spec_input *in)
 {

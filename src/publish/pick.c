@@ -75,10 +75,11 @@ static void add_candidate(struct candidates *c, uint16_t weight, uint16_t priori
 /* Returns a cursor for next(). */
 static struct member_cursor begin(const struct candidates *c)
 {
-    return (struct member_cursor){.list = pub_list(c->name)};
+    return (struct member_cursor){.list = pub_latest_list(c->name)};
 }
 
-/* Iterates like member_next_instance, but yields only c->only if that is set. */
+/* Advances the cursor and returns the next instance, or NULL at the end. If c->only is set, that is the only
+ * instance. */
 static const struct instance *next(const struct candidates *c, struct member_cursor *at)
 {
     if (c->only == NULL)
@@ -89,7 +90,8 @@ static const struct instance *next(const struct candidates *c, struct member_cur
     return c->only;
 }
 
-/* Computes the totals for the current filters. */
+/* Counts the instances that match the request, and recomputes the number and the weights of the candidates that have
+ * the lowest priority value. The results are stored in `c`. */
 static void collect(struct candidates *c)
 {
     struct member_cursor at = begin(c);
@@ -113,8 +115,9 @@ static uint8_t region_of_client(const struct regions *r, const struct pick_reque
     return region;
 }
 
-/* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing.
- * Otherwise c->region is reset to 0, which means all regions. */
+/* Chooses a region for the client by the spillover plan, and recounts the candidates with only those of that region. If
+ * that leaves none or changes nothing, or if there is no plan or the client has no region, c->region ends as 0 and the
+ * candidates of all regions count. */
 static void collect_regional(struct publisher *p, struct candidates *c, const struct pick_request *rq)
 {
     const struct member_list *list = name_list(&c->name->shared);

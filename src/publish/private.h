@@ -111,7 +111,7 @@ static inline struct pub_name *pub_head(const struct pub_name *n)
 }
 
 /* Returns the latest members of a name, published or not. May be NULL for a name without any. */
-static inline const struct member_list *pub_list(const struct pub_name *n)
+static inline const struct member_list *pub_latest_list(const struct pub_name *n)
 {
     if (n->draft != NULL)
         return n->draft;
@@ -122,22 +122,27 @@ static inline const struct member_list *pub_list(const struct pub_name *n)
 /* Looks up a name by its normalised label. `head` is the name of its service, or NULL for NAME_SERVICE. */
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                                const char *label);
-/* Like pub_name_find, but creates a missing name and queues it for the next flush. Returns NULL if out of memory. */
-struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
-                              const char *label);
+/* Returns the name with this normalised label. A missing one is created and queued for the next flush. `head` is the
+ * name of its service, or NULL for NAME_SERVICE. Returns NULL if out of memory. */
+struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
+                                         const char *label);
 /* Returns the name of a service, which it creates and links to the service if necessary, or NULL if out of memory. */
-struct pub_name *pub_service_get(struct publisher *p, struct service *s);
-/* Queue one name, or a service's name and all its other names, for the next flush. */
-void pub_name_mark(struct publisher *p, struct pub_name *n);
-void pub_name_mark_all(struct publisher *p, struct pub_name *head);
+struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s);
+/* Queues a name for the next flush, unless it is already queued for it. It leaves the background queue if it is
+ * there. */
+void pub_name_mark_dirty(struct publisher *p, struct pub_name *n);
+/* Queues the name of a service, `head`, and those of its tags and named ports for the next flush. */
+void pub_service_mark_dirty(struct publisher *p, struct pub_name *head);
 /* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
 void pub_name_defer(struct publisher *p, struct pub_name *n);
 /* Queues the name for the next flush, and makes sure that it has a draft of its member list with the current regions.
  * Returns 0 or ERR_NOMEM. */
-int pub_name_edit(struct publisher *p, struct pub_name *n) MUST_CHECK;
-/* Publishes a dirty name, and frees it if it has ceased to exist. On ERR_NOMEM it stays dirty. */
+int pub_name_open_draft(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Publishes the member list of a queued name and takes it off its queue. A name that has ceased to exist loses its
+ * nodes and is retired instead; that of a service first waits for its tags and ports. On ERR_NOMEM it stays queued. */
 int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n) MUST_CHECK;
-/* Like pub_name_publish, for a snapshot that is not visible yet. It removes nothing, and the name stays dirty. */
+/* Publishes a queued name's member list and adds its nodes to `next`, a snapshot that is not visible yet. It removes no
+ * node, skips a name that has ceased to exist, and leaves the name queued. Returns 0 or ERR_NOMEM. */
 int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n) MUST_CHECK;
 /* Retires a name and its list, but not its nodes or members. A service's other names must be retired first. */
 void pub_name_retire(struct publisher *p, struct pub_name *n);
@@ -156,9 +161,9 @@ void pub_instance_renewed(struct publisher *p, const struct instance *i);
 int pub_sync(struct publisher *p) MUST_CHECK;
 /* Queues a member to be freed with `batch`, which also releases its reference to the spec. */
 void pub_member_retire(struct retire_batch *batch, struct member *m);
+typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
 /* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
-typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
 int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
@@ -181,7 +186,8 @@ int pub_regions_assign(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Gives the name's draft a new spillover plan, or none unless its members have been in different regions. Also updates
  * its baselines and, for a service, the spillover state that is reported. Returns 0 or ERR_NOMEM. */
 int pub_regions_plan(struct publisher *p, struct pub_name *n) MUST_CHECK;
-/* Sums a name's weights per region, multiplied by the number of regions. */
+/* Fills `regions` with each region's fallback list, and with the expected and healthy weight of the name's members in
+ * it. The weights are multiplied by the number of regions, so that members without a region divide equally. */
 void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions);
 /* Replaces the expected weights in `regions` by the name's baselines, if it has any, and stores the resulting
  * spillover_plan in `shares`. */
@@ -191,8 +197,10 @@ void pub_regions_share(const struct publisher *p, const struct pub_name *n, stru
 void pub_regions_deregistered(struct publisher *p, const struct instance *i);
 /* Discards the name's state that is indexed by region number. */
 void pub_regions_reset(struct publisher *p, struct pub_name *n);
-void pub_regions_replan(struct publisher *p);            /* Marks the names whose plan is due for a review. */
-uint64_t pub_regions_next_ms(const struct publisher *p); /* Time of the next review, or UINT64_MAX. */
+/* Queues the names whose spillover plan is due for a review, to be published again in the background. */
+void pub_regions_queue_reviews(struct publisher *p);
+/* Returns when the next spillover plan is due for a review (lease clock), or UINT64_MAX if none is scheduled. */
+uint64_t pub_regions_next_ms(const struct publisher *p);
 
 /* spillover.c: reports the start and end of spillover. */
 /* Records which regions of a service spill over according to `shares`, and schedules a report of any change. */
@@ -200,8 +208,11 @@ void pub_spillover_update(struct publisher *p, struct pub_regions *r, const stru
                           const uint8_t *shares);
 /* Clears the spillover state when the name is removed or the regions change. */
 void pub_spillover_reset(struct publisher *p, struct pub_regions *r);
-void pub_spillover_report(struct publisher *p);            /* Delivers the reports that are due. */
-uint64_t pub_spillover_next_ms(const struct publisher *p); /* Time of the next report, or UINT64_MAX. */
+/* Takes the services whose report is due off the queue, and calls p->on_spillover for each region that has started or
+ * stopped spilling over since their last report. */
+void pub_spillover_report(struct publisher *p);
+/* Returns when the next spillover report is due (lease clock), or UINT64_MAX if none is pending. */
+uint64_t pub_spillover_next_ms(const struct publisher *p);
 
 /* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;

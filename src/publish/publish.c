@@ -112,7 +112,7 @@ static void effect_service(struct publisher *p, struct pub_name *head, const str
     bool has_same_visibility = list != NULL && list->is_hidden == head->service->is_hidden;
     /* A reload may change the policy of every service, so that alone is published in the background. */
     if (!is_policy || !has_same_visibility)
-        pub_name_mark_all(p, head);
+        pub_service_mark_dirty(p, head);
     pub_name_defer(p, head);
     LIST_FOR_EACH (struct pub_name, n, &head->link, link)
         pub_name_defer(p, n);
@@ -125,7 +125,7 @@ static void effect_service(struct publisher *p, struct pub_name *head, const str
 static void effect_change(struct publisher *p, const struct effect *x)
 {
     struct service *service = x->u.change.service;
-    struct pub_name *head = pub_service_get(p, service);
+    struct pub_name *head = pub_service_ensure_name(p, service);
     if (head == NULL) { /* Out of memory. No instance of this service has a member, so nothing needs undoing. */
         p->needs_sync = true;
         return;
@@ -138,7 +138,7 @@ static void effect_change(struct publisher *p, const struct effect *x)
         pub_failed_update(p, head->shared.label, x->u.change.kind);
         service->publish = NULL;
         head->service = NULL;
-        pub_name_mark_all(p, head);
+        pub_service_mark_dirty(p, head);
     }
 }
 
@@ -226,7 +226,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
     atomic_store_explicit(&db->lease_lag_ms, lag_ms, memory_order_relaxed);
     int rc = 0;
     if (publisher_snapshot(p) != NULL) {
-        pub_regions_replan(p);
+        pub_regions_queue_reviews(p);
         bool is_stalled = check_stall(p, mono_ms);
         if (is_stalled)
             rc = ERR_UNAVAILABLE;

@@ -84,17 +84,19 @@ struct publish_shares {
 };
 /* Computes the service's current shares. Costs up to O(instances). */
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out);
-/* Return the name of an instance's region, or of the region with a zero-based index; NULL if there is none. */
+/* Returns the name of the instance's region, or NULL if it is in no configured region. */
 const char *publish_region_of(const struct publisher *p, const struct instance *i);
+/* Returns the name of the region with this zero-based index, or NULL if there is none. */
 const char *publish_region_name(const struct publisher *p, size_t region);
-/* The callback set with publish_on_spillover runs inside publish_flush when a region starts or stops spilling over for
- * a service. It is delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped
- * if the change has reverted by then. */
 #define SPILLOVER_REPORT_MS 10000
 typedef void publish_spillover_fn(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
+/* Sets the callback that publish_flush calls when a region starts or stops spilling over for a service. The call is
+ * delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped if the change has
+ * reverted by then. */
 void publish_on_spillover(struct publisher *p, publish_spillover_fn *callback, void *arg);
-/* Return whether a service spills over from a region (zero-based index), and how many services do. */
+/* Returns true if other regions serve some of the service's clients in a region, which is a zero-based index. */
 bool publish_has_spillover(const struct service *s, size_t region);
+/* Returns the number of services that spill over from a region, which is a zero-based index. */
 uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 
 /* Publishes NAME.node.DOMAIN for each listed node; call it again when the list changes. Borrows both arguments.
@@ -113,13 +115,15 @@ struct pick_request {
     const uint8_t *client;            /* Client address for region selection; client_len is 4, 16, or 0 if unknown. */
     size_t client_len;
 };
-/* publish_pick selects one instance for the PICK command, with the same load balancing as DNS. It returns ERR_NOTFOUND,
- * with the reason in `e`, if no instance is eligible, or ERR_NOMEM. */
+/* The result of publish_pick. */
 struct publish_pick {
     const struct instance *instance;
     const struct region_address *address; /* Address for the client's region, or NULL to use the default. */
     uint16_t port;
 };
+/* Selects one instance for the PICK command, with the same load balancing as DNS, and advances the name's rotation if
+ * it uses one. Returns 0, ERR_NOMEM, or ERR_NOTFOUND with the reason in `e` if the service is unknown or no instance is
+ * eligible. */
 int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out,
                  struct err *e) MUST_CHECK;
 
@@ -138,7 +142,8 @@ struct publish_lookup {
     const struct instance *only;   /* This and `at` are the private iterator state of publish_lookup_next. */
     struct member_cursor at;
 };
-/* Looks up a lower-case name. The result is valid until the next registry change. Returns 0 or ERR_NOMEM. */
+/* Describes what a lower-case name refers to, after applying any deferred updates to the member lists. The result is
+ * valid until the next registry change. Returns 0, also for an unknown name, or ERR_NOMEM. */
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
 const struct instance *publish_lookup_next(struct publish_lookup *lookup);

@@ -181,7 +181,7 @@ void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, stru
         by_region = n->regions->by_region;
     } else { /* The name has no running totals. */
         memset(counted, 0, p->regions->n * sizeof(counted[0]));
-        add_weights(counted, p->regions->n, pub_list(n));
+        add_weights(counted, p->regions->n, pub_latest_list(n));
     }
     for (size_t k = 0; k < p->regions->n; k++)
         regions[k] = (struct spillover_region){by_region[k].expected, by_region[k].healthy,
@@ -232,8 +232,9 @@ static int create_state(const struct publisher *p, struct pub_name *n)
     return 0;
 }
 
-/* Updates the baselines. While a region is below its baseline, the name is reviewed so that the baseline can decay. */
-static void observe(struct publisher *p, struct pub_regions *r)
+/* Records each region's current weight in its baseline (normal weight). While a region is below its baseline, schedules
+ * a review of the name after REPLAN_MS so that the baseline can decay; otherwise cancels any review. */
+static void update_baselines(struct publisher *p, struct pub_regions *r)
 {
     bool is_below = false;
     for (struct pub_region *at = r->by_region; at < r->by_region + p->regions->n; at++) {
@@ -264,7 +265,7 @@ int pub_regions_plan(struct publisher *p, struct pub_name *n)
             return rc;
         }
     }
-    observe(p, n->regions);
+    update_baselines(p, n->regions);
     pub_regions_weigh(p, n, regions);
     pub_regions_share(p, n, regions, plan->shares);
     plan->regions = p->regions;
@@ -293,7 +294,7 @@ uint64_t pub_regions_next_ms(const struct publisher *p)
     return CONTAINER_OF(p->replan.next, struct pub_regions, replan)->replan_ms;
 }
 
-void pub_regions_replan(struct publisher *p)
+void pub_regions_queue_reviews(struct publisher *p)
 {
     while (pub_regions_next_ms(p) <= p->now_ms) {
         struct pub_regions *r = CONTAINER_OF(p->replan.next, struct pub_regions, replan);

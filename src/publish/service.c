@@ -176,10 +176,10 @@ static int install_node(const struct installation *in, const struct node_plan *p
         struct node_state state = {.members = in->name, .role = plan->role, .may_deny = in->may_deny};
         if (has_records)
             state.tmpl = &template_registered;
-        return snapshot_acquire(in->db, in->snap, in->apex, &plan->name, n_loose, &state, &node);
+        return snapshot_publish(in->db, in->snap, in->apex, &plan->name, n_loose, &state, &node);
     }
     node = snapshot_get(in->db, in->snap, &plan->name, n_loose);
-    if (node != NULL && node->is_owned && node_members(node) == in->name)
+    if (node != NULL && node->is_published && node_members(node) == in->name)
         snapshot_unpublish(in->db, in->snap, in->apex, node);
     return 0;
 }

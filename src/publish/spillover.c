@@ -97,7 +97,7 @@ void publish_shares(struct publisher *p, const struct service *s, struct publish
         out->n = p->regions->n;
     if (out->n == 0 || head == NULL)
         return;
-    out->is_regional = head->region != 0 && head->region != REGION_UNSET && pub_list(head)->n_regional > 0;
+    out->is_regional = head->region != 0 && head->region != REGION_UNSET && pub_latest_list(head)->n_regional > 0;
     pub_regions_weigh(p, head, regions);
     for (size_t k = 0; k < out->n; k++)
         out->present[k] = regions[k].expected / out->n;

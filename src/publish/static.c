@@ -48,9 +48,9 @@ static bool is_rotated(uint16_t type)
 /* Adds a record to the RRset that was last started in the publisher's template source. Errors are sticky. */
 static void add_rr(struct builder *b, const void *rdata, size_t len)
 {
-    struct template_rr *rr = template_source_rr(&b->p->source);
+    struct template_rr *rr = template_source_begin_rr(&b->p->source);
     buf_append(&b->p->source.bytes, rdata, len);
-    template_source_end(&b->p->source, rr);
+    template_source_end_rr(&b->p->source, rr);
 }
 
 /* An inner "*" label counts too, because it makes an empty non-terminal wildcard (RFC 4592 section 2.1.3). */
@@ -65,7 +65,7 @@ static bool has_wildcard_label(const struct dns_name *name)
 /* Adds an RRset of the zone file to the current name, and records whether the domain has cuts or wildcards. */
 static void add_set(struct builder *b, const struct zone_rrset *set)
 {
-    struct template_set_source *source = template_source_set(&b->p->source, set->type, set->ttl);
+    struct template_set_source *source = template_source_begin_set(&b->p->source, set->type, set->ttl);
     if (source == NULL)
         return;
     source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
@@ -91,7 +91,7 @@ static int publish_name(struct builder *b, const struct dns_name *name)
     if (rc != 0)
         return rc;
     struct answer_node *node = NULL;
-    rc = snapshot_acquire(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
+    rc = snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
     if (rc != 0)
         template_free(state.tmpl);
     return rc;
@@ -132,7 +132,7 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
     /* The TTL of the SOA record limits negative caching (RFC 2308 section 5), so it must not follow [dns] ttl. */
-    struct template_set_source *set = template_source_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
+    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
     if (set == NULL)
         return;
     add_rr(b, rdata, len);
@@ -152,7 +152,7 @@ static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
 /* Adds a default NS record, which points to ns.DOMAIN. */
 static void synthesise_ns(struct builder *b)
 {
-    struct template_set_source *set = template_source_set(&b->p->source, DNS_NS, b->o->ttl_s);
+    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_NS, b->o->ttl_s);
     if (set == NULL)
         return;
     set->target_at = target_offset(DNS_NS);
@@ -177,7 +177,7 @@ static void add_addresses(struct builder *b, uint16_t type, const void *addresse
 {
     if (n == 0)
         return;
-    struct template_set_source *set = template_source_set(&b->p->source, type, b->o->ttl_s);
+    struct template_set_source *set = template_source_begin_set(&b->p->source, type, b->o->ttl_s);
     if (set == NULL)
         return;
     set->order = ORDER_ROTATE;

@@ -166,8 +166,8 @@ struct proximity {   /* The relation of an address to the nearest source address
     int subnet_bits; /* The address is in the source's subnet if `bits` is at least this. */
 };
 
-/* Finds the address of this host that shares the longest prefix with `a`, by binary search. Returns the length of that
- * prefix, or -1 if the host has no address of the family, and that of its subnet. */
+/* Finds the address of this host that shares the longest prefix with `a`, by binary search. Returns the length of the
+ * shared prefix and the prefix length of that address's subnet, or {-1, 0} if the host has no address of the family. */
 static inline struct proximity match_host(const struct balance_host *host, struct balance_address a, size_t len)
 {
     const struct balance_source *s = host->sources[len == 16];
@@ -212,8 +212,9 @@ static inline struct balance_address address_of(const struct balance_query *q, u
     return balance_address(q->addresses + i * q->stride, q->set->len);
 }
 
-/* Returns the relation of member i to the source address from which the client would connect to it. If that is unknown,
- * assumes the worst case, in which no other member ties. */
+/* Returns how many leading bits member i shares with the source address from which the client would connect to it, and
+ * the prefix length of the client's subnet. If the shared length is unknown, returns ADDRESS_BITS for it, so that no
+ * other member counts as equally near. */
 __attribute__((always_inline)) static inline struct proximity match_member(const struct balance_query *q,
                                                                            struct location at, uint32_t i)
 {
@@ -238,8 +239,9 @@ static inline uint32_t class_start(const struct balance_set *set, uint32_t i, in
     return (uint32_t)(m - set->members);
 }
 
-/* Selects a cyclic window of the class of members that share more than `bits` bits with the first one. Returns the
- * number of runs, which is 2 if the window wraps around. */
+/* Selects up to q->max members, from q->first on, among those that share more than `bits` leading bits with it. They
+ * are consecutive, and the selection wraps around to the first of them. Stores the runs in `out` and returns their
+ * number, 1 or 2. */
 static inline uint32_t select_window(const struct balance_query *q, int bits, struct balance_run *out)
 {
     const struct balance_member *m = q->set->members + q->first;

@@ -14,7 +14,7 @@
 #define CHANCES_MAX  64   /* Second chances per store while over budget, which bounds the time. */
 
 /* Returns a free entry of the bucket, or NULL. */
-static struct template_entry *free_way(struct template_entry *bucket)
+static struct template_entry *find_free_entry(struct template_entry *bucket)
 {
     for (unsigned i = 0; i < CACHE_WAYS; i++)
         if (bucket[i].tag == 0)
@@ -40,7 +40,7 @@ static bool resize(struct template_cache *c, uint32_t n)
     for (size_t i = 0; i < (old.mask + (size_t)1) * CACHE_WAYS; i++) {
         if (old.entries[i].tag == 0)
             continue;
-        struct template_entry *e = free_way(cache_bucket(c, (uint64_t)old.entries[i].tag << 32));
+        struct template_entry *e = find_free_entry(cache_bucket(c, (uint64_t)old.entries[i].tag << 32));
         *e = old.entries[i];
         if (e->cached != NULL)
             e->cached->entry = e;
@@ -80,11 +80,11 @@ static void evict(struct template_cache *c, struct cached_template *t)
 
 struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct rng *rng)
 {
-    struct template_entry *e = free_way(cache_bucket(c, key));
+    struct template_entry *e = find_free_entry(cache_bucket(c, key));
     while (e == NULL && c->mask + 1 < CACHE_BUCKETS_MAX) {
         if (!resize(c, 2 * (c->mask + 1)))
             break;
-        e = free_way(cache_bucket(c, key));
+        e = find_free_entry(cache_bucket(c, key));
     }
     uint64_t random = rng_u64(rng);
     if (e == NULL)
@@ -94,9 +94,10 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
     return e;
 }
 
-/* Evicts templates, oldest first, until `size` more bytes fit in the budget. Within the budget, examines at most
- * `n_checks` templates and evicts those that have been idle. A template that was used since its last check gets a
- * second chance at the end of the list. */
+/* Evicts templates, oldest first, until `size` more bytes fit in the budget. Even when they fit, examines up to
+ * `n_checks` templates that were last checked at least CACHE_IDLE_MS ago. In both cases, a template that was used since
+ * its last check moves to the end of the list instead of being evicted, except that a cache that is still over budget
+ * after CHANCES_MAX steps evicts it anyway. */
 static void make_room(struct template_cache *c, size_t size, unsigned n_checks, uint64_t now_ms)
 {
     for (unsigned i = 0; !list_is_empty(&c->templates); i++) {

@@ -59,8 +59,10 @@ struct template_cache {
     _Atomic uint64_t n, bytes;      /* Totals of `templates`. Other threads may read them. */
 };
 
-/* Initialises an empty cache, or returns ERR_NOMEM. cache_fini must be called in either case. */
+/* Initialises an empty cache for `budget` bytes of templates. Returns 0 or ERR_NOMEM; call cache_fini in either
+ * case. */
 int cache_init(struct template_cache *c, size_t budget) MUST_CHECK;
+/* Frees all templates and tables of the cache, but not the struct itself. */
 void cache_fini(struct template_cache *c);
 
 /* Returns the tag of a key, which is never 0. */

@@ -38,12 +38,13 @@ int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out) MUS
 void answer_db_free(struct answer_db *db);
 /* Returns the reader of the worker with this index. The database owns it. */
 struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index);
-/* Enter and leave the worker's RCU read section; a reader starts offline. The worker may call answer_batch and use its
- * results only while online. It must not block then, because that delays the freeing of replaced data. */
+/* Enters the worker's RCU read section; a reader starts offline. The worker may call answer_batch and use its results
+ * only while online. It must not block then, because that delays the freeing of replaced data. */
 void answer_reader_online(struct answer_reader *r);
+/* Leaves the worker's RCU read section, after which the published data that it has read may be freed. */
 void answer_reader_offline(struct answer_reader *r);
-/* Frees cached templates that have been idle. The worker calls this every ANSWER_SWEEP_S, with the monotonic time. */
 #define ANSWER_SWEEP_S 10
+/* Frees cached templates that have been idle. The worker calls this every ANSWER_SWEEP_S, with the monotonic time. */
 void answer_reader_sweep(struct answer_reader *r, uint64_t now_ms);
 /* Returns the size in bytes of replaced data that workers may still be reading. Control thread only. */
 size_t answer_db_retired(const struct answer_db *db);

@@ -23,9 +23,11 @@ struct id_filter {
 
 /* Hashes a label, which must be normalised (lower case, '_' replaced by '-'). */
 uint32_t id_filter_hash(const void *id, size_t len, uint64_t key);
-/* Add or remove a hash; a hash to be removed must be present. `*f` is NULL for an empty set. Both functions may replace
- * `*f` and retire the old block to `batch`. On ERR_NOMEM the filter is unchanged. */
+/* Adds a hash. `*f` is NULL for an empty set. May replace `*f` and retire the old block to `batch`. Returns 0, or
+ * ERR_NOMEM with the filter unchanged. */
 int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch) MUST_CHECK;
+/* Removes a hash, which must be present. May replace `*f` by a smaller copy, or by NULL if the set has become empty,
+ * and retire the old block to `batch`. */
 void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *batch);
 /* Returns true if the filter contains the hash. Workers may call this. */
 bool id_filter_has(const struct id_filter *f, uint32_t hash);

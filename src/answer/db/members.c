@@ -388,7 +388,7 @@ int member_list_map(struct member_list **draft, member_slot (*map)(const void *a
     return 0;
 }
 
-void member_list_clear(const struct member_list *list, struct retire_batch *batch)
+void member_list_retire_chunks(const struct member_list *list, struct retire_batch *batch)
 {
     for (uint32_t i = 0; i < list->n_chunks; i++)
         retire(batch, &list->chunks[i]->retired);

@@ -155,8 +155,9 @@ static inline const struct member_list *name_list(const struct member_name *name
     return atomic_load_explicit(&name->list, memory_order_acquire);
 }
 
-/* Returns the number of members that are healthy or that protection mode serves. on_empty does not count. */
-static inline uint32_t member_list_served(const struct member_list *list)
+/* Returns the number of healthy members, plus the failed ones while protection mode serves them. Members that are
+ * served only because of on_empty = all are not counted. */
+static inline uint32_t member_list_count_served(const struct member_list *list)
 {
     if (list->protection_end_ms != 0)
         return list->n_healthy + list->n_failed;
@@ -176,9 +177,10 @@ struct member_cursor { /* Start with only `list` set. */
     uint32_t chunk, slot;
 };
 
-/* Returns the next slot that passes the filter, or 0 at the end. */
+/* Advances the cursor past the next slot that passes the filter and returns that slot, or 0 at the end. */
 member_slot member_next(struct member_cursor *at, struct member_filter filter);
-/* Like member_next, but stores up to `max` members in `out`. Returns their number. */
+/* Stores up to `max` of the next members that pass the filter in `out`, and advances the cursor. Returns their
+ * number. */
 size_t member_collect(struct member_cursor *at, struct member_filter filter, const struct member **out, size_t max);
 /* Returns true if ANSWER_AUTO balances the members that pass the filter and have the lowest priority value. Their
  * weights must be unequal, and at least one must be an override or be registered in a format other than Consul's.
@@ -195,9 +197,11 @@ member_slot member_find(const struct member_list *list, uint64_t key);
 
 /* ── writing (control thread only) ── */
 
-/* Returns the next member's instance, or NULL at the end. The list may be NULL, and must not have former members. */
+/* Advances the cursor and returns the next member's instance, or NULL at the end or if the list is NULL. The list must
+ * not have members that were replaced or removed, because they no longer point to an instance. */
 struct instance *member_next_instance(struct member_cursor *at);
-/* Returns a draft with the contents of `published`, which may be NULL. Returns NULL if out of memory. */
+/* Returns an editable copy of `published`, which may be NULL for an empty list. It shares the chunks of members until
+ * they are edited. Returns NULL if out of memory. */
 struct member_list *member_list_draft(const struct member_list *published);
 /* Adds or replaces the member with this key, or removes it if `slot` is 0; it must then be present. The draft may move.
  * Published chunks that it no longer uses go to `replaced`. On ERR_NOMEM the contents are unchanged. */
@@ -208,6 +212,6 @@ int member_list_set(struct member_list **draft, uint64_t key, member_slot slot,
 int member_list_map(struct member_list **draft, member_slot (*map)(const void *arg, member_slot slot), const void *arg,
                     struct retire_batch *replaced) MUST_CHECK;
 /* Retires the chunks of a draft, or of a list without a draft. */
-void member_list_clear(const struct member_list *list, struct retire_batch *batch);
+void member_list_retire_chunks(const struct member_list *list, struct retire_batch *batch);
 
 #endif

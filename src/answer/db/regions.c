@@ -201,7 +201,7 @@ int regions_new(const struct regions_options *o, struct regions **out)
     size_t n_ranges = 2 * n + 4; /* A start and an end for each subnet, and the first range of each of the four maps. */
     size_t size = sizeof(struct regions) + n_ranges * sizeof(struct region_range);
     struct regions *r = calloc(1, size);
-    struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))};
+    struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))}; /* The spare element avoids malloc(0). */
     if (r == NULL || s.items == NULL) {
         free(r);
         free(s.items);
@@ -301,7 +301,7 @@ uint8_t regions_find(const struct regions *r, const char *folded)
     return (uint8_t)(found - r->list + 1);
 }
 
-bool regions_are_same(const struct regions *a, const struct regions *b)
+bool regions_have_same_numbers(const struct regions *a, const struct regions *b)
 {
     if (a == NULL || b == NULL)
         return a == b;

@@ -61,9 +61,10 @@ struct regions {
 int regions_new(const struct regions_options *o, struct regions **out) MUST_CHECK;
 /* Releases a reference, and retires the map with the last one. Accepts NULL. */
 void regions_unref(struct regions *r, struct retire_batch *batch);
-/* Return the region of an address by longest prefix match, or 0 if no subnet matches or `len` is not 4 or 16.
- * regions_at avoids the binary search for most IPv4 addresses. */
+/* Returns the region of an address by longest prefix match, or 0 if no subnet matches or `len` is not 4 or 16. */
 uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len);
+/* Returns the region of an address of `len` bytes, or 0 if it has none. A table by /16 saves the binary search for most
+ * IPv4 addresses. */
 static inline uint8_t regions_at(const struct regions *r, const uint8_t *address, size_t len)
 {
     if (len == 4) {
@@ -81,7 +82,7 @@ uint8_t regions_find(const struct regions *r, const char *folded); /* Returns th
 /* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */
 const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client);
 /* Returns true if both maps assign the same numbers to the same region names. Either may be NULL. */
-bool regions_are_same(const struct regions *a, const struct regions *b);
+bool regions_have_same_numbers(const struct regions *a, const struct regions *b);
 /* Returns true if the maps are equal in every respect. Either may be NULL. */
 bool regions_are_equal(const struct regions *a, const struct regions *b);
 

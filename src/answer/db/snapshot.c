@@ -35,8 +35,9 @@ static uint64_t name_hash(const struct answer_db *db, const struct dns_name *nam
 
 /* ── nodes ── */
 
-/* Replaces a node's name and n_loose by those of its parent node. Returns false if there is none: for an apex, and for
- * a registered name directly below it, which can outlive the apex's node. */
+/* Replaces a node's name and n_loose by those of its parent node. n_loose is the length of a registered name's labels
+ * below the apex, or 0 for a static name. Returns false if there is no parent: for an apex, and for a registered name
+ * directly below it, which can outlive the apex's node. */
 static bool parent_of(const struct dns_name *apex, struct dns_name *name, uint8_t *n_loose)
 {
     uint8_t skip = (uint8_t)(name->wire[0] + 1);
@@ -58,7 +59,7 @@ struct answer_node *snapshot_get(const struct answer_db *db, const struct snapsh
 /* Removes the node, which may be NULL, and then its ancestors, as long as they are unpublished and childless. */
 static void node_drop(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
-    while (n != NULL && n->n_children == 0 && !n->is_owned) {
+    while (n != NULL && n->n_children == 0 && !n->is_published) {
         struct dns_name name = {.len = n->len};
         uint8_t n_loose = n->n_loose;
         memcpy(name.wire, n->name, n->len);
@@ -131,21 +132,21 @@ static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct
     return 0;
 }
 
-int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+int snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                      struct answer_node **node)
 {
     int rc = node_ensure(db, snap, apex, name, n_loose, state, node);
     if (rc != 0)
         return rc;
-    (*node)->is_owned = true;
+    (*node)->is_published = true;
     node_set(*node, state);
     return 0;
 }
 
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
-    n->is_owned = false;
+    n->is_published = false;
     if (n->n_children == 0) {
         node_drop(db, snap, apex, n);
         return;

@@ -108,18 +108,21 @@ struct node_state { /* See the same members of struct answer_node. */
 
 /* Allocates an empty snapshot, whose domains the caller fills in. Returns 0 or ERR_NOMEM. */
 int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out) MUST_CHECK;
-/* Ensures that `name` has a node under `apex`, with its empty non-terminals, and sets its state. The caller retires a
+/* Publishes `name` under `apex` with `state`, creating its node and any empty non-terminals above it, and sets `*node`.
+ * The first `n_loose` bytes of the name match '_' and '-' alike; it is 0 for a static name. The caller retires a
  * replaced template. On ERR_NOMEM nothing has changed. */
-int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+int snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                      struct answer_node **node) MUST_CHECK;
-/* Releases an acquired node, which remains as an empty non-terminal while it has children. */
+/* Withdraws a published node. It remains as an empty non-terminal while it has children. Otherwise it is removed and
+ * retired, together with the ancestors that existed only for it. The caller retires its template. */
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                         struct answer_node *node);
 /* Retires the snapshot and its static names. Also retires the nodes of registered names, unless another snapshot
  * shares them. */
 void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared);
-/* Returns the node with exactly this lower-case name and n_loose, or NULL. */
+/* Returns the node with exactly this lower-case name and n_loose, or NULL. That is the length of the labels below the
+ * domain for a registered name, and 0 for a static name. */
 struct answer_node *snapshot_get(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *name,
                                  uint8_t n_loose);
 

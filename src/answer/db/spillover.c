@@ -289,6 +289,7 @@ void spillover_observe(struct spillover_baseline *m, uint64_t present, uint64_t 
     bool was_unchanged = now_ms - m->seen_ms >= SPILLOVER_STEADY_MS;
     bool has_period_ended = now_ms - m->since_ms >= SPILLOVER_STEADY_MS;
     if (was_unchanged || has_period_ended) {
+        /* The weight that has lasted is the previous one if it stood for a whole period, or else the lowest. */
         confirm_baseline(m, was_unchanged ? m->present : m->lowest, now_ms);
         m->since_ms = now_ms;
         m->lowest = present;

@@ -71,11 +71,14 @@ struct spillover_baseline {
 #define SPILLOVER_STEADY_MS (5 * 60 * 1000)
 #define SPILLOVER_MEMORY_MS (60 * 60 * 1000)
 
-/* Records the region's current registered weight, healthy or not. */
+/* Records the region's current registered weight, healthy or not. A weight that has lasted for SPILLOVER_STEADY_MS
+ * becomes the baseline (normal weight), unless a larger one is still remembered. */
 void spillover_observe(struct spillover_baseline *m, uint64_t present, uint64_t now_ms);
-/* Lowers the baseline by weight that was removed on purpose, as by a deregistration. */
+/* Lowers the registered weight and the baseline (normal weight), if there is one, by weight that was removed on
+ * purpose, as by a deregistration. The baseline stays at least as high as the weight that remains. */
 void spillover_remove(struct spillover_baseline *m, uint64_t weight);
-/* Returns the weight to plan with: the baseline, or the registered weight in `now->expected` if there is none. */
+/* Returns the weight to plan with: the baseline (normal weight), but at least `now->healthy`. Without a baseline,
+ * returns the registered weight in `now->expected`. */
 uint64_t spillover_expected(const struct spillover_baseline *m, const struct spillover_region *now);
 
 #endif

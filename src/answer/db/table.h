@@ -37,7 +37,7 @@ struct answer_node {
     _Atomic(struct member_name *) members;    /* Valid after `tmpl` was read as &template_registered. */
     uint64_t hash;
     uint32_t n_children : 30; /* This and the next two are for the control thread only. */
-    bool is_owned : 1;        /* Explicitly published, not just an ancestor of other names. */
+    bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
     bool is_cluster_node : 1; /* The name of a cluster node. */
     _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */
@@ -51,6 +51,8 @@ static inline const struct response_template *node_template(const struct answer_
     return atomic_load_explicit(&n->tmpl, memory_order_acquire);
 }
 
+/* Returns the service, tag or named port behind a node. Valid only after its template was read as
+ * template_registered. */
 static inline const struct member_name *node_members(const struct answer_node *n)
 {
     return atomic_load_explicit(&n->members, memory_order_acquire);
@@ -86,11 +88,13 @@ struct table {
 /* Initialises an empty table without allocating. */
 void table_init(struct table *t);
 
-/* A worker's lookup, split into steps to hide memory latency. table_prefetch_slots prefetches the slots for a hash.
- * table_guess prefetches and returns the most likely node, or NULL if the name is absent. table_guess_matches verifies
- * that node; if it returns false, use table_find. */
+/* Prefetches the slot at which the lookup of a hash starts, to hide the memory latency of a later table_guess. */
 void table_prefetch_slots(const struct table *t, uint64_t hash);
+/* Prefetches and returns the first node whose slot has the hash's fingerprint, or NULL if the name is absent. The names
+ * are not compared, so the caller verifies the node with table_guess_matches. */
 const struct answer_node *table_guess(const struct table *t, uint64_t hash);
+/* Returns true if the node from table_guess has this name and is not an empty non-terminal. Otherwise the caller must
+ * use table_find. `exact` is the name in lower case, and `loose` also has '-' for '_'. */
 bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len);
 
 /* Returns the node of a name, or NULL. If both a static empty non-terminal and a service name match, the node with a

@@ -148,7 +148,7 @@ static struct template_offsets plan_offsets(const struct template_plan *p)
             if (g->has_extra_at)
                 n_words += offset_table_words(g->n);
             n_halves += g->schedule.n;
-            n_bytes += 2 * (g->ring_len + g->extra_len);
+            n_bytes += 2 * (g->ring_len + g->extra_len); /* Stored twice, so that any rotation is one copy. */
         }
     }
     struct template_offsets at;
@@ -378,7 +378,8 @@ int template_new_in(const struct template_source *s, size_t offset, void **block
     p.source = s;
     p.n_groups = 0;
     p.n_sets = 0;
-    /* Each record may start a group. The scratch space for the weights follows in the same allocation. */
+    /* Each record may start a group, and a spare element avoids malloc(0). The scratch space for the weights follows in
+     * the same allocation. */
     p.groups = malloc((s->n_rrs + 1) * (sizeof(*p.groups) + sizeof(uint32_t)));
     if (p.groups == NULL)
         return ERR_NOMEM;

@@ -163,12 +163,15 @@ struct template_source {
     uint8_t ede_len;
 };
 
-/* Initialise, release and empty a source. Resetting keeps the allocated memory. */
+/* Initialises an empty source, whose records do not expire. */
 void template_source_init(struct template_source *s);
+/* Frees the source's memory, but not the struct itself. */
 void template_source_fini(struct template_source *s);
+/* Empties the source and clears its error, but keeps the allocated memory. */
 void template_source_reset(struct template_source *s);
-/* Starts an RRset for the records added next. Returns NULL and sets s->failed if there are too many RRsets. */
-struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
+/* Starts an RRset, in fixed order, for the records added next. Returns NULL if the source has already failed, or if
+ * there are too many RRsets, which sets s->failed. */
+struct template_set_source *template_source_begin_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
 /* Makes the records expire no later than `expiry_ms`. */
 static inline void template_source_limit_expiry(struct template_source *s, uint64_t expiry_ms)
 {
@@ -177,17 +180,17 @@ static inline void template_source_limit_expiry(struct template_source *s, uint6
 }
 /* Writes the first EDE_FIXED bytes of an EDE option (RFC 8914 section 2) whose text has `text_len` bytes. */
 void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len);
-/* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. Returns
- * !s->failed. */
+/* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. Returns false if the
+ * source has already failed, or if memory runs out, which sets s->failed. */
 bool template_source_reserve(struct template_source *s, size_t n, size_t len) MUST_CHECK;
 /* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
- * calls template_source_end. */
-struct template_rr *template_source_rr(struct template_source *s);
+ * calls template_source_end_rr. */
+struct template_rr *template_source_begin_rr(struct template_source *s);
 /* Completes a record by setting its RDATA length. Does nothing if `rr` is NULL or the source has failed. */
-void template_source_end(struct template_source *s, struct template_rr *rr);
-/* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end. */
-void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
-                           const void *rdata, uint16_t len);
+void template_source_end_rr(struct template_source *s, struct template_rr *rr);
+/* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end_rr. */
+void template_source_add_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
+                               const void *rdata, uint16_t len);
 /* Makes an A or AAAA RRset TEMPLATE_BALANCED, which reorders its first group. Call it after all address records have
  * been added. `ede_text` explains the responses that omit addresses. Limits max_answers to what balancing can select,
  * and does nothing else with ORDER_FIXED. Ignores an RRset of fewer than two records. */

@@ -40,7 +40,7 @@ void template_source_reset(struct template_source *s)
     s->ede_len = 0;
 }
 
-struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s)
+struct template_set_source *template_source_begin_set(struct template_source *s, uint16_t type, uint32_t ttl_s)
 {
     if (s->n_sets == TEMPLATE_SETS_MAX)
         s->failed = true;
@@ -79,7 +79,7 @@ void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len)
     wire_put16(at + 4, info_code);
 }
 
-struct template_rr *template_source_rr(struct template_source *s)
+struct template_rr *template_source_begin_rr(struct template_source *s)
 {
     must(s->failed || s->n_sets > 0);
     if (!template_source_reserve(s, 1, 0))
@@ -90,7 +90,7 @@ struct template_rr *template_source_rr(struct template_source *s)
     return rr;
 }
 
-void template_source_end(struct template_source *s, struct template_rr *rr)
+void template_source_end_rr(struct template_source *s, struct template_rr *rr)
 {
     if (s->bytes.failed)
         s->failed = true;
@@ -100,8 +100,8 @@ void template_source_end(struct template_source *s, struct template_rr *rr)
     rr->rdata_len = (uint16_t)(s->bytes.len - rr->rdata);
 }
 
-void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
-                           const void *rdata, uint16_t len)
+void template_source_add_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
+                               const void *rdata, uint16_t len)
 {
     if (rr == NULL || s->failed)
         return;

@@ -18,8 +18,10 @@ struct wrr_schedule {
     uint16_t *slots; /* Owned array of member indexes; NULL if n is 0. */
 };
 
-/* Build (or fail with ERR_NOMEM) and release a schedule for 1 to WRR_MEMBERS weights, each at least 1. */
+/* Builds the weighted round-robin schedule for 1 to WRR_MEMBERS weights, each at least 1. Equal weights need no
+ * schedule, so s->n is then 0. Returns 0 or ERR_NOMEM. */
 int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n) MUST_CHECK;
+/* Frees the slots and leaves the schedule empty. */
 void wrr_fini(struct wrr_schedule *s);
 /* Returns the greatest common divisor; gcd(n, 0) is n. */
 uint64_t wrr_gcd(uint64_t a, uint64_t b);

@@ -132,7 +132,7 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
 /* Adds the subdomains of all remote clusters, and reserves their names. */
 static int load_clusters(const struct config *c, struct zones *n, struct err *e)
 {
-    n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters));
+    n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters)); /* The spare element avoids a size of 0. */
     if (n->clusters == NULL)
         return no_memory(e);
     for (size_t i = 0; i < c->n_clusters; i++) {

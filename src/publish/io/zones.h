@@ -18,6 +18,7 @@ struct zones {
 
 /* Reads the zone files; release `out` with zones_fini. On failure, `e` has the first error as "FILE:LINE: ...". */
 int zones_load(const struct config *c, struct zones *out, struct err *e) MUST_CHECK;
+/* Frees the zones, cluster subdomains and reserved names, and leaves `n` empty. */
 void zones_fini(struct zones *n);
 
 #endif

@@ -226,7 +226,8 @@ static void record_result(struct dnstap *d, bool is_success)
         (void)fstrm_writer_destroy(&d->writer);
 }
 
-/* Opens the target if it is closed, or if log rotation has moved the file. */
+/* Opens the target unless it is open. A file that is missing or empty, as after log rotation, is closed and opened
+ * again. Logs when opening starts to fail or recovers. */
 static void reopen(struct dnstap *d)
 {
     bool is_file = socket_path(d->target) == NULL;

@@ -76,6 +76,7 @@ static void on_event(void *self, enum module_event event)
     struct querylog_state *s = self;
     uint64_t now_ms = s->deps.time->mono_ms;
     if (event == MODULE_BEGIN && now_ms >= s->next_ms) {
+        /* Each entry costs one unit of work, plus one for each reader. */
         drain(s, DRAIN_WORK / (s->log.n_readers + 1) / s->deps.n_workers);
         querylog_expire(&s->log, now_ms);
         s->next_ms = now_ms + DRAIN_MS;
@@ -119,7 +120,7 @@ int querylog_module_start(struct querylog_state *s, const struct querylog_module
     *s = (struct querylog_state){.deps = *deps, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
     list_init(&s->log.readers);
     reloaded(s, settings);
-    s->rings = calloc(deps->n_workers + 1, sizeof(struct query_ring *));
+    s->rings = calloc(deps->n_workers + 1, sizeof(struct query_ring *)); /* The array ends with NULL. */
     if (s->rings == NULL)
         return ERR_NOMEM;
     for (unsigned i = 0; i < deps->n_workers; i++) {

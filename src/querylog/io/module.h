@@ -18,8 +18,9 @@ extern const struct module querylog_module;
 /* Creates a ring for each worker, and starts dnstap if it is configured. Returns 0, ERR_NOMEM or ERR_IO. */
 int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
                           const struct module_settings *settings, struct err *e) MUST_CHECK;
-/* The log, and the ring to which each worker writes. They are valid until the module stops. */
+/* Returns the query log, which is valid until the module stops. */
 struct querylog *querylog_module_log(struct querylog_state *s);
+/* Returns the rings to which the workers write, one for each. They are valid until the module stops. */
 struct query_ring *const *querylog_module_rings(const struct querylog_state *s);
 
 extern const struct metric_table querylog_metrics;

@@ -30,7 +30,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    member_list_clear(list, &db->batch);
+    member_list_retire_chunks(list, &db->batch);
     free(list);
     answer_db_free(db);
     return 0;

@@ -89,7 +89,7 @@ static struct tcp_conn *wait_connected(struct fixture *f)
 {
     while (f->counters.tcp_open == 0)
         ev_run(f->loop, EVRUN_ONCE);
-    return CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
+    return CONTAINER_OF(f->tcp->conns.next, struct tcp_conn, link);
 }
 
 /* Reads exactly `len` bytes. Returns false if the server has closed the connection. */

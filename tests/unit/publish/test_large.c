@@ -69,7 +69,7 @@ static void test_list_matches_model(void **state)
         free(published);
         published = draft;
     }
-    member_list_clear(published, &replaced);
+    member_list_retire_chunks(published, &replaced);
     retire_free_all(&replaced);
     free(published);
     free(members);

@@ -89,7 +89,7 @@ static void failed_name_leaves_no_ancestors(void **state)
     struct answer_node *node;
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
-        int rc = snapshot_acquire(db, snap, &apex, &name, 0, &(struct node_state){.tmpl = NULL}, &node);
+        int rc = snapshot_publish(db, snap, &apex, &name, 0, &(struct node_state){.tmpl = NULL}, &node);
         if (!heap_reset())
             break;
         assert_int_equal(rc, ERR_NOMEM);
@@ -159,9 +159,9 @@ static void template_source_fails_until_it_is_reset(void **state)
     struct template_source source;
     template_source_init(&source);
     for (uint16_t type = 1; type <= TEMPLATE_SETS_MAX; type++)
-        assert_non_null(template_source_set(&source, type, 5));
-    assert_null(template_source_set(&source, 100, 5));
-    assert_null(template_source_rr(&source));
+        assert_non_null(template_source_begin_set(&source, type, 5));
+    assert_null(template_source_begin_set(&source, 100, 5));
+    assert_null(template_source_begin_rr(&source));
     struct response_template *t;
     assert_int_equal(template_new(&source, &t), ERR_NOMEM);
 
@@ -430,15 +430,15 @@ static struct response_template *build_template(const struct set_case *c)
 {
     struct template_source source;
     template_source_init(&source);
-    struct template_set_source *set = template_source_set(&source, c->type, 5);
+    struct template_set_source *set = template_source_begin_set(&source, c->type, 5);
     set->order = (uint8_t)c->order;
     set->max_answers = c->max_answers;
     struct template_rr *rr = NULL;
     for (uint32_t i = 0; i < c->n; i++) {
-        rr = template_source_rr(&source);
+        rr = template_source_begin_rr(&source);
         bool is_last = i + 1 == c->n;
         buf_append(&source.bytes, "\0\0\0\0", is_last && c->has_two_lengths ? 5 : 4);
-        template_source_end(&source, rr);
+        template_source_end_rr(&source, rr);
     }
     rr->weight += c->is_weighted;
     rr->priority = c->has_two_groups;

@@ -36,7 +36,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    member_list_clear(list, &replaced);
+    member_list_retire_chunks(list, &replaced);
     retire_free_all(&replaced);
     free(list);
     for (size_t i = 0; i < n_members; i++) {

@@ -140,16 +140,16 @@ static void duplicate_resolvers_do_not_nest(void **state)
 static void expect_comparison(const struct regions *original, bool is_same, bool is_equal)
 {
     struct regions *changed = build();
-    assert_int_equal(regions_are_same(original, changed), is_same);
+    assert_int_equal(regions_have_same_numbers(original, changed), is_same);
     assert_int_equal(regions_are_equal(original, changed), is_equal);
-    assert_int_equal(regions_are_same(changed, original), is_same);
+    assert_int_equal(regions_have_same_numbers(changed, original), is_same);
     assert_int_equal(regions_are_equal(changed, original), is_equal);
     regions_unref(changed, &batch);
 }
 
 static void maps_are_compared_by_numbering_or_entirely(void **state)
 {
-    assert_true(regions_are_same(NULL, NULL) && regions_are_equal(NULL, NULL));
+    assert_true(regions_have_same_numbers(NULL, NULL) && regions_are_equal(NULL, NULL));
     expect_comparison(NULL, false, false);
     struct regions *r = build();
     assert_int_equal(r->local, WEST);
