@@ -37,7 +37,8 @@ FILES = {
                     "AC_PROG_CC\nAC_OUTPUT([Makefile])\n",
     "Makefile.am": "noinst_PROGRAMS = rollcall rollcalld\ncheck_PROGRAMS = tests/unit\nTESTS = tests/unit\n"
                    "rollcall_SOURCES = tests/unit.c src/sample/sample.c\nrollcalld_SOURCES = $(rollcall_SOURCES)\n"
-                   "tests_unit_SOURCES = $(rollcall_SOURCES)\ncheck-programs: all $(check_PROGRAMS)\n",
+                   "tests_unit_SOURCES = $(rollcall_SOURCES)\n"
+                   "check-programs: all\n\t$(MAKE) $(check_PROGRAMS)\n",
     "src/sample/sample.c": SOURCE,
     "tests/unit.c": "int clamp(int), sum_to(int);\nint main(void) { return clamp(20) != 9 || sum_to(3) != 6; }\n",
 }
