@@ -30,7 +30,6 @@ static void items_fini(struct info_item_list *list)
 
 void cluster_summary_fini(struct cluster_summary *f)
 {
-    items_fini(&f->nodes);
     items_fini(&f->members);
 }
 
@@ -64,10 +63,8 @@ static bool is_item(const char *name, const char *kind)
 
 bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value)
 {
-    if (is_item(name, "node")) {
-        items_push(f, &f->nodes, value);
+    if (is_item(name, "node")) /* The reply to NODES replaces these lines. */
         return true;
-    }
     if (is_item(name, "member")) {
         items_push(f, &f->members, value);
         return true;

@@ -17,7 +17,7 @@ struct info_item_list {
 };
 
 struct cluster_summary {
-    struct info_item_list nodes, members;
+    struct info_item_list members;
     long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
     bool failed;                /* out of memory, so the lists are incomplete */
 };

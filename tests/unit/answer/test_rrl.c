@@ -9,6 +9,7 @@
 
 #include "answer/rrl.h"
 #include "base/buf.h"
+#include "base/hash.h"
 
 #define RATE 100
 
@@ -99,6 +100,27 @@ static void limit_survives_spoofed_flood(void **state)
     assert_int_equal(count_allowed_v4(192, 0, 2, 1, 1000), 0);
 }
 
+/* Networks that share a row evict each other's buckets, so an attacker must not be able to compute them. */
+static void rows_depend_on_the_secret_key(void **state)
+{
+    enum { N = 64, ROW_MASK = 0xffff };
+    uint32_t colliding[N];
+    size_t n = 0;
+    for (uint32_t prefix = 0; n < N; prefix++) {
+        uint64_t network = (uint64_t)prefix << 40 | 3; /* a /24, as rrl_network_text decodes it */
+        if ((hash_bytes(&network, sizeof(network), 0) & ROW_MASK) == 0)
+            colliding[n++] = prefix;
+    }
+    for (unsigned round = 0; round < 2; round++) {
+        for (size_t i = 0; i < N; i++) {
+            uint32_t prefix = colliding[i];
+            unsigned n_allowed =
+                count_allowed_v4((uint8_t)(prefix >> 16), (uint8_t)(prefix >> 8), (uint8_t)prefix, 1, RATE);
+            assert_int_equal(n_allowed, round == 0 ? RATE : 0);
+        }
+    }
+}
+
 static void start_and_end_of_limiting_are_logged(void **state)
 {
     uint8_t v6[16] = {0x20, 1, 0xd, 0xb8, 0, 0, 0xab, 0xcd};
@@ -142,7 +164,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ROW(rate_is_enforced_after_initial_burst), ROW(limit_is_shared_per_network),
         ROW(limit_survives_spoofed_flood),         ROW(start_and_end_of_limiting_are_logged),
-        ROW(number_of_logged_networks_is_bounded),
+        ROW(rows_depend_on_the_secret_key),        ROW(number_of_logged_networks_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
