@@ -8,7 +8,6 @@
 #include "base/err.h"
 #include "forward/io/acl.h"
 #include "forward/io/transport.h"
-#include "forward/io/transport.h"
 #include "nameserver/counters.h"
 #include "net/acl.h"
 
