@@ -208,7 +208,8 @@ static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, 
 }
 
 /* Finds the first run of answer records that are addresses of the queried type and have one owner, for rotation. Stores
- * the run in entry->first_address and entry->n_addresses, which must be 0. */
+ * the run as a range of the entry's TTL offsets, of which each record but OPT has one: in entry->first_address and
+ * entry->n_addresses, which the caller must have set to 0. */
 static void find_addresses(struct cache_entry *entry, const struct forward_query *q, const uint8_t *packet)
 {
     struct dns_records r = {.packet = packet, .len = entry->len, .at = q->end};

@@ -9,7 +9,7 @@
 
 /* ── REGISTER ── */
 
-/* The parsed arguments of REGISTER. The strings point into argv. */
+/* The parsed arguments of REGISTER. The strings point into argv. The lists have room for any request. */
 struct register_args {
     struct spec_input in;
     const char *tags[RESP_ARGS_MAX], *checks[RESP_ARGS_MAX];

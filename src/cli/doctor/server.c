@@ -29,8 +29,8 @@ static bool is_wanted_domain(const struct doctor *d, const char *domain, const c
     return d->requested_name != NULL && is_under(d->requested_name, domain);
 }
 
-/* Copies one of the domains in the server's INFO to `out`: `preferred` or, if that is "", one that contains the
- * requested name. Falls back to the first domain, or to "" if INFO lists none. */
+/* Copies one of the domains in the server's INFO to `out`: `preferred` or, if that is "", one that contains
+ * d->requested_name. Falls back to the first domain, or to "" if INFO lists none. */
 static void pick_server_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);

@@ -280,7 +280,8 @@ void overlay_receive(struct overlay *o, const struct node *from, const struct pr
 
 /* ── standing in ── */
 
-/* Returns true if one of the instance's checks is adaptive. Without checks of its own, it has the service's default. */
+/* Returns true if one of the instance's checks is adaptive, that is, leaves its timing to the server so that a failure
+ * is noticed fast. An instance without checks of its own has the service's default check. */
 static bool has_adaptive_check(const struct instance *i)
 {
     if (i->spec->n_checks == 0)

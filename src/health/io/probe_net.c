@@ -388,7 +388,8 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     n->done(n->arg, probe, status, output);
 }
 
-/* Sends the current request again. Ends the probe instead if its deadline has passed or memory runs out. */
+/* Sends the current request again, after a reused or late connection was discarded. Ends the probe instead if its
+ * deadline has passed or memory runs out. */
 static void restart(struct probe_net *n, struct probe_transfer *t)
 {
     uint64_t now_ms = clock_mono_ms();

@@ -56,7 +56,8 @@ static bool write_frames(struct conn *c, size_t budget)
     return r != WATCH_LOST && !c->out.failed;
 }
 
-/* Detects a watcher that fell behind the change log while its output was full, when watch_pump is never called. */
+/* Returns true if a watcher whose output is full has fallen behind the change log. watch_pump would notice that, but
+ * it does not run while the output is full. */
 static bool has_fallen_behind(const struct conn *c)
 {
     bool has_watch_frames = c->has_more_output && c->client.listing == NULL;
