@@ -148,4 +148,4 @@ def test_chains_end_after_16_links(daemon):
 
 
 def test_http_query_explains_a_referral(daemon):
-    assert "is delegated" in http_client.query_records(daemon, "GET", "/v1/query?name=x.sub.service.local")[2]
+    assert "is delegated" in http_client.http_request(daemon, "GET", "/v1/query?name=x.sub.service.local")[2]

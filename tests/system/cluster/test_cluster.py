@@ -226,6 +226,8 @@ def test_status_and_ls_cover_all_nodes(cluster):
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
     assert sorted((n["name"], n["state"], n["instances"]) for n in status["nodes"]) == \
         [("n0", "live", 1), ("n1", "live", 0)]
+    wait_until(lambda: json.loads(c[1].cli("--json", "status", "cluster").stdout)["cluster"]["leader"],
+               what="a leader is elected")
     shown = c[1].cli("status", "cluster").stdout
     assert re.search(r"^n0 +127\.0\.0\.1:\d+ +live(, leader)? +1$", shown, re.M) and shown.count("live, leader") == 1, \
         shown

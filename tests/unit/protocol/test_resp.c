@@ -131,7 +131,7 @@ static const struct stream {
     {S("*1\r\n$3\r\nPING\r\n"), "!!BADARG;"},
     {S("*1\rx"), "!!BADARG;"},
     {S("*000000000000000000000000000000000000001\r\n"), "!!BADARG;"},
-    {S("*1025\r\n"), "!!LIMIT;"},
+    {S("*2049\r\n"), "!!LIMIT;"},
     {S("*99999999999999\r\n"), "!!LIMIT;"},
     {S("*1\r\n$4095\r\n"), "!!LIMIT;"},
     {S("*1\r\n$99999999999999\r\n"), "!!LIMIT;"},
@@ -220,10 +220,10 @@ static void line_with_too_many_arguments_is_skipped(void **state)
     for (size_t i = 0; i + 1 < sizeof(line); i += 2)
         memcpy(line + i, "a ", 2);
     line[sizeof(line) - 1] = '\n';
-    assert_int_equal(resp_parse(&p, line, sizeof(line), MAX, &rq, &e), ERR_LIMIT);
+    assert_int_equal(resp_parse(&p, line, sizeof(line), 2 * sizeof(line), &rq, &e), ERR_LIMIT);
     assert_int_equal(rq.consumed, sizeof(line));
     line[sizeof(line) - 3] = ' ';
-    assert_int_equal(resp_parse(&p, line, sizeof(line), MAX, &rq, &e), 0);
+    assert_int_equal(resp_parse(&p, line, sizeof(line), 2 * sizeof(line), &rq, &e), 0);
     assert_int_equal(rq.n, RESP_ARGS_MAX);
 }
 
