@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "etcd/options.h"
-#include "forward/io/module.h"
+#include "net/hostnet/clients.h"
 
 /* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
 struct ns_addresses {
@@ -108,7 +108,7 @@ static int apply_names(struct server *s, const struct inputs *in)
     if (c->dns.region != NULL)
         local_region = label_fold(c->dns.region, folded);
     struct resolvers resolvers = {.n = 0};
-    forwarding_networks(&c->dns.client_subnet_from, add_resolver, &resolvers);
+    hostnet_expand_clients(&s->network->current, &c->dns.client_subnet_from, add_resolver, &resolvers);
     struct publish_options o = {
         .domains = in->names.domains,
         .n_domains = in->names.n_domains,
@@ -136,6 +136,16 @@ static int apply_names(struct server *s, const struct inputs *in)
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
     return publish_configure(s->publisher, &o, s->time->now_ms);
+}
+
+void server_apply_networks(struct server *s)
+{
+    if (!s->inputs->config->dns.client_subnet_from.has_local)
+        return;
+    int rc = apply_names(s, s->inputs);
+    if (rc != 0)
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
+                  "[dns] client_subnet_from matches the previous networks of this host; reload to retry", NULL);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)

@@ -47,6 +47,8 @@ static void on_module_event(void *arg, enum module_event event)
         server_restore_health(s);
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
+    if (event == MODULE_ADDRESSES_CHANGED)
+        server_apply_networks(s);
     modules_emit(&s->modules, event);
 }
 
@@ -439,7 +441,7 @@ bool server_join(struct server *s)
 {
     if (modules_status(&s->modules).is_syncing) {
         if (s->lifecycle.upgrade == UPGRADE_TAKING_OVER) /* The forward module starts later, with the workers. */
-            forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
+            forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets, &s->network->current);
         main_loop_begin(s->main_loop);
         while (modules_status(&s->modules).is_syncing && s->lifecycle.stop == STOP_NONE)
             ev_run(s->loop, 0);

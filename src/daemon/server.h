@@ -13,6 +13,7 @@
 #include "daemon/inputs.h"
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
+#include "net/hostnet/module.h"
 #include "net/sockets.h"
 
 struct server {
@@ -56,6 +57,7 @@ struct server {
 
     /* The modules, and those of them that the daemon or another module uses. Each is NULL until it starts. */
     struct modules modules;
+    struct hostnet_monitor *network;
     struct local_node *local_node;      /* NULL on a standalone server */
     struct cluster_module_outputs node; /* On a standalone server, only `name` and `role` are set. */
     struct probes *probes;
@@ -126,6 +128,8 @@ void server_fit_limits(struct server *s, const struct config *c);
 
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
+/* Applies [dns] client_subnet_from again if it depends on the host's networks. Logs a failure. */
+void server_apply_networks(struct server *s);
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
 

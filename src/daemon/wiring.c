@@ -17,6 +17,16 @@
 #include "servicefile/io/module.h"
 #include "store/options.h"
 
+static int start_hostnet(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct hostnet_module_deps deps = {
+        .loop = s->loop,
+        .daemon = server_callbacks(s),
+    };
+    s->network = self;
+    return hostnet_module_start(self, &deps, settings, e);
+}
+
 static int start_probes(struct server *s, void *self, const struct module_settings *settings, struct err *e)
 {
     const struct probes_module_deps deps = {
@@ -24,6 +34,7 @@ static int start_probes(struct server *s, void *self, const struct module_settin
         .time = s->time,
         .lifecycle = &s->lifecycle,
         .sockets = &s->sockets,
+        .hostnet = &s->network->current,
         .core = s->core,
         .max_idle_connections = s->max_idle_probe_connections,
         .next_node_address = s->node.next_node_address,
@@ -106,6 +117,7 @@ static int start_forward(struct server *s, void *self, const struct module_setti
         .loop = s->loop,
         .daemon = server_callbacks(s),
         .sockets = &s->sockets,
+        .hostnet = &s->network->current,
         .host_cache = s->host_cache,
         .resolver = s->resolver,
         .n_workers = s->n_workers,
@@ -121,6 +133,7 @@ static int start_nameserver(struct server *s, void *self, const struct module_se
         .main_loop = s->main_loop,
         .time = s->time,
         .sockets = &s->sockets,
+        .hostnet = &s->network->current,
         .answer_db = s->answer_db,
         .publisher = s->publisher,
         .forwarding = s->forwarding,
@@ -182,6 +195,7 @@ static int start_cluster(struct server *s, void *self, const struct module_setti
         .daemon = server_callbacks(s),
         .lifecycle = &s->lifecycle,
         .sockets = &s->sockets,
+        .hostnet = &s->network->current,
     };
     s->local_node = self;
     return cluster_module_start(self, &deps, settings, &s->node, e);
@@ -217,8 +231,9 @@ const struct store_vtable *server_shared_store(const struct config *c)
 #endif
 
 const struct module_entry module_table[] = {
+    {&hostnet_module, MODULE_STAGE_STORE, start_hostnet},
 #if WITH_ETCD
-    /* First, because it updates the node's role for the others. */
+    /* Before the others, because it updates the node's role for them. */
     {&cluster_module, MODULE_STAGE_STORE, start_cluster},
 #endif
     /* Before notify, so that an invalid script fails a reload before deliveries are cancelled. */

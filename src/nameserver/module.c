@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/must.h"
 #include "forward/io/module.h"
-#include "net/netconf.h"
+#include "net/hostnet/clients.h"
 #include "publish/publish.h"
 #include "sys/random.h"
 #include "sys/secret.h"
@@ -36,7 +36,7 @@ static void fill_options(const struct nameserver *n, struct worker_options *out)
     memcpy(&out->forward, &n->deps.forwarding->options, sizeof(out->forward));
     out->out_of_zone = n->deps.forwarding->acl;
     out->rate = c->dns.rate_limit;
-    forwarding_clients(&c->dns.rate_limit_except, &out->rrl_exempt);
+    hostnet_build_acl(n->deps.hostnet, &c->dns.rate_limit_except, &out->rrl_exempt);
     out->rrl_exempt.allows_all = out->rate == 0;
     out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
     out->tcp.clients = n->tcp_clients;
@@ -72,11 +72,10 @@ static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int
 
 /* ── the addresses of this host ── */
 
-/* Called for each address of this host, which it appends to a buffer of struct balance_source. */
-static void add_source(void *sources, const struct config_network *network, const uint8_t *address)
+/* Appends an address of this host to a buffer of struct balance_source. */
+static void add_source(struct buf *sources, const struct hostnet_address *a)
 {
-    const struct balance_source s = {balance_address(address, network->is_v6 ? 16 : 4), network->prefix_len,
-                                     network->is_v6};
+    const struct balance_source s = {balance_address(a->ip.bytes, a->ip.len), a->prefix_len, hostnet_ip_is_v6(&a->ip)};
     buf_append(sources, &s, sizeof(s));
 }
 
@@ -86,11 +85,11 @@ static void update_host(struct nameserver *n)
 {
     struct buf sources;
     buf_init(&sources, 0);
-    int rc = netconf_networks(add_source, &sources);
+    for (size_t i = 0; i < n->deps.hostnet->n_addresses; i++)
+        add_source(&sources, &n->deps.hostnet->addresses[i]);
     uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));
-    if (rc == 0 && sources.failed)
-        rc = ERR_NOMEM;
-    if (rc == 0)
+    int rc = ERR_NOMEM;
+    if (!sources.failed)
         rc = answer_db_set_host(n->deps.answer_db, (void *)sources.data, count);
     if (rc != 0)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
@@ -264,14 +263,15 @@ static void reloaded(void *self, const struct module_settings *settings)
     configure_workers(n);
 }
 
-/* Logs publishing stalls after the core has run. When the upstreams change, passes the host's addresses and the current
- * options to the workers. */
+/* Logs publishing stalls after the core has run. Passes changed upstreams and addresses to the workers. */
 static void on_event(void *self, enum module_event event)
 {
     struct nameserver *n = self;
     if (event == MODULE_AFTER_CORE) {
         log_stall(n);
-    } else if (event == MODULE_UPSTREAMS_CHANGED) { /* Also emitted when the host's addresses change. */
+    } else if (event == MODULE_UPSTREAMS_CHANGED) {
+        configure_workers(n);
+    } else if (event == MODULE_ADDRESSES_CHANGED) {
         update_host(n);
         configure_workers(n);
     }

@@ -5,6 +5,7 @@
 #include "forward/io/module.h"
 #include "nameserver/worker.h"
 #include "publish/publish.h"
+#include "net/hostnet/hostnet.h"
 #include "sys/module.h"
 
 struct nameserver;
@@ -14,6 +15,7 @@ struct nameserver_module_deps {
     struct main_loop *main_loop;
     const struct loop_time *time;
     const struct sockets *sockets;
+    const struct hostnet *hostnet;
     struct answer_db *answer_db;
     struct publisher *publisher;
     struct forwarding *forwarding;

@@ -25,6 +25,15 @@ libnet_a_SOURCES = \
 	src/net/grpc_wire.c \
 	src/net/handshakes.c \
 	src/net/handshakes.h \
+	src/net/hostnet/clients.c \
+	src/net/hostnet/clients.h \
+	src/net/hostnet/hostnet.c \
+	src/net/hostnet/hostnet.h \
+	src/net/hostnet/ioctl.c \
+	src/net/hostnet/kernel.h \
+	src/net/hostnet/module.c \
+	src/net/hostnet/module.h \
+	src/net/hostnet/netlink.c \
 	src/net/inherited.c \
 	src/net/inherited.h \
 	src/net/listen.c \

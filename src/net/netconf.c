@@ -80,23 +80,6 @@ char *netconf_host_address(char out[ADDRESS_TEXT_MAX])
     return out;
 }
 
-/* Adds an address to an order-independent hash. IPv6 link-local addresses are skipped, because every new container adds
- * one and they all belong to the same network. */
-static void add_to_digest(void *digest, const struct config_network *network, const uint8_t *address)
-{
-    bool is_link_local = network->is_v6 && address[0] == 0xfe && (address[1] & 0xc0) == 0x80;
-    if (!is_link_local)
-        *(uint64_t *)digest += hash_bytes(address, network->is_v6 ? 16 : 4, network->prefix_len);
-}
-
-uint64_t netconf_networks_digest(void)
-{
-    uint64_t digest = 0;
-    if (netconf_networks(add_to_digest, &digest) != 0)
-        return 0;
-    return digest;
-}
-
 /* Reads up to `cap` name servers from a resolv.conf file. Returns their number, or ERR_IO. The default server of glibc,
  * 127.0.0.1, is not applied, because it is usually this server. */
 static int read_name_servers(const char *path, struct forward_server *out, size_t cap)

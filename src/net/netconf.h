@@ -16,10 +16,6 @@ int netconf_networks(void (*each)(void *arg, const struct config_network *networ
  * nor link-local, else the first such IPv6 address, else 127.0.0.1. Returns `out`. */
 char *netconf_host_address(char out[ADDRESS_TEXT_MAX]);
 
-/* Returns a hash that changes when an address is added to or removed from the interfaces that are up. IPv6 link-local
- * addresses are ignored. Returns 0 if the interfaces cannot be listed. */
-uint64_t netconf_networks_digest(void);
-
 /* Reads up to `cap` name servers from a resolv.conf(5) file, in order, and skips invalid lines as libc does. If the
  * only server is systemd-resolved, reads its upstreams instead. Returns the count, or ERR_IO if the file is
  * unreadable. */

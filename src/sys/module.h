@@ -24,10 +24,14 @@ enum module_event {
     MODULE_FLUSH,       /* Send the replies. */
 
     MODULE_HISTORY_CHANGED,   /* The change log or the alert history has new entries. */
-    MODULE_UPSTREAMS_CHANGED, /* The upstreams or the host's networks changed without a reload. */
+    MODULE_UPSTREAMS_CHANGED, /* The forwarding options changed without a reload. */
     MODULE_NODES_CHANGED,     /* The list of cluster nodes has a new version. */
     MODULE_SELF_CHECK,        /* Raise or resolve alerts about the server itself. */
     MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; twice a day and on reload. */
+
+    /* The host's network has changed; see net/hostnet/module.h. */
+    MODULE_ADDRESSES_CHANGED,     /* An address has appeared, disappeared or become usable. */
+    MODULE_DEFAULT_ROUTE_CHANGED, /* The default route has changed, or a tunnel has taken it over or released it. */
 
     /* Startup, graceful upgrade and shutdown. */
     MODULE_RESTORED, /* The stored instances and the service files are in the registry. */

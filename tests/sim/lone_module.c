@@ -98,12 +98,6 @@ FAKE(int, gethostname, char *name, size_t size)
     return 0;
 }
 
-FAKE(int, netconf_networks, void (*each)(void *, const struct config_network *, const uint8_t *), void *arg)
-{
-    each(arg, &(struct config_network){.is_v6 = false}, (const uint8_t[]){192, 0, 2, 7});
-    return 0;
-}
-
 FAKE(void, main_loop_wake, void *loop)
 {
     node->is_woken = true;
@@ -268,6 +262,8 @@ static struct config *parse_config(const char *more)
 int lone_module_start(struct lone_node *n, const char *config, struct err *e)
 {
     static struct sockets sockets;
+    static struct hostnet_address address = {.ip = {4, {192, 0, 2, 7}}};
+    static const struct hostnet hostnet = {.addresses = &address, .n_addresses = 1};
     node = n;
     is_stopped = false;
     first_config = parse_config(config);
@@ -275,7 +271,8 @@ int lone_module_start(struct lone_node *n, const char *config, struct err *e)
     const struct cluster_module_deps deps = {.time = &n->time,
                                              .daemon = {.emit = on_emit, .shut_down = on_shut_down},
                                              .lifecycle = &module_world.lifecycle,
-                                             .sockets = &sockets};
+                                             .sockets = &sockets,
+                                             .hostnet = &hostnet};
     module = calloc(1, cluster_module.size);
     must(module != NULL);
     int rc = cluster_module_start(module, &deps, &(struct module_settings){.config = first_config}, &outputs, e);

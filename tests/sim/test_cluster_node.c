@@ -795,9 +795,9 @@ static void run_start_module(void)
 static void run_emit(void)
 {
     static const enum module_event events[] = {
-        MODULE_SELF_CHECK, MODULE_CERTIFICATE_CHECK, MODULE_UPSTREAMS_CHANGED, MODULE_RETAKE, MODULE_FINISH,
+        MODULE_SELF_CHECK, MODULE_CERTIFICATE_CHECK, MODULE_ADDRESSES_CHANGED, MODULE_RETAKE, MODULE_FINISH,
         MODULE_LEAVE};
-    static const char *const names[] = {"self-check", "certificates", "upstreams", "retake", "finish", "leave", NULL};
+    static const char *const names[] = {"self-check", "certificates", "addresses", "retake", "finish", "leave", NULL};
     lone_module_event(events[choose(1, names)]);
 }
 
@@ -895,7 +895,7 @@ static const struct script_command {
     {"from", run_from, true},
 
     {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */
-    {"emit", run_emit, true},        /* emit self-check | certificates | upstreams | retake | finish | leave */
+    {"emit", run_emit, true},        /* emit self-check | certificates | addresses | retake | finish | leave */
     {"upgrade", run_upgrade, false}, /* upgrade none | taking-over | settling | handed-over */
     {"stop", run_stop, false},       /* stop signal | replaced */
     {"reload", run_reload, false},   /* reload CONFIGURATION */

@@ -18,7 +18,6 @@
 #include "base/log.h"
 #include "cluster/io/private.h"
 #include "etcd/io/open.h"
-#include "net/netconf.h"
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "publish/publish.h"
@@ -145,13 +144,6 @@ static void set_identity(struct local_node *n)
         n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }
 
-/* Callback of netconf_networks: appends the address and a comma to the buffer `addresses`. */
-static void add_own_address(void *addresses, const struct config_network *network, const uint8_t *address)
-{
-    char text[IP_ADDRESS_TEXT_MAX];
-    buf_printf(addresses, "%s,", inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, address, text, sizeof(text)));
-}
-
 /* Lists the addresses of this host in n->own_addresses, each between commas. */
 static void read_own_addresses(struct local_node *n)
 {
@@ -160,7 +152,10 @@ static void read_own_addresses(struct local_node *n)
         configured = "";
     buf_reset(&n->own_addresses);
     buf_printf(&n->own_addresses, ",%s,%s,", cluster_nodes(n->cluster)->self->host, configured);
-    (void)!netconf_networks(add_own_address, &n->own_addresses); /* On failure, the configured addresses remain. */
+    for (size_t i = 0; i < n->deps.hostnet->n_addresses; i++) {
+        char text[ADDRESS_TEXT_MAX];
+        buf_printf(&n->own_addresses, "%s,", hostnet_ip_text(&n->deps.hostnet->addresses[i].ip, text));
+    }
 }
 
 /* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0 or the
@@ -362,7 +357,7 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_CERTIFICATE_CHECK) {
         etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
         alerting_check_certificate(n->late.alerting, "etcd client certificate", n->certificate_expiry_us);
-    } else if (event == MODULE_UPSTREAMS_CHANGED) {
+    } else if (event == MODULE_ADDRESSES_CHANGED) {
         read_own_addresses(n);
     } else if (event == MODULE_RETAKE) { /* An upgrade has failed, so this process continues. */
         cluster_reclaim_name(n->cluster, n->time->wall_us);

@@ -7,6 +7,7 @@
 #define CLUSTER_IO_MODULE_H
 
 #include "core/core.h"
+#include "net/hostnet/hostnet.h"
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "protocol/io/module.h"
@@ -21,6 +22,7 @@ struct cluster_module_deps {
     struct daemon_callbacks daemon;
     const struct lifecycle *lifecycle;
     const struct sockets *sockets;
+    const struct hostnet *hostnet;
 };
 
 /* The objects that are created after the module has started, because they need its store. */

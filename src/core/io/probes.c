@@ -11,7 +11,6 @@
 #include "health/io/prober.h"
 #include "health/io/target.h"
 #include "health/options.h"
-#include "net/netconf.h"
 #include "net/sockets.h"
 #include "sys/random.h"
 
@@ -119,11 +118,13 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
     }
 }
 
-/* Callback of netconf_networks: appends one of this host's addresses to the buffer `own`. */
-static void add_own(void *own, const struct config_network *network, const uint8_t *address)
+static void add_own_addresses(struct guard *g, const struct hostnet *h)
 {
-    struct in6_addr a = guard_address(network->is_v6, address);
-    buf_append(own, &a, sizeof(a));
+    for (size_t i = 0; i < h->n_addresses; i++) {
+        const struct hostnet_ip *ip = &h->addresses[i].ip;
+        struct in6_addr a = guard_address(hostnet_ip_is_v6(ip), ip->bytes);
+        buf_append(&g->own, &a, sizeof(a));
+    }
 }
 
 /* Adds the IP addresses among `at` to the endpoints that the guard protects. `kind` is GUARD_*. */
@@ -184,7 +185,7 @@ static void guard_fini(struct guard *g)
 }
 
 /* Rebuilds the guard, which restricts the targets of probes, from the addresses of this host, its listeners, its peers
- * and etcd. Does nothing within GUARD_TTL_MS of a success. Returns 0, or ERR_IO and keeps the previous guard. */
+ * and etcd. Does nothing within GUARD_TTL_MS of a success. Returns 0, or ERR_NOMEM and keeps the old guard. */
 static int refresh_guard(struct probes *p, struct err *e)
 {
     if (p->deps.time->mono_ms < p->guard_expiry_ms)
@@ -196,10 +197,10 @@ static int refresh_guard(struct probes *p, struct err *e)
     add_endpoints(&next, GUARD_LISTENER, s->http.at, s->http.n);
     add_endpoints(&next, GUARD_LISTENER, s->http_tls.at, s->http_tls.n);
     add_cluster(&next, p);
-    int rc = netconf_networks(add_own, &next.own);
-    if (rc != 0 || next.own.failed || next.endpoints.failed) {
+    add_own_addresses(&next, p->deps.hostnet);
+    if (next.own.failed || next.endpoints.failed) {
         guard_fini(&next);
-        return err_set(e, ERR_IO, "cannot list the addresses of this host");
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
     guard_fini(&p->guard);
     p->guard = next;
@@ -278,6 +279,13 @@ static void reloaded(void *self, const struct module_settings *settings)
     p->config = settings->config;
 }
 
+static void on_event(void *self, enum module_event event)
+{
+    struct probes *p = self;
+    if (event == MODULE_ADDRESSES_CHANGED)
+        p->guard_expiry_ms = 0;
+}
+
 static void collect(const void *self, struct metric_sink *sink)
 {
     const struct probes *p = self;
@@ -295,6 +303,7 @@ const struct module probes_module = {
     .size = sizeof(struct probes),
     .configure = configure,
     .reloaded = reloaded,
+    .on_event = on_event,
     .collect = collect,
     .stop = stop,
 };

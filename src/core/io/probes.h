@@ -4,6 +4,7 @@
 
 #include "core/core.h"
 #include "health/scheduler.h"
+#include "net/hostnet/hostnet.h"
 #include "net/sockets.h"
 #include "sys/module.h"
 
@@ -14,6 +15,7 @@ struct probes_module_deps {
     const struct loop_time *time;
     const struct lifecycle *lifecycle;
     const struct sockets *sockets;
+    const struct hostnet *hostnet;
     struct core *core;
     size_t max_idle_connections; /* number of connections that may stay open between probes */
     /* Returns the next cluster node's address, "" if it is unknown, or NULL past the end. *cursor starts as NULL. The

@@ -198,7 +198,7 @@ static void on_timeout(struct ev_loop *loop, struct ev_timer *timer, int events)
 static void wait_for_lookups(struct server *s)
 {
     struct ev_timer limit;
-    forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
+    forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets, &s->network->current);
     server_pause(s, true);
     ev_now_update(s->loop);
     ev_timer_init(&limit, on_timeout, FIRST_LOOKUPS_S, 0.);

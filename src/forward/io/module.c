@@ -13,6 +13,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "forward/options.h"
+#include "net/hostnet/clients.h"
 #include "net/netconf.h"
 #include "resolver/io/cares.h"
 #include "sys/random.h"
@@ -22,18 +23,12 @@
 
 struct route_builder {
     struct forwarding *forwarding;
-    const struct sockets *sockets;
     struct forward_options *options;
     uint32_t servers; /* Bit mask of the upstreams of the current section. */
     uint32_t named;   /* Bit mask of the upstreams, in all sections, that are configured only by host name. */
 };
 
 /* ── upstreams ── */
-
-struct own_address {
-    const struct forward_server *server;
-    bool is_own;
-};
 
 static size_t address_len(bool is_v6)
 {
@@ -45,39 +40,23 @@ static bool has_address(const struct forward_server *server, bool is_v6, const u
     return server->is_v6 == is_v6 && memcmp(server->address, address, address_len(is_v6)) == 0;
 }
 
-/* Called for each address of this host. Sets is_own in the search `arg` if it is the server's address. */
-static void on_own_address(void *arg, const struct config_network *network, const uint8_t *address)
-{
-    struct own_address *search = arg;
-    if (has_address(search->server, network->is_v6, address))
-        search->is_own = true;
-}
-
-/* Returns true if an interface of this host has the server's address. */
-static bool is_on_this_host(const struct forward_server *server)
-{
-    struct own_address search = {.server = server};
-    if (netconf_networks(on_own_address, &search) != 0)
-        return false;
-    return search.is_own;
-}
-
 /* Returns true if a query to `server` would reach the listener. The IPv6 wildcard address also receives IPv4. */
-static bool reaches_listener(const struct forward_server *server, const struct config_listen *listener)
+static bool reaches_listener(const struct hostnet *h, const struct forward_server *server,
+                             const struct config_listen *listener)
 {
     if (listener->port != server->port)
         return false;
     if (has_address(server, listener->is_v6, listener->address))
         return true;
     bool receives_family = listener->is_v6 || !server->is_v6;
-    return receives_family && listen_is_wildcard(listener) && is_on_this_host(server);
+    return receives_family && listen_is_wildcard(listener) && hostnet_has_address(h, server->is_v6, server->address);
 }
 
 /* Returns true if a query to `server` would reach one of this process's own DNS listeners. */
-static bool is_this_server(const struct sockets *s, const struct forward_server *server)
+static bool is_this_server(const struct forward_module_deps *deps, const struct forward_server *server)
 {
-    for (size_t i = 0; i < s->n_dns; i++)
-        if (reaches_listener(server, &s->dns[i]))
+    for (size_t i = 0; i < deps->sockets->n_dns; i++)
+        if (reaches_listener(deps->hostnet, server, &deps->sockets->dns[i]))
             return true;
     return false;
 }
@@ -96,7 +75,7 @@ static size_t index_of(const struct forward_server *server, const struct forward
 static void add_server(struct route_builder *builder, const struct forward_server *server, bool is_named)
 {
     struct forward_table *table = &builder->options->table;
-    if (is_this_server(builder->sockets, server))
+    if (is_this_server(&builder->forwarding->deps, server))
         return;
     size_t i = index_of(server, table->servers, table->n_servers);
     if (i == FORWARD_SERVERS_MAX) {
@@ -127,11 +106,11 @@ static bool read_list(const char *path, struct forwarding_list *out)
 }
 
 /* Returns how many of the listed name servers are this server itself. */
-static size_t count_own(const struct sockets *s, const struct forwarding_list *list)
+static size_t count_own(const struct forward_module_deps *deps, const struct forwarding_list *list)
 {
     size_t n = 0;
     for (size_t i = 0; i < list->n; i++)
-        if (is_this_server(s, &list->servers[i]))
+        if (is_this_server(deps, &list->servers[i]))
             n++;
     return n;
 }
@@ -147,13 +126,13 @@ static bool lists_all_of(const struct forwarding_list *list, const struct forwar
 
 /* Returns true if resolv.conf has been pointed at this server: its contents `now` list no other server, or this server
  * has taken the place of one in the earlier contents `before`. */
-static bool is_switched(const struct sockets *s, const struct forwarding_list *before,
+static bool is_switched(const struct forward_module_deps *deps, const struct forwarding_list *before,
                         const struct forwarding_list *now)
 {
-    size_t n_own = count_own(s, now);
+    size_t n_own = count_own(deps, now);
     if (n_own == now->n)
         return true;
-    bool is_newly_listed = n_own > 0 && count_own(s, before) == 0;
+    bool is_newly_listed = n_own > 0 && count_own(deps, before) == 0;
     return is_newly_listed && !lists_all_of(now, before);
 }
 
@@ -168,7 +147,7 @@ static void use_or_update_saved_servers(struct route_builder *builder, const str
     snprintf(path, sizeof(path), "%s/resolv.conf", c->server.state_dir);
     if (saved->n == 0 && !c->is_dev)
         (void)read_list(path, saved);
-    if (is_switched(builder->sockets, saved, now)) {
+    if (is_switched(&builder->forwarding->deps, saved, now)) {
         for (size_t i = 0; i < saved->n; i++)
             add_server(builder, &saved->servers[i], false);
         if (builder->servers != 0)
@@ -302,7 +281,7 @@ static bool has_only_host_names(const struct config_forward *section)
 static void build_resolver_routes(const struct route_builder *all, const struct config_forward *root,
                                   struct forward_options *out)
 {
-    struct route_builder builder = {.forwarding = all->forwarding, .sockets = all->sockets, .options = out};
+    struct route_builder builder = {.forwarding = all->forwarding, .options = out};
     memcpy(out, all->options, sizeof(*out));
     bool has_root = out->table.n_routes > 0 && out->table.routes[0].domain.len == 1;
     if (!has_root && out->table.n_routes == FORWARD_ROUTES_MAX)
@@ -319,72 +298,11 @@ static void build_resolver_routes(const struct route_builder *all, const struct 
     out->table.routes[0].servers = builder.servers;
 }
 
-/* ── access lists ── */
-
-struct network_visitor {
-    networks_add *add;
-    void *list;
-    bool is_full;
-};
-
-/* Called for each network of this host. Adds it to the visitor's list, or sets is_full if it does not fit. */
-static void on_network(void *arg, const struct config_network *network, const uint8_t *address)
-{
-    struct network_visitor *visitor = arg;
-    if (network->prefix_len == 0) /* It would admit every client. */
-        return;
-    if (!visitor->add(visitor->list, network))
-        visitor->is_full = true;
-}
-
-/* Adds the loopback networks and those of the host's interfaces. Returns false if the former do not fit, or if the
- * latter cannot be listed. */
-static bool add_local_networks(struct network_visitor *visitor)
-{
-    static const struct config_network loopback = {.prefix_len = 8, .address = {127}};
-    static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
-    if (!visitor->add(visitor->list, &loopback))
-        return false;
-    if (!visitor->add(visitor->list, &loopback_v6))
-        return false;
-    return netconf_networks(on_network, visitor) == 0;
-}
-
-void forwarding_networks(const struct config_clients *c, networks_add *add, void *list)
-{
-    struct network_visitor visitor = {.add = add, .list = list};
-    bool is_ok = true;
-    if (c->has_local) /* Local networks go first, because they send the most queries. */
-        is_ok = add_local_networks(&visitor);
-    for (size_t i = 0; i < c->n; i++)
-        if (!add(list, &c->networks[i]))
-            is_ok = false;
-    if (visitor.is_full) {
-        log_event(LOG_LEVEL_WARN, "too_many_networks", "reason",
-                  "this host has too many networks for an access list; the keyword local does not cover all of them",
-                  NULL);
-    }
-    if (!is_ok)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason",
-                  "an access list is incomplete: it is full, or the networks of this host cannot be listed", NULL);
-}
-
-static bool add_to_acl(void *acl, const struct config_network *network)
-{
-    return acl_add(acl, network);
-}
-
-void forwarding_clients(const struct config_clients *c, struct acl *a)
-{
-    acl_init(a);
-    forwarding_networks(c, add_to_acl, a);
-}
-
 /* Recomputes the options of the workers and the resolver. Logs unreadable files and other problems. */
 static void update_options(struct forwarding *f)
 {
     const struct config_forward *c = forward_config(f->config);
-    struct route_builder builder = {.forwarding = f, .sockets = f->deps.sockets, .options = &f->options};
+    struct route_builder builder = {.forwarding = f, .options = &f->options};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)
@@ -399,13 +317,15 @@ static void update_options(struct forwarding *f)
     f->options.stale_ms = c->serve_stale_ms;
     f->options.loop_token = f->loop_token;
     f->acl.is_forwarding = f->options.table.n_routes > 0;
-    forwarding_clients(&c->allow, &f->acl.allow);
+    hostnet_build_acl(f->deps.hostnet, &c->allow, &f->acl.allow);
     resolver_configure(f->deps.resolver, &resolver.table);
 }
 
-void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets)
+void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets,
+                                   const struct hostnet *hostnet)
 {
-    update_options(&(struct forwarding){.deps = {.sockets = sockets, .resolver = resolver}, .config = c});
+    const struct forward_module_deps deps = {.sockets = sockets, .hostnet = hostnet, .resolver = resolver};
+    update_options(&(struct forwarding){.deps = deps, .config = c});
 }
 
 /* Recomputes the options, and emits the event that makes the DNS workers adopt them. */
@@ -417,7 +337,7 @@ static void update_workers(struct forwarding *f)
 
 /* ── watching files and host names ── */
 
-/* Polls the files and the host's networks for changes. inotify is unsuitable, because resolv.conf is often a symbolic
+/* Polls the files for changes. inotify is unsuitable, because resolv.conf is often a symbolic
  * link, and its target may not exist yet at boot. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
@@ -430,13 +350,6 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
             f->files[i].digest = digest;
             has_changed = true;
         }
-    }
-    uint64_t networks = netconf_networks_digest();
-    if (networks != f->networks) {
-        log_event(LOG_LEVEL_INFO, "networks_changed", "impact",
-                  "access lists that use the keyword local now match this host's current networks", NULL);
-        f->networks = networks;
-        has_changed = true;
     }
     if (has_changed)
         update_workers(f);
@@ -504,7 +417,6 @@ static void reloaded(void *self, const struct module_settings *settings)
         watch_section(f, &c->domains[i]);
     if (has_only_host_names(c))
         watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
-    f->networks = netconf_networks_digest();
     ev_timer_again(f->deps.loop, &f->poll);
     update_options(f);
 }
@@ -528,6 +440,13 @@ void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder
     f->workers[f->n_workers++] = forwarder;
 }
 
+/* The host's addresses decide which clients are local, and which upstreams are this server itself. */
+static void on_event(void *self, enum module_event event)
+{
+    if (event == MODULE_ADDRESSES_CHANGED)
+        update_workers(self);
+}
+
 static void stop(void *self)
 {
     struct forwarding *f = self;
@@ -540,6 +459,7 @@ static void stop(void *self)
 const struct module forward_module = {
     .size = sizeof(struct forwarding),
     .reloaded = reloaded,
+    .on_event = on_event,
     .collect = forwarding_collect,
     .stop = stop,
 };

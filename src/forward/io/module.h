@@ -5,6 +5,7 @@
 
 #include "forward/forward.h"
 #include "forward/io/acl.h"
+#include "net/hostnet/hostnet.h"
 #include "net/sockets.h"
 #include "resolver/cache.h"
 #include "resolver/io/cares.h"
@@ -32,6 +33,7 @@ struct forward_module_deps {
     struct ev_loop *loop;
     struct daemon_callbacks daemon;
     const struct sockets *sockets;
+    const struct hostnet *hostnet;
     struct host_cache *host_cache;
     struct resolver *resolver; /* receives the upstreams that resolve host names */
     unsigned n_workers;
@@ -54,7 +56,6 @@ struct forwarding {
     struct forwarding_file files[FORWARDING_FILES];
     size_t n_files;
     struct forwarding_list saved; /* What the default file listed before it pointed to this server. */
-    uint64_t networks;            /* Digest of the host's networks, to detect changes. */
     struct forwarding_host hosts[FORWARD_SERVERS_MAX];
     size_t n_hosts;
 };
@@ -67,14 +68,9 @@ int forward_module_start(struct forwarding *f, const struct forward_module_deps 
 /* Includes a worker's forwarder in the metrics and in the health of the upstreams. Call it once for each worker. */
 void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder);
 
-/* Builds the access list `a` from `c`, expanding `local` to the host's current networks. Logs a warning if the list is
- * incomplete. */
-void forwarding_clients(const struct config_clients *c, struct acl *a);
-/* Like forwarding_clients, but passes each network to `add`, which returns false if `list` is full. */
-typedef bool networks_add(void *list, const struct config_network *network);
-void forwarding_networks(const struct config_clients *c, networks_add *add, void *list);
 /* Gives the resolver its upstreams before the module has started. */
-void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets);
+void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets,
+                                   const struct hostnet *hostnet);
 
 /* Starts the timer that logs when all default upstreams fail, and when one recovers. */
 void forwarding_start_monitor(struct forwarding *f);

@@ -35,8 +35,7 @@ tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstream
 tests_unit_forward_test_module_SOURCES = tests/unit/forward/test_module.c $(config_fixture) $(upstreams)
 tests_unit_forward_test_module_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_forward_test_module_LDFLAGS = -Wl,--wrap=log_event,--wrap=resolver_configure \
-	-Wl,--wrap=netconf_name_servers,--wrap=netconf_name_servers_digest,--wrap=netconf_save_name_servers \
-	-Wl,--wrap=netconf_networks,--wrap=netconf_networks_digest
+	-Wl,--wrap=netconf_name_servers,--wrap=netconf_name_servers_digest,--wrap=netconf_save_name_servers
 tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_fixture)
 tests_unit_forward_test_order_SOURCES = tests/unit/forward/test_order.c $(upstreams)
 tests_unit_forward_test_rename_SOURCES = tests/unit/forward/test_rename.c $(packets)

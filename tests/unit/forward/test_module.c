@@ -1,5 +1,5 @@
 /* Tests how the module derives the forwarding options and reports the upstreams' health. The linker replaces the log,
- * the resolver, and the host's files and networks. */
+ * the resolver, and the host's files. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -34,10 +34,8 @@ static struct fixture {
         char servers[64]; /* A digit N is 192.0.2.N, and P is a public resolver. "-" makes the file unreadable. */
     } files[FILES];
     bool cannot_save;
-    struct config_network networks[4]; /* Their addresses are those of the host. */
-    size_t n_networks;
-    bool cannot_list_networks;
-    uint64_t networks_digest;
+    struct hostnet_address addresses[2];
+    struct hostnet hostnet;
 } t;
 
 /* ── replacements ── */
@@ -47,8 +45,6 @@ void __wrap_resolver_configure(struct resolver *r, const struct forward_table *t
 int __wrap_netconf_name_servers(const char *path, struct forward_server *out, size_t cap);
 int __wrap_netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n);
 uint64_t __wrap_netconf_name_servers_digest(const char *path);
-int __wrap_netconf_networks(void (*each)(void *, const struct config_network *, const uint8_t *), void *arg);
-uint64_t __wrap_netconf_networks_digest(void);
 
 void __wrap_log_event(enum log_level level, const char *event, ...)
 {
@@ -102,18 +98,6 @@ uint64_t __wrap_netconf_name_servers_digest(const char *path)
     return strtoull(file(path), NULL, 36);
 }
 
-int __wrap_netconf_networks(void (*each)(void *, const struct config_network *, const uint8_t *), void *arg)
-{
-    for (size_t i = 0; i < t.n_networks; i++)
-        each(arg, &t.networks[i], t.networks[i].address);
-    return t.cannot_list_networks ? ERR_IO : 0;
-}
-
-uint64_t __wrap_netconf_networks_digest(void)
-{
-    return t.networks_digest;
-}
-
 /* ── fixture ── */
 
 static void on_emit(void *arg, enum module_event event)
@@ -129,8 +113,8 @@ static int setup(void **state)
     t.files[0] = (struct fake_file){"/etc/resolv.conf", "12"};
     t.files[1] = (struct fake_file){SAVED, "-"};
     t.files[2] = (struct fake_file){"/other", "3"};
-    t.networks[t.n_networks++] = (struct config_network){.prefix_len = 24, .address = {192, 0, 2, 9}};
-    t.networks_digest = 1;
+    t.addresses[0] = (struct hostnet_address){.ip = {4, {192, 0, 2, 9}}, .prefix_len = 24};
+    t.hostnet = (struct hostnet){.addresses = t.addresses, .n_addresses = 1};
     t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 9}, .port = 53};
     t.loop = ev_loop_new(0);
     buf_init(&t.log, 0);
@@ -171,8 +155,12 @@ static struct config *parse(const char *text)
 static void apply(struct config *config)
 {
     const struct module_settings settings = {.config = config};
-    const struct forward_module_deps deps = {
-        .loop = t.loop, .daemon.emit = on_emit, .sockets = &t.sockets, .host_cache = t.hosts, .n_workers = WORKERS};
+    const struct forward_module_deps deps = {.loop = t.loop,
+                                             .daemon.emit = on_emit,
+                                             .sockets = &t.sockets,
+                                             .hostnet = &t.hostnet,
+                                             .host_cache = t.hosts,
+                                             .n_workers = WORKERS};
     if (t.config == NULL) {
         assert_int_equal(forward_module_start(&t.module, &deps, &settings, NULL), 0);
     } else {
@@ -271,8 +259,7 @@ static void default_upstreams_are_ordered_if_they_may_know_different_names(void 
 static void this_server_is_never_an_upstream(void **state)
 {
     const char *all = "upstreams = 192.0.2.9, 192.0.2.9:54, 192.0.2.8, 2001:db8::7, c000:209::";
-    t.networks[t.n_networks++] =
-        (struct config_network){.is_v6 = true, .prefix_len = 64, .address = {0x20, 1, 0xd, 0xb8, [15] = 7}};
+    t.addresses[t.hostnet.n_addresses++].ip = (struct hostnet_ip){16, {0x20, 1, 0xd, 0xb8, [15] = 7}};
     configure(all);
     expect_routes(". 9:54 8 ::7 ::0");
     t.sockets.dns[0] = (struct config_listen){.port = 53};
@@ -305,7 +292,7 @@ static void excess_upstreams_and_sections_are_logged(void **state)
 
 /* ── files ── */
 
-static void changes_of_files_and_networks_are_followed(void **state)
+static void changes_of_files_are_followed(void **state)
 {
     configure("[forward corp]\nupstreams = /other");
     fire(&t.module.poll);
@@ -314,11 +301,8 @@ static void changes_of_files_and_networks_are_followed(void **state)
     fire(&t.module.poll);
     fire(&t.module.poll);
     expect_routes(". ordered 1 2; corp. 4");
-    t.networks_digest++;
-    fire(&t.module.poll);
-    fire(&t.module.poll);
-    assert_int_equal(t.n_changes, 2);
-    expect_log("forward_file_changed\nnetworks_changed\n");
+    assert_int_equal(t.n_changes, 1);
+    expect_log("forward_file_changed\n");
     strcpy(file("/other"), "-");
     fire(&t.module.poll);
     expect_log("forward_file_changed\nforward_file_unreadable\nno_upstreams\n");
@@ -366,7 +350,7 @@ static void copy_is_kept_in_memory_if_it_cannot_be_saved(void **state)
 static void copy_is_only_for_a_sole_default_file_of_a_running_server(void **state)
 {
     struct config *config = parse("");
-    forwarding_configure_resolver(NULL, config, &t.sockets);
+    forwarding_configure_resolver(NULL, config, &t.sockets, &t.hostnet);
     config_free(config);
     expect_resolver(". ordered 1 2");
     configure("upstreams = /etc/resolv.conf, /other");
@@ -429,44 +413,16 @@ static void resolver_falls_back_to_the_system_file(void **state)
 
 /* ── access lists ── */
 
-struct network_list {
-    char text[64]; /* The prefix length of each network. */
-    int room;
-};
-
-static bool add_network(void *arg, const struct config_network *network)
+static void keyword_local_follows_the_addresses(void **state)
 {
-    struct network_list *list = arg;
-    if (list->room == 0)
-        return false;
-    list->room--;
-    sprintf(list->text + strlen(list->text), "/%u", network->prefix_len);
-    return true;
-}
-
-static void expect_networks(bool has_local, size_t n_listed, int room, const char *text)
-{
-    const struct config_clients clients = {.has_local = has_local, .networks = {{.prefix_len = 16}}, .n = n_listed};
-    struct network_list list = {.room = room};
-    forwarding_networks(&clients, add_network, &list);
-    assert_string_equal(list.text, text);
-}
-
-static void keyword_local_covers_loopback_and_the_connected_networks(void **state)
-{
-    t.networks[t.n_networks++] = (struct config_network){.prefix_len = 0};
-    expect_networks(true, 1, 4, "/8/128/24/16");
-    expect_networks(false, 1, 4, "/16");
-    expect_log("");
-    expect_networks(true, 1, 3, "/8/128/24");
-    expect_log("networks_unknown\n");
-    expect_networks(true, 0, 2, "/8/128");
-    expect_log("too_many_networks\n");
-    expect_networks(true, 0, 1, "/8");
-    expect_log("networks_unknown\n");
-    t.cannot_list_networks = true;
-    expect_networks(true, 1, 4, "/8/128/24/16");
-    expect_log("networks_unknown\n");
+    struct sockaddr_storage peer = {.ss_family = AF_INET};
+    memcpy(&((struct sockaddr_in *)&peer)->sin_addr, "\12\0\0\1", 4);
+    configure("allow = local");
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_PROHIBITED);
+    t.addresses[0].ip = (struct hostnet_ip){4, {10, 0, 0, 2}};
+    forward_module.on_event(&t.module, MODULE_ADDRESSES_CHANGED);
+    assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_FORWARDED);
+    assert_int_equal(t.n_changes, 1);
 }
 
 /* ── health ── */
@@ -606,13 +562,13 @@ int main(void)
         TEST(default_upstreams_are_ordered_if_they_may_know_different_names),
         TEST(this_server_is_never_an_upstream),
         TEST(excess_upstreams_and_sections_are_logged),
-        TEST(changes_of_files_and_networks_are_followed),
+        TEST(changes_of_files_are_followed),
         TEST(replaced_upstreams_stay_in_use),
         TEST(copy_is_kept_in_memory_if_it_cannot_be_saved),
         TEST(copy_is_only_for_a_sole_default_file_of_a_running_server),
         TEST(named_upstream_is_not_used_to_resolve_names),
         TEST(resolver_falls_back_to_the_system_file),
-        TEST(keyword_local_covers_loopback_and_the_connected_networks),
+        TEST(keyword_local_follows_the_addresses),
         cmocka_unit_test_setup_teardown(workers_are_combined_by_their_best_observation, setup_workers,
                                         teardown_workers),
         cmocka_unit_test_setup_teardown(workers_are_summed_in_the_metrics, setup_workers, teardown_workers),

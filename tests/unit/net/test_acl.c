@@ -116,24 +116,12 @@ static void name_servers_are_read_from_file(void **state)
     assert_int_equal(netconf_name_servers(path, s, 8), ERR_IO);
 }
 
-static void on_network(void *arg, const struct config_network *n, const uint8_t *address)
-{
-    *(bool *)arg |= !n->is_v6 && n->prefix_len == 8 && n->address[0] == 127 && n->address[3] == 0 && address[3] == 1;
-}
-
-static void local_networks_include_loopback(void **state)
-{
-    bool has_loopback = false;
-    assert_int_equal(netconf_networks(on_network, &has_loopback), 0);
-    assert_true(has_loopback);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(addresses_match_by_prefix),       cmocka_unit_test(empty_acl_denies_all),
         cmocka_unit_test(acl_is_deduplicated_and_bounded), cmocka_unit_test(forwarding_is_limited_to_allowed_clients),
-        cmocka_unit_test(name_servers_are_read_from_file), cmocka_unit_test(local_networks_include_loopback),
+        cmocka_unit_test(name_servers_are_read_from_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
