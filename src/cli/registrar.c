@@ -199,8 +199,25 @@ static int handle_reply(struct registrar *r, const struct service_file_item *ite
     return CLI_OK;
 }
 
-/* Reads and counts the reply to an instance's REGISTER, and discards the reply to its DRAIN, if it has one. Returns an
- * exit status, which is CLI_OK even if the server rejected the instance. */
+/* Prints and counts an error reply to the DRAIN of a registered instance, and returns CLI_OK. An invalid reply or an
+ * authentication error returns a failure status, which ends the run. */
+static int handle_drain_reply(struct registrar *r, const struct service_file_item *item, const struct reply *reply)
+{
+    if (reply->type == REPLY_NUMBER)
+        return CLI_OK;
+    if (reply->type != REPLY_ERROR)
+        return cli_fail(CLI_UNREACHABLE, "invalid reply to DRAIN; check that the server is rollcalld");
+    /* This is always printed, because a second `restore` would skip the instance as already registered. */
+    r->n_undrained++;
+    (void)cli_fail(CLI_REFUSED, "%s:%u: registered but not drained (run `rollcall drain %s %s`): %s", r->label,
+                   item->line, item->service, item->spec->id, reply->text);
+    if (reply_is_error(reply, "NOAUTH"))
+        return CLI_REFUSED;
+    return CLI_OK;
+}
+
+/* Reads and counts the replies to an instance's REGISTER and to its DRAIN, if it has one. Returns an exit status, which
+ * is CLI_OK even if the server rejected one of them. */
 static int read_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
 {
     struct reply reply;
@@ -208,13 +225,16 @@ static int read_replies(struct registrar *r, struct client *c, const struct serv
     if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
     int status = handle_reply(r, item, &reply);
+    bool is_registered = reply.type != REPLY_ERROR;
     reply_fini(&reply);
     if (status != CLI_OK || !item->is_draining)
         return status;
     if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
+    if (is_registered) /* Otherwise the instance has already been reported. */
+        status = handle_drain_reply(r, item, &reply);
     reply_fini(&reply);
-    return CLI_OK;
+    return status;
 }
 
 /* Counts a rejected override, and prints the reason for the first REPORTED_MAX rejections. */
@@ -309,5 +329,7 @@ int registrar_end(const struct registrar *r)
 {
     if (r->n_refused > REPORTED_MAX)
         (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances or overrides", r->n_refused - REPORTED_MAX);
-    return r->n_refused > 0 ? CLI_REFUSED : CLI_OK;
+    if (r->n_refused > 0 || r->n_undrained > 0)
+        return CLI_REFUSED;
+    return CLI_OK;
 }

@@ -14,6 +14,7 @@ struct registrar {
     const char *ttl;   /* lease duration for all instances, or NULL to use those in the file */
     struct service_file file;
     size_t n_registered, n_refused, n_leased;
+    size_t n_undrained; /* registered instances whose DRAIN was rejected */
     size_t n_overrides_set;
 };
 
@@ -23,8 +24,8 @@ int registrar_read(struct registrar *r, const char *path, const char *address);
 void registrar_fini(struct registrar *r);
 
 /* Sets the overrides of a backup, and then registers all instances over an open connection, with pipelining, and drains
- * those marked as draining. A rejected override or instance is reported and does not stop the others. A connection,
- * protocol or authentication error is printed and returned as an exit status. */
+ * those marked as draining. A rejected override, instance or drain is reported and does not stop the others. A
+ * connection, protocol or authentication error is printed and returned as an exit status. */
 int registrar_run(struct registrar *r, struct client *c);
 /* Prints how many rejections were not listed individually. Returns CLI_REFUSED if anything was rejected. */
 int registrar_end(const struct registrar *r);

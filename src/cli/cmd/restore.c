@@ -221,7 +221,7 @@ static void write_json(const struct restore *r, struct buf *out)
     json_int(&j, "overrides_present", (int64_t)r->n_overrides_present);
     json_int(&j, "overrides_restored", (int64_t)count_restored_overrides(r));
     json_int(&j, "overrides_reset", (int64_t)r->skipped_overrides.n);
-    json_int(&j, "refused", (int64_t)g->n_refused);
+    json_int(&j, "refused", (int64_t)(g->n_refused + g->n_undrained));
     json_line_end(&j);
 }
 

@@ -1,9 +1,15 @@
 """`rollcall backup` and `rollcall restore`: lost instances are restored, deregistered ones are not."""
 
+import contextlib
 import json
 import pathlib
+import select
+import socket
+import threading
 
 import pytest
+
+from waiting import TIMEOUT_S
 
 REFUSED, USAGE, TOO_FEW = 1, 2, 4
 
@@ -119,6 +125,50 @@ def test_restore_reports_invalid_files_and_rejected_instances(server):
     assert done.returncode == REFUSED and "registered 2 instances" in done.stdout and done.stderr.count("LIMIT") == 2
     text = '{"backup": {"version": 1, "registry": "x", "time": 3}, "services": []}'
     assert "standard input:1: backup.time: " in s.cli("restore", "-", stdin=text, check=False).stderr
+
+
+@contextlib.contextmanager
+def editing_proxy(port, old, new):
+    """Relays one connection to the port, with `old` replaced by `new` in the requests. Yields its own address."""
+    def relay():
+        with listener.accept()[0] as client, socket.create_connection(("127.0.0.1", port)) as upstream:
+            while True:
+                source = select.select([client, upstream], [], [])[0][0]
+                data = source.recv(65536)
+                if not data:
+                    return
+                if source is client:
+                    upstream.sendall(data.replace(old, new))
+                else:
+                    client.sendall(data)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+        thread = threading.Thread(target=relay, daemon=True)
+        thread.start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+        thread.join(TIMEOUT_S)
+
+
+@pytest.mark.parametrize("command", ["restore", "import"])
+@pytest.mark.parametrize("step, n_registered, message", [
+    (b"DRAIN\r\n$3\r\nweb", 4, "registered but not drained (run `rollcall drain web 10-0-0-1-80`): "),
+    (b"REGISTER\r\n$3\r\nweb\r\n$8\r\n10.0.0.1", 3, "web 10-0-0-1-80: "),  # Its DRAIN fails too.
+    (b"OVERRIDE\r\n$3\r\nweb", 4, "override of "),
+    (b"HOST", 4, "override of "),
+], ids=["drain", "register", "override", "host"])
+def test_a_failed_step_is_reported_once_and_fails_the_command(server, command, step, n_registered, message):
+    s, other = server(), server()
+    fill(s)
+    s.cli("set", "web", "two", "--weight", "5")
+    s.call("HOST", "10.0.0.3", "DRAIN")
+    with editing_proxy(other.registry_port, step, b"X" + step[1:]) as address:
+        done = other.cli("-s", address, "--json", command, backup(s), check=False)
+    assert done.returncode == REFUSED
+    assert message in done.stderr and len(done.stderr.splitlines()) == 1
+    summary = json.loads(done.stdout)
+    assert summary["refused"] == 1
+    assert summary["registered" if command == "restore" else "instances"] == n_registered
 
 
 @pytest.mark.parametrize("command", ["restore", "import"])
