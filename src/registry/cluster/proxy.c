@@ -228,13 +228,15 @@ static void handle_failure(struct registry *r, const struct op *op, enum store_u
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
 }
 
-/* Starts the checks of an instance that this node has taken over, from the instance's `state`. If this node already ran
- * them for the owner (`was_stand_in`), they keep their results, and only the TTL checks restart their countdown. */
-static void take_over_checks(struct entry *e, enum instance_state state, bool was_stand_in, uint64_t now_ms)
+/* Starts the checks of an instance that this node has taken over, from the spec and the state that it had before. If
+ * this node already ran them for the owner (`was_stand_in`), they keep their results, and only the TTL checks restart
+ * their countdown. */
+static void take_over_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state,
+                             bool was_stand_in, uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;
     if (!was_stand_in) {
-        checks_restore(checks, state);
+        entry_inherit_remote_checks(e, old_spec, old_state);
         check_tags_resume(e);
         return;
     }
@@ -266,7 +268,11 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
 {
     struct entry *e = op->entry;
     const struct owner *previous = e->pub.owner;
+    struct instance_spec *old_spec = e->pub.spec; /* It stays alive until the next step. */
     bool is_takeover = previous != NULL;
+    enum instance_state old_state = op->state;
+    if (is_takeover && !spec_same_checks(old_spec, op->spec))
+        old_state = instance_own_state(&e->pub); /* op->state includes the new checks. */
     bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
     bool must_restart = op->cause == OP_REPORT || r->is_paused;
     entry_set_owner(e, NULL);
@@ -274,7 +280,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     if (update->owner != NULL)
         entry_hand_over(r, e, update->owner);
     else if (is_takeover)
-        take_over_checks(e, op->state, was_stand_in, now_ms);
+        take_over_checks(e, old_spec, old_state, was_stand_in, now_ms);
     if (is_takeover && op->cause == OP_ADOPT)
         overdue_adopt(e, op->state, previous);
     if (is_takeover && e->pub.checks != NULL)

@@ -72,13 +72,22 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
     e->pub.service->check_changes++;
 }
 
+enum check_status check_status_of(enum instance_state state)
+{
+    if (state == STATE_PASSING)
+        return CHECK_PASSING;
+    if (state == STATE_WARNING)
+        return CHECK_WARNING;
+    if (state == STATE_CRITICAL)
+        return CHECK_CRITICAL;
+    return CHECK_NONE;
+}
+
 void checks_restore(struct instance_checks *checks, enum instance_state state)
 {
-    static const enum check_status statuses[STATE_LOST + 1] = {
-        [STATE_PASSING] = CHECK_PASSING, [STATE_WARNING] = CHECK_WARNING, [STATE_CRITICAL] = CHECK_CRITICAL};
     for (size_t i = 0; checks != NULL && i < checks->n; i++)
         if (!checks->states[i].is_external && !checks->specs[i].has_tag)
-            checks->states[i].status = statuses[state];
+            checks->states[i].status = check_status_of(state);
 }
 
 /* ── states ── */

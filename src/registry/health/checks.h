@@ -18,8 +18,10 @@ void checks_replace(struct entry *e, struct instance_checks *checks);
  * scheduler still needs its `health` pointer. Accepts NULL. */
 void checks_clear(struct instance_checks *checks);
 void checks_free(struct instance_checks *checks); /* Accepts NULL. */
-/* Sets each check's status to match `state` if that is passing, warning or critical, and otherwise to CHECK_NONE. It
- * skips checks with a tag, and those whose status the registration states. Accepts NULL. */
+/* Returns the status that matches `state` if that is passing, warning or critical, and otherwise CHECK_NONE. */
+enum check_status check_status_of(enum instance_state state);
+/* Sets each check's status to check_status_of(state). It skips checks with a tag, and those whose status the
+ * registration states. Accepts NULL. */
 void checks_restore(struct instance_checks *checks, enum instance_state state);
 
 enum instance_state check_health(const struct check_state *c); /* Maps a check's status to an instance state. */

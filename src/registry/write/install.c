@@ -37,23 +37,25 @@ static bool repeats_earlier_check(const struct instance_spec *check_owner, size_
     return false;
 }
 
-/* Returns the index of the entry's check that check `k` of the spec `check_owner` continues, or -1. Checks are matched
- * by CheckID if both have one. Otherwise the first check with the same text matches. */
-static int previous_check(const struct entry *e, const struct instance_spec *check_owner, size_t k)
+/* Returns the index of the check in `old_owner`, which may be NULL, that check `k` of `check_owner` continues, or -1.
+ * Checks are matched by CheckID if both have one. Otherwise the first check with the same text matches. */
+static int previous_check(const struct instance_spec *old_owner, const struct instance_spec *check_owner, size_t k)
 {
+    if (old_owner == NULL)
+        return -1;
     char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
     const char *new_id = spec_check_id(check_owner, k, new_buffer);
     bool may_match_by_text = !repeats_earlier_check(check_owner, k);
-    for (uint16_t i = 0; i < instance_n_checks(&e->pub); i++) {
+    for (uint16_t i = 0; i < old_owner->n_checks; i++) {
         const char *old_id = NULL;
         if (new_id != NULL)
-            old_id = spec_check_id(e->pub.checks->owner, i, old_buffer);
+            old_id = spec_check_id(old_owner, i, old_buffer);
         bool is_match;
         if (old_id != NULL)
             is_match = strcmp(old_id, new_id) == 0;
         else
             is_match =
-                may_match_by_text && strcmp(e->pub.checks->specs[i].text, check_owner->more->checks[k].text) == 0;
+                may_match_by_text && strcmp(old_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0;
         if (is_match)
             return i;
     }
@@ -73,7 +75,9 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
         return NULL;
     }
     check_begin(out, spec, now_ms);
-    int i = previous_check(e, check_owner, k);
+    if (instance_n_checks(&e->pub) == 0)
+        return NULL;
+    int i = previous_check(e->pub.checks->owner, check_owner, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
     uint64_t new_expiry_ms = out->expiry_ms;
@@ -83,16 +87,28 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     return &e->pub.checks->states[i];
 }
 
-/* Returns the health with which the checks of `spec` start if another node has run the entry's checks: the instance's
- * state if the checks are the same and that state is at most critical, and otherwise STATE_STARTING. The results of the
- * single checks are unknown here. */
-static enum instance_state inherited_remote_health(const struct entry *e, const struct instance_spec *spec)
+/* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
+ * instance's state is known here, and not the results of the single checks. */
+static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
+                                                 enum instance_state old_state, struct instance_spec *spec, size_t k)
 {
-    enum instance_state state = instance_own_state(&e->pub);
-    bool is_health = state <= STATE_CRITICAL;
-    if (is_health && spec_same_checks(e->pub.spec, spec))
-        return state;
-    return STATE_STARTING;
+    if (spec_same_checks(old_spec, spec))
+        return check_status_of(old_state);
+    const struct instance_spec *check_owner = check_owner_for(e, spec);
+    bool is_new = previous_check(check_owner_for(e, old_spec), check_owner, k) < 0;
+    if (is_new)
+        return (enum check_status)check_owner->more->checks[k].initial;
+    if (old_state == STATE_PASSING)
+        return CHECK_PASSING;
+    return CHECK_NONE; /* The check that failed may be another one. */
+}
+
+void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state)
+{
+    struct instance_checks *checks = e->pub.checks;
+    for (size_t k = 0; k < instance_n_checks(&e->pub); k++)
+        if (!checks->states[k].is_external && !checks->specs[k].has_tag)
+            checks->states[k].status = inherited_remote_status(e, old_spec, old_state, e->pub.spec, k);
 }
 
 enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
@@ -108,9 +124,9 @@ enum instance_state entry_state_with(const struct entry *e, struct instance_spec
         if (check_owner->more->checks[i].has_tag)
             continue;
         (void)inherit_check(e, check_owner, i, now_ms, &c);
-        enum instance_state health = check_health(&c);
         if (e->pub.owner != NULL && !c.is_external)
-            health = inherited_remote_health(e, spec);
+            c.status = inherited_remote_status(e, e->pub.spec, instance_own_state(&e->pub), spec, i);
+        enum instance_state health = check_health(&c);
         if (health == STATE_STARTING)
             return STATE_STARTING;
         worst = MAX(health, worst);
