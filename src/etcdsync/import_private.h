@@ -39,6 +39,7 @@ struct import_range {
     uint64_t n_keys;      /* Number of keys tracked for this source. */
     uint32_t generation;  /* Number of resyncs started. */
     uint8_t n_mismatches; /* Consecutive audits in which etcd's key count differed from n_keys. */
+    uint8_t page_shift;   /* Reduces the page size after a page was too large to buffer. */
     enum import_state state;
     bool is_pending;    /* An etcd call is in flight. */
     bool was_synced;    /* At least one resync has completed. */

@@ -2,13 +2,15 @@
  * next revision.
  *
  * After a lost connection, the watch resumes where it stopped, provided that the etcd cluster ID is unchanged and the
- * revision has not decreased. Otherwise, or if the missing revisions are compacted, the source is resynced, which is
- * cheap for unchanged keys. Some etcd versions lose events, so the key count is verified every AUDIT_MS. */
+ * revision has not decreased. Otherwise, or if the missing revisions are compacted or too large for one response, the
+ * source is resynced, which is cheap for unchanged keys. Some etcd versions lose events, so the key count is verified
+ * every AUDIT_MS. */
 #include "etcdsync/import_private.h"
 
 #include <string.h>
 
 #define PAGE     5000
+#define PAGE_MIN 20 /* This many of etcd's largest values (1.5 MiB) fit in the etcd client's buffer. */
 #define CALL_MS  5000
 #define RETRY_MS 1000 /* Delay before a retry after a failure. */
 #define AUDIT_MS 60000
@@ -99,12 +101,16 @@ static int apply_page(struct import_range *r, const struct etcd_range_result *pa
 }
 
 /* Receives one page of a resync, applies it, and schedules the next step. The first page fixes the revision of the
- * others. After an error, or if etcd was replaced, the resync starts over. */
+ * others. After an error, or if etcd was replaced, the resync starts over, with smaller pages if this one was too
+ * large. */
 static void page_done(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
     struct import_range *r = arg;
     r->is_pending = false;
     track_outage(r->import, code, reason);
+    bool was_too_large = code == ERR_NOMEM;
+    if (was_too_large && (PAGE >> r->page_shift) > PAGE_MIN)
+        r->page_shift += 2; /* A quarter of the size. */
     if (code != 0) {
         request_resync(r);
         return;
@@ -127,7 +133,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
 static void read_page(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
-    struct etcd_range page = {.end = end, .end_len = range_end(r, end), .limit = PAGE};
+    struct etcd_range page = {.end = end, .end_len = range_end(r, end), .limit = PAGE >> r->page_shift};
     if (r->state == IMPORT_FIRST_PAGE) {
         page.key = r->source.prefix;
         page.key_len = range_start_len(r);
@@ -165,14 +171,14 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
         r->received = events[n - 1].kv.mod_revision;
 }
 
-/* Called when the watch has failed. Schedules a resync if etcd has compacted its revisions (ERR_NOTFOUND), and
- * otherwise an audit, which restarts the watch. */
+/* Called when the watch has failed. Schedules a resync if a new watch would fail too, because its revisions are
+ * compacted (ERR_NOTFOUND) or too large (ERR_NOMEM). Otherwise schedules an audit, which restarts the watch. */
 static void on_ended(void *arg, int code, const char *reason)
 {
     struct import_range *r = arg;
     r->watcher = NULL;
     track_outage(r->import, code, reason);
-    if (code == ERR_NOTFOUND)
+    if (code == ERR_NOTFOUND || code == ERR_NOMEM)
         request_resync(r);
     else
         schedule_in(r, RETRY_MS);

@@ -424,6 +424,86 @@ static void test_large_range_is_paginated(void **state)
     assert_true(n.is_complete);
 }
 
+/* ── responses that are too large ── */
+
+/* Wraps the reader's calls, so that they fail as those of the real client do when its buffer is full. */
+static struct {
+    const struct etcd_vtable *model;
+    struct etcd_vtable vtable;
+    int64_t revision; /* The revision whose events are too large. */
+    int64_t page_max; /* The most keys that fit in a response. */
+    etcd_range_done *done;
+    struct etcd_watch_handler handler;
+    struct etcd_watcher *watcher;
+} limited;
+
+static void on_large_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
+{
+    limited.done(arg, ERR_NOMEM, "too large", NULL);
+}
+
+static void limited_range(struct etcd *e, const struct etcd_range *r, uint32_t ms, etcd_range_done *done, void *arg)
+{
+    limited.done = done;
+    if (r->limit > limited.page_max)
+        done = on_large_page;
+    limited.model->range(e, r, ms, done, arg);
+}
+
+static void on_limited_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
+{
+    bool is_too_large = events[0].kv.mod_revision == limited.revision;
+    if (!is_too_large) {
+        limited.handler.events(arg, header, events, n);
+        return;
+    }
+    limited.model->cancel(limited.watcher);
+    limited.handler.ended(arg, ERR_NOMEM, "too large");
+}
+
+static struct etcd_watcher *limited_watch(struct etcd *e, const struct etcd_watch *w,
+                                          const struct etcd_watch_handler *h)
+{
+    const struct etcd_watch_handler wrapper = {.arg = h->arg, .events = on_limited_events, .ended = h->ended};
+    limited.handler = *h;
+    limited.watcher = limited.model->watch(e, w, &wrapper);
+    return limited.watcher;
+}
+
+static void limit_responses(int64_t revision, int64_t page_max)
+{
+    limited.model = fixture.reader->vtable;
+    limited.vtable = *limited.model;
+    limited.vtable.range = limited_range;
+    limited.vtable.watch = limited_watch;
+    limited.revision = revision;
+    limited.page_max = page_max;
+    fixture.reader->vtable = &limited.vtable;
+}
+
+/* The number of keys stays the same, so an audit would find nothing. */
+static void test_large_watch_response_triggers_resync(void **state)
+{
+    put("/svc/web/a", "10.0.0.1:80");
+    limit_responses(etcd_model_store(fixture.etcd)->revision + 1, INT64_MAX);
+    start("plain", "/svc");
+    assert_changes("+web/a=10.0.0.1");
+    put("/svc/web/a", "10.0.0.2:80");
+    run(2000);
+    assert_changes("etcd: too large, etcd: well, +web/a=10.0.0.2");
+    put("/svc/web/a", NULL);
+    assert_changes("-web/a");
+}
+
+static void test_large_page_is_read_in_smaller_ones(void **state)
+{
+    put("/svc/web/a", "10.0.0.1:80");
+    limit_responses(0, 42); /* 64 MiB hold this many values of 1.5 MiB. */
+    start("plain", "/svc");
+    run(5000);
+    assert_changes("etcd: too large, etcd: well, +web/a=10.0.0.1");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -441,6 +521,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_compaction_triggers_resync, setup, teardown),
         cmocka_unit_test_setup_teardown(test_lost_event_is_detected, setup, teardown),
         cmocka_unit_test_setup_teardown(test_large_range_is_paginated, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_large_watch_response_triggers_resync, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_large_page_is_read_in_smaller_ones, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
