@@ -85,6 +85,19 @@ void session_reclaim_name(struct membership *m, uint64_t wall_us)
     m->session.has_key = false;
 }
 
+/* Records the outcome of a grant or of a write of the node key. An error delays the next attempt. */
+static void end_pending_call(struct membership *m, int code, const char *reason)
+{
+    struct etcd_session *s = &m->session;
+    s->is_pending = false;
+    context_wake(m->ctx);
+    context_record_outcome(m->ctx, code, reason);
+    if (code == 0)
+        return;
+    s->status.has_failed = true;
+    retry_later(m->ctx, &s->retry);
+}
+
 /* ── the node key ── */
 
 /* Handles the deletion of this node's key. If this process held the key, its session has ended and is forgotten. */
@@ -140,14 +153,10 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
 {
     struct membership *m = arg;
     struct etcd_session *s = &m->session;
-    s->is_pending = false;
-    context_wake(m->ctx);
-    context_record_outcome(m->ctx, code, reason);
+    end_pending_call(m, code, reason);
     if (code != 0) {
         if (code != ERR_UNAVAILABLE && code != ERR_LIMIT)
             s->lease = 0; /* The lease expired before the key was written. */
-        s->status.has_failed = true;
-        retry_later(m->ctx, &s->retry);
         return;
     }
     if (!result->succeeded) {
@@ -200,14 +209,9 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
 {
     struct membership *m = arg;
     struct etcd_session *s = &m->session;
-    s->is_pending = false;
-    context_wake(m->ctx);
-    context_record_outcome(m->ctx, code, reason);
-    if (code != 0) {
-        s->status.has_failed = true;
-        retry_later(m->ctx, &s->retry);
+    end_pending_call(m, code, reason);
+    if (code != 0)
         return;
-    }
     s->lease = lease;
     s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RENEWALS_PER_TTL;
 }
