@@ -18,6 +18,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/events.c \
 	src/cli/cmd/explain.c \
 	src/cli/cmd/export.c \
+	src/cli/cmd/flush.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \

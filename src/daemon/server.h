@@ -65,6 +65,7 @@ struct server {
     struct querylog_state *querylog;
     struct protocol_state *protocol;
     struct forwarding *forwarding;
+    struct flusher *flusher;
     struct nameserver *nameserver;
 
     uint64_t started_ms, reloads, failed_reloads;

@@ -71,6 +71,13 @@ static int start_querylog(struct server *s, void *self, const struct module_sett
     return querylog_module_start(self, &deps, settings, e);
 }
 
+static int start_flush(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    s->flusher = self;
+    flush_module_start(self, s->resolver);
+    return 0;
+}
+
 static int start_protocol(struct server *s, void *self, const struct module_settings *settings, struct err *e)
 {
     const struct protocol_module_deps deps = {
@@ -83,6 +90,7 @@ static int start_protocol(struct server *s, void *self, const struct module_sett
         .core = s->core,
         .alerting = s->alerting,
         .querylog = querylog_module_log(s->querylog),
+        .flusher = s->flusher,
         .cluster = s->node.commands,
         .node_ip = s->node.ip,
     };
@@ -137,6 +145,7 @@ static int start_nameserver(struct server *s, void *self, const struct module_se
         .answer_db = s->answer_db,
         .publisher = s->publisher,
         .forwarding = s->forwarding,
+        .flusher = s->flusher,
         .query_rings = querylog_module_rings(s->querylog),
         .n_workers = s->n_workers,
     };
@@ -241,6 +250,7 @@ const struct module_entry module_table[] = {
     /* Before the first registry change. */
     {&notify_module, MODULE_STAGE_CORE, start_notify},
     {&querylog_module, MODULE_STAGE_CORE, start_querylog},
+    {&flush_module, MODULE_STAGE_CORE, start_flush},
     {&protocol_module, MODULE_STAGE_CORE, start_protocol},
     /* Checks the stored instances, then follows the changes. */
     {&regions_module, MODULE_STAGE_RESTORED, start_regions},

@@ -32,8 +32,9 @@
 #define MALLOC_BYTES     16    /* Estimated allocator overhead per entry. */
 #define KEY_FIXED        8     /* Bytes of a key before the name. */
 #define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
-#define ENTRY_DIVISOR    8  /* One entry may take at most an eighth of the cache. */
-#define SOA_RDATA_MIN    22 /* Two root names and five numbers. */
+#define ENTRY_DIVISOR    8     /* One entry may take at most an eighth of the cache. */
+#define SOA_RDATA_MIN    22    /* Two root names and five numbers. */
+#define FLUSH_STEP_BYTES 65536 /* Size of the entries that one step of a flush examines. */
 
 struct cache_entry {
     struct map_node node;
@@ -60,6 +61,9 @@ struct forward_cache {
     struct list lru;
     uint64_t key, stale_ms;
     size_t bytes, bytes_max;
+    /* The next entry that a flush examines, or NULL. Nothing else adds or removes entries while it is set. */
+    struct map_node *flush_next;
+    struct dns_name flush_domain;
 };
 
 /* ── keys ── */
@@ -234,7 +238,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
 {
     struct ttl_scan scan;
     struct cache_key key;
-    if (c->bytes_max == 0)
+    if (c->bytes_max == 0 || c->flush_next != NULL)
         return;
     if (!scan_response(&scan, q, packet, len))
         return;
@@ -404,6 +408,52 @@ void forward_cache_failed(struct forward_cache *c, const struct forward_query *q
     c->failures[hash % FAILURE_SLOTS] = (struct failure){.hash = hash, .expiry_ms = now_ms + FAILED_MS, .rcode = rcode};
 }
 
+/* ── flushing ── */
+
+/* Returns true if `domain` contains the entry's query name, the owner of one of its records or the target of one of its
+ * CNAMEs. */
+static bool concerns_domain(const struct cache_entry *entry, const struct dns_name *domain)
+{
+    struct dns_name name = {.len = (uint8_t)(entry->key_len - KEY_FIXED)};
+    memcpy(name.wire, entry->bytes + KEY_FIXED, name.len);
+    if (dns_name_is_under(&name, domain))
+        return true;
+    size_t question_end = DNS_HEADER_LEN + (size_t)name.len + DNS_QUESTION_FIXED;
+    struct dns_records r = {.packet = entry->bytes + entry->key_len, .len = entry->len, .at = question_end};
+    while (dns_records_next(&r)) {
+        if (dns_name_is_under(&r.owner, domain))
+            return true;
+        if (r.type == DNS_CNAME && dns_records_target(&r, &name) && dns_name_is_under(&name, domain))
+            return true;
+    }
+    return false;
+}
+
+/* The flush follows the order of the hash table, because hits change that of the LRU list. */
+void forward_cache_flush_begin(struct forward_cache *c, const struct dns_name *domain)
+{
+    c->flush_domain = *domain;
+    c->flush_next = map_each(&c->entries, NULL);
+}
+
+bool forward_cache_flush_step(struct forward_cache *c, uint64_t *n_removed)
+{
+    size_t examined_bytes = 0;
+    while (c->flush_next != NULL) {
+        if (examined_bytes >= FLUSH_STEP_BYTES)
+            return false;
+        struct cache_entry *entry = CONTAINER_OF(c->flush_next, struct cache_entry, node);
+        c->flush_next = map_each(&c->entries, &entry->node);
+        examined_bytes += size_of(entry);
+        if (concerns_domain(entry, &c->flush_domain)) {
+            entry_drop(c, entry);
+            (*n_removed)++;
+        }
+    }
+    memset(c->failures, 0, sizeof(c->failures));
+    return true;
+}
+
 /* ── lifecycle ── */
 
 struct forward_cache *forward_cache_new(uint64_t key)
@@ -425,6 +475,7 @@ void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_m
     while (!list_is_empty(&c->lru))
         entry_drop(c, CONTAINER_OF(c->lru.next, struct cache_entry, link));
     memset(c->failures, 0, sizeof(c->failures));
+    c->flush_next = NULL;
     c->bytes_max = bytes;
     c->stale_ms = stale_ms;
 }

@@ -24,6 +24,13 @@ void forward_cache_free(struct forward_cache *c); /* Accepts NULL. */
 /* Empties the cache and sets its size limit and how long responses may be served after they expire. */
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms);
 
+/* Starts to remove the responses that concern the lower-case `domain` or a name below it: as the query name, as the
+ * owner of a record, or as the target of a CNAME. The cache stores no response until the flush is complete. */
+void forward_cache_flush_begin(struct forward_cache *c, const struct dns_name *domain);
+/* Examines a bounded number of entries, and adds those that it removes to `*n_removed`. Returns true if the flush is
+ * complete; all failures are then forgotten too. */
+bool forward_cache_flush_step(struct forward_cache *c, uint64_t *n_removed);
+
 /* Stores a copy of the response in place of any earlier one, and evicts old entries to make room. Stores nothing if the
  * response is not cacheable or too large, or if memory is exhausted. The records in `packet` may be malformed. */
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,

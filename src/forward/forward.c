@@ -56,6 +56,7 @@ struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
         list_remove(&w->link);
     }
     w->bucket = bucket;
+    w->generation = f->generation;
     w->inflight = NULL;
     w->is_failover = w->is_chase = false;
     list_init(&w->link);
@@ -99,7 +100,7 @@ struct forward_inflight *forward_inflight_find(const struct forward *f, const st
 {
     for (struct map_node *n = map_first(&f->inflight, inflight_hash(f, q)); n != NULL; n = map_next(n)) {
         struct forward_inflight *inflight = CONTAINER_OF(n, struct forward_inflight, node);
-        if (forward_query_equal(&inflight->query, q))
+        if (forward_query_equal(&inflight->query, q) && !forward_inflight_is_flushed(f, inflight))
             return inflight;
     }
     return NULL;
@@ -290,7 +291,8 @@ void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede,
 {
     struct forward_cached cached;
     counter_add(&f->counters.failed, 1);
-    forward_cache_failed(f->cache, &inflight->query, DNS_SERVFAIL, now_ms);
+    if (!forward_inflight_is_flushed(f, inflight))
+        forward_cache_failed(f->cache, &inflight->query, DNS_SERVFAIL, now_ms);
     size_t stale_len = forward_cache_get(f->cache, &inflight->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
     inflight->is_stale = stale_len > 0;
     if (inflight->is_stale) {
@@ -325,6 +327,7 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
     struct forward_inflight *inflight = inflight_new(f);
     inflight->query = *query;
     inflight->bucket = bucket;
+    inflight->generation = f->generation;
     inflight->domain_len = route->domain.len;
     inflight->is_done = inflight->is_background = inflight->is_stale = inflight->is_coalesced = false;
     inflight->deadline_ms = now_ms + timeout_for(f, query, route, now_ms) - EARLY_MS;
@@ -341,6 +344,7 @@ void forward_waiter_join(struct forward *f, struct forward_waiter *w, const stru
     w->inflight = forward_inflight_find(f, query);
     if (w->inflight == NULL) {
         w->inflight = inflight_start(f, query, route, w->bucket, now_ms);
+        w->inflight->generation = w->generation; /* A chase may be following a referral that has been flushed. */
     } else {
         counter_add(&f->counters.coalesced, 1);
         w->inflight->is_coalesced = true;
@@ -400,6 +404,22 @@ uint64_t forward_next_ms(const struct forward *f)
     uint64_t retry_ms = wheel_next_ms(&f->wheel);
     uint64_t chase_ms = wheel_next_ms(&f->chase_wheel);
     return MIN(retry_ms, chase_ms);
+}
+
+/* ── flushing ── */
+
+void forward_flush_begin(struct forward *f, const struct dns_name *domain)
+{
+    forward_cache_flush_begin(f->cache, domain);
+}
+
+/* The queries in flight are not sent again, because frequent flushes would then starve those with a slow upstream. */
+bool forward_flush_step(struct forward *f, uint64_t *n_removed)
+{
+    bool is_complete = forward_cache_flush_step(f->cache, n_removed);
+    if (is_complete)
+        f->generation++;
+    return is_complete;
 }
 
 /* ── lifecycle ── */

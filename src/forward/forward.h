@@ -92,6 +92,11 @@ void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
 /* Applies new options. If they differ, flushes the cache and restarts the in-flight queries. There are no routes before
  * the first call. */
 void forward_configure(struct forward *f, const struct forward_options *options, uint64_t now_ms);
+/* Starts to flush the lower-case `domain`, which may be the root, from the cache; see forward_cache_flush_begin. */
+void forward_flush_begin(struct forward *f, const struct dns_name *domain);
+/* Does a bounded part of the flush, and adds the responses that it removes to `*n_removed`. Returns true if the flush
+ * is complete. Queries that are in flight then still serve their waiters, but neither the cache nor later clients. */
+bool forward_flush_step(struct forward *f, uint64_t *n_removed);
 
 struct forward_request {
     uint8_t *packet; /* A query that answer_batch has validated. An immediate response overwrites it. */

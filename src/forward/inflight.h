@@ -16,7 +16,7 @@ void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede,
 struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
 /* Returns a waiter to the pool and to its client's quota, and stops its chase timer. Sends no response. */
 void forward_waiter_free(struct forward *f, struct forward_waiter *w);
-/* Returns the identical in-flight query, or NULL. */
+/* Returns the identical in-flight query, or NULL. Ignores those from before the latest flush. */
 struct forward_inflight *forward_inflight_find(const struct forward *f, const struct forward_query *q);
 /* Adds the waiter to the identical in-flight query if there is one, and otherwise to a new one. */
 void forward_waiter_join(struct forward *f, struct forward_waiter *w, const struct forward_query *query,

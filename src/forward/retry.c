@@ -287,6 +287,17 @@ void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, 
     wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
 }
 
+/* Caches the response to a query, unless a flush has happened since it began. A spare's response expires soon. */
+static void cache_response(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
+                           size_t len, bool is_spare, uint64_t now_ms)
+{
+    if (forward_inflight_is_flushed(f, inflight))
+        return;
+    forward_cache_put(f->cache, &inflight->query, packet, len, now_ms);
+    if (is_spare)
+        forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+}
+
 /* Ends a query with the negative response that a spare (a later upstream of an ordered route) has sent, and caches it
  * briefly. If a preferred upstream has not responded to a coalesced query, probes for a forwarding loop. */
 static void complete_with_held(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
@@ -294,8 +305,7 @@ static void complete_with_held(struct forward *f, struct forward_inflight *infli
     uint32_t servers = inflight->servers; /* forward_complete releases the query and its held response. */
     bool needs_probe = inflight->is_coalesced && has_open_attempt(inflight);
     counter_add(&f->counters.answered, 1);
-    forward_cache_put(f->cache, &inflight->query, inflight->held, inflight->held_len, now_ms);
-    forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+    cache_response(f, inflight, inflight->held, inflight->held_len, true, now_ms);
     memcpy(f->scratch, inflight->held, inflight->held_len);
     forward_complete(f, inflight, f->scratch, inflight->held_len, now_ms);
     if (needs_probe)
@@ -487,10 +497,8 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
     }
     end_race(f, inflight, now_ms);
     counter_add(&f->counters.answered, 1);
-    forward_cache_put(f->cache, &inflight->query, packet, len, now_ms);
     bool is_spare = inflight->route->is_ordered && server != __builtin_ctz(inflight->servers);
-    if (is_spare)
-        forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+    cache_response(f, inflight, packet, len, is_spare, now_ms);
     forward_complete(f, inflight, packet, len, now_ms);
 }
 
@@ -513,7 +521,8 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
         return;
     }
     counter_add(&f->counters.answered, 1);
-    if (dns_answer_count(packet) == 0) /* An error after a CNAME may concern only a local target. */
+    bool follows_cname = dns_answer_count(packet) > 0; /* Such an error may concern only a local target. */
+    if (!follows_cname && !forward_inflight_is_flushed(f, inflight))
         forward_cache_failed(f->cache, &inflight->query, dns_rcode(packet), now_ms);
     forward_complete(f, inflight, packet, len, now_ms);
 }

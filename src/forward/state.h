@@ -36,6 +36,7 @@ struct forward_waiter {
     struct forward_inflight *inflight;
     struct forward_query query; /* The client's query. */
     uint64_t started_ms;
+    uint32_t generation; /* The value of forward.generation when the query arrived. */
     uint16_t id;
     uint16_t limit;  /* Maximum size of the response, excluding the cookie option. */
     uint16_t bucket; /* Quota bucket of the client. */
@@ -122,6 +123,7 @@ struct forward_inflight {
     uint64_t seed; /* Seed for randomising the letter case of the name, or 0 for lower case. */
     uint64_t deadline_ms;
     const struct forward_route *route; /* NULL if a reload has removed the route. */
+    uint32_t generation;               /* That of the first waiter, or the current one for a background query. */
     uint16_t bucket;                   /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
     uint32_t servers, untried;         /* Bit masks of the eligible upstreams, and of those not tried in this round. */
     uint8_t n_attempts;
@@ -196,6 +198,7 @@ struct forward {
     struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
     uint32_t n_pool_used, n_background;
     struct forward_cache *cache;
+    uint32_t generation;          /* Counts the completed flushes of the cache. */
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */
     uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */
     uint8_t joined[DNS_TCP_MAX];  /* The result of a chase. */
@@ -209,6 +212,12 @@ struct forward {
 static inline bool forward_inflight_uses_tcp(const struct forward_inflight *inflight)
 {
     return inflight->query.is_tcp || inflight->force_tcp;
+}
+
+/* Returns true if the query began before the latest flush, so that only its waiters may see its result. */
+static inline bool forward_inflight_is_flushed(const struct forward *f, const struct forward_inflight *inflight)
+{
+    return inflight->generation != f->generation;
 }
 
 /* Returns the size limit that the upstream applied to its response. */

@@ -1,6 +1,8 @@
 noinst_LIBRARIES += libnameserver.a
 libnameserver_a_SOURCES = \
 	src/nameserver/counters.h \
+	src/nameserver/flush.c \
+	src/nameserver/flush.h \
 	src/nameserver/metrics.c \
 	src/nameserver/module.c \
 	src/nameserver/module.h \

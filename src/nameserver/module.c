@@ -227,6 +227,7 @@ static int start_workers(struct nameserver *n, struct err *e)
         if (rc != 0)
             return rc;
     }
+    flusher_set_workers(n->deps.flusher, n->workers, n->n_workers);
     return 0;
 }
 
@@ -297,6 +298,7 @@ static void collect(const void *self, struct metric_sink *sink)
 static void stop(void *self)
 {
     struct nameserver *n = self;
+    flusher_set_workers(n->deps.flusher, NULL, 0);
     for (unsigned i = 0; i < n->n_workers; i++)
         worker_free(n->workers[i]);
     free(n->workers);

@@ -3,6 +3,7 @@
 #define NAMESERVER_MODULE_H
 
 #include "forward/io/module.h"
+#include "nameserver/flush.h"
 #include "nameserver/worker.h"
 #include "publish/publish.h"
 #include "net/hostnet/hostnet.h"
@@ -19,6 +20,7 @@ struct nameserver_module_deps {
     struct answer_db *answer_db;
     struct publisher *publisher;
     struct forwarding *forwarding;
+    struct flusher *flusher;
     struct query_ring *const *query_rings; /* one for each worker */
     unsigned n_workers;
 };

@@ -3,7 +3,7 @@
  * Between polls the thread is online for RCU and may hold published data (base/rcu.h). libev's release and acquire
  * callbacks take it offline during each poll, so a sleeping worker never delays memory reclamation.
  *
- * One ev_async delivers three messages: stop, drain and new options. Options are passed under a mutex that is taken
+ * One ev_async delivers four messages: stop, drain, flush and new options. They are passed under a mutex that is taken
  * only when a message arrives. */
 #include "config.h" /* _GNU_SOURCE */
 
@@ -42,8 +42,13 @@ struct worker {
     struct udp **udp; /* Array of n_udp sockets. */
     size_t n_udp;
     struct tcp *tcp;
-    pthread_mutex_t mutex; /* Protects the three flags below and `next`. */
-    bool is_stopping, has_next, is_drain_requested;
+    pthread_mutex_t mutex; /* Protects the four flags below and `next`. */
+    bool is_stopping, has_next, is_drain_requested, is_flush_requested;
+    atomic_bool
+        is_flushing; /* The next two members belong to the worker while this is set, else to the control thread. */
+    struct dns_name flush_domain;
+    uint64_t n_flushed;
+    struct ev_timer flush_step;
     _Atomic(enum worker_stage) stage;
     _Alignas(64) struct io_counters counters; /* Aligned to avoid false sharing. */
     /* The options take 29 KB each. They come last, so that the members that every query uses are close together. */
@@ -95,7 +100,21 @@ static void start_draining(struct worker *w)
     enter_stage(w, WORKER_DRAINING);
 }
 
-/* Runs on the worker thread when another thread has sent it new options, or a request to drain or to stop. */
+/* Does one step of a flush in each event loop iteration, so that queries are answered in between. */
+static void on_flush_step(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    struct worker *w = CONTAINER_OF(timer, struct worker, flush_step);
+    bool is_complete = forwarder_flush_step(w->forwarder, &w->n_flushed);
+    if (!is_complete) {
+        ev_timer_set(timer, 0, 0);
+        ev_timer_start(loop, timer);
+        return;
+    }
+    atomic_store(&w->is_flushing, false);
+    w->wake(w->wake_arg);
+}
+
+/* Runs on the worker thread when another thread has sent it new options, or a request to flush, drain or stop. */
 static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
 {
     struct worker *w = async->data;
@@ -103,6 +122,8 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
     bool has_next = w->has_next;
     bool is_stopping = w->is_stopping;
     bool should_drain = w->is_drain_requested && worker_stage(w) == WORKER_SERVING;
+    bool should_flush = w->is_flush_requested;
+    w->is_flush_requested = false;
     if (has_next) {
         w->o = w->next;
         w->has_next = false;
@@ -111,6 +132,10 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
     if (has_next) {
         tcp_configure(w->tcp, &w->o.tcp);
         apply_options(w);
+    }
+    if (should_flush) {
+        forwarder_flush_begin(w->forwarder, &w->flush_domain);
+        on_flush_step(loop, &w->flush_step, EV_TIMER);
     }
     if (should_drain)
         start_draining(w);
@@ -200,6 +225,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_async_start(w->loop, &w->message);
     ev_timer_init(&w->sweep, on_sweep, ANSWER_SWEEP_S, ANSWER_SWEEP_S);
     ev_timer_start(w->loop, &w->sweep);
+    ev_timer_init(&w->flush_step, on_flush_step, 0, 0);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
     int rc = make_components(w, deps);
@@ -273,6 +299,27 @@ void worker_configure(struct worker *w, const struct worker_options *o)
     ev_async_send(w->loop, &w->message);
 }
 
+void worker_flush(struct worker *w, const struct dns_name *domain)
+{
+    w->flush_domain = *domain;
+    w->n_flushed = 0;
+    atomic_store(&w->is_flushing, true);
+    pthread_mutex_lock(&w->mutex);
+    w->is_flush_requested = true;
+    pthread_mutex_unlock(&w->mutex);
+    ev_async_send(w->loop, &w->message);
+}
+
+bool worker_is_flushing(const struct worker *w)
+{
+    return atomic_load(&w->is_flushing);
+}
+
+uint64_t worker_flushed_responses(const struct worker *w)
+{
+    return w->n_flushed;
+}
+
 void worker_drain(struct worker *w)
 {
     pthread_mutex_lock(&w->mutex);
@@ -306,6 +353,7 @@ void worker_free(struct worker *w)
     if (w->loop != NULL) {
         ev_async_stop(w->loop, &w->message);
         ev_timer_stop(w->loop, &w->sweep);
+        ev_timer_stop(w->loop, &w->flush_step);
         ev_prepare_stop(w->loop, &w->prepare);
         ev_loop_destroy(w->loop);
     }

@@ -29,7 +29,7 @@ struct worker_options { /* Settings that worker_configure can change at run time
 struct worker_deps {
     struct answer_reader *reader; /* Borrowed until worker_free. */
     struct query_ring *log;       /* Borrowed until worker_free. */
-    void (*wake)(void *arg);      /* Called on the worker thread to wake the control thread at each new stage. */
+    void (*wake)(void *arg);      /* Called on the worker thread at each new stage and after a flush. */
     void *wake_arg;
     uint64_t key;                 /* Random key for hashing client addresses. */
     struct rrl_networks *limited; /* Table of rate-limited networks, shared by all workers. */
@@ -46,6 +46,12 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
 int worker_start(struct worker *w, struct err *e) MUST_CHECK;
 /* Copies new options, which the worker applies in its next event loop iteration. Thread-safe. */
 void worker_configure(struct worker *w, const struct worker_options *o);
+/* Makes the worker flush the lower-case `domain` from its forwarding cache, and call `wake` when it has done so. Its
+ * previous flush must be complete. Control thread only. */
+void worker_flush(struct worker *w, const struct dns_name *domain);
+bool worker_is_flushing(const struct worker *w); /* Control thread only. */
+/* Returns the number of responses that the latest flush has removed. It must be complete. Control thread only. */
+uint64_t worker_flushed_responses(const struct worker *w);
 /* Makes the worker stop taking queries and finish pending ones. It calls `wake` at each new stage. Thread-safe. */
 void worker_drain(struct worker *w);
 enum worker_stage { WORKER_SERVING, WORKER_DRAINING, WORKER_DONE };

@@ -4,6 +4,7 @@ libprotocol_a_SOURCES = \
 	src/protocol/command.h \
 	src/protocol/command_client.c \
 	src/protocol/command_events.c \
+	src/protocol/command_flush.c \
 	src/protocol/command_help.c \
 	src/protocol/command_node.c \
 	src/protocol/command_notify.c \

@@ -72,6 +72,8 @@ static const struct command table[] = {
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},
+    {"FLUSH", 1, 2, RIGHT_ADMIN, COMMAND_READS, "[<name>]",
+     "removes cached upstream responses: all, or those of a name and the names below it", command_flush},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
     {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
     {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, COMMAND_READS, "[2|3 [AUTH name token] [SETNAME name]]",

@@ -40,12 +40,15 @@ struct command_cluster {
     void (*receive)(void *arg, const struct proxy_request *health_message);
 };
 
-/* Access to the notifiers, for NOTIFY TEST. */
-struct command_notifiers {
+/* Starts the commands whose reply comes later, from outside the core. */
+struct command_tasks {
     void *arg;
     /* Sends a test message through the named notifier. Replies to `request` with protocol_server_reply and
      * command_write_test, possibly before returning. */
     void (*test)(void *arg, const char *name, uint64_t request);
+    /* Flushes the lower-case `domain` from the caches, and logs it with the client's `actor`. Replies to `request` with
+     * protocol_server_reply, possibly before returning. */
+    void (*flush)(void *arg, const struct dns_name *domain, const char *actor, uint64_t request);
 };
 
 /* State shared by all connections. All pointers are borrowed. */
@@ -64,7 +67,7 @@ struct command_server {
     metrics_collect_fn *collect;        /* emits all metrics of the server, for INFO */
     void *collect_arg;
     const struct command_cluster *cluster; /* NULL on a standalone server */
-    const struct command_notifiers *notifiers;
+    const struct command_tasks *tasks;
     bool is_starting; /* the registry is still loading, so COMMAND_NEEDS_REGISTRY commands are rejected */
 };
 
@@ -105,12 +108,14 @@ struct command_call {
     /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PEER, it initially holds the peer's
      * request number), and calls command_event_release after core_event. */
     struct event event;
+    struct dns_name domain; /* set for COMMAND_FLUSH */
 };
 
 enum command_outcome {
     COMMAND_REPLIED,
     COMMAND_EVENT,
-    COMMAND_TEST,     /* the caller must call command_notifiers.test with argv[2] */
+    COMMAND_TEST,     /* the caller must call command_tasks.test with argv[2] */
+    COMMAND_FLUSH,    /* the caller must call command_tasks.flush with call->domain */
     COMMAND_SILENCED, /* the reply is written; the caller logs the silence in argv */
     COMMAND_CLOSE,    /* the reply is written; close the connection after sending it */
 };

@@ -15,7 +15,7 @@ static enum command_outcome list_notifiers(struct command_call *call)
  * test. */
 enum command_outcome command_notify(struct command_call *call)
 {
-    if (call->server->notifiers == NULL)
+    if (call->server->tasks == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "notifications are not available on this server");
     if (call->argc == 1)
         return list_notifiers(call);

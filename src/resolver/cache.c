@@ -381,6 +381,27 @@ void host_cache_requeue(struct host_cache *cache, struct host *host)
         move_to_queue(cache, host, true);
 }
 
+static bool is_in_domain(const struct host *host, const struct dns_name *domain)
+{
+    struct dns_name name;
+    if (domain->len == 1) /* The root needs no parsing. */
+        return true;
+    if (dns_name_parse(host->name, &name, NULL) != 0)
+        return false;
+    return dns_name_is_under(&name, domain);
+}
+
+void host_cache_expire(struct host_cache *cache, const struct dns_name *domain, uint64_t now_ms)
+{
+    MAP_FOR_EACH (struct host, host, &cache->names, node) {
+        if (!is_in_domain(host, domain))
+            continue;
+        if (wheel_is_armed(&host->timer))
+            move_to_queue(cache, host, false);
+        host->timer.deadline_ms = now_ms;
+    }
+}
+
 /* ── transfer to a new server process ── */
 
 struct host *host_cache_each(const struct host_cache *cache, const struct host *after)

@@ -18,6 +18,7 @@
 
 #include "base/list.h"
 #include "base/metrics.h"
+#include "dns/name.h"
 #include "spec/address.h"
 
 #define HOST_CACHE_RUNNING_MAX    128
@@ -96,6 +97,9 @@ enum host_transition host_cache_done(struct host_cache *cache, struct host *host
 /* Requeues a lookup that could not be carried out for a local reason. This does not count as a failure. A host without
  * subscribers becomes idle instead. */
 void host_cache_requeue(struct host_cache *cache, struct host *host);
+/* Makes the results for the lower-case `domain` and the names below it expire now. The subscribers keep the addresses
+ * until the next lookup ends. Does not affect a running lookup. */
+void host_cache_expire(struct host_cache *cache, const struct dns_name *domain, uint64_t now_ms);
 /* Returns when host_cache_due next has work: 0 for immediately, UINT64_MAX for never. */
 uint64_t host_cache_next_ms(const struct host_cache *cache);
 bool host_cache_is_busy(const struct host_cache *cache); /* Returns true while lookups are queued or running. */

@@ -75,6 +75,11 @@ const struct cli_command cli_commands[] = {
      "deregistered or expired rather than lost. They are listed, but restored only with --deregistered.\n",
      restore_options, cli_cmd_restore},
     {"status", "[SECTION]", "print the server's status and metrics", NULL, NULL, cli_cmd_status},
+    {"flush", "[NAME]", "remove the responses that the server has cached from its upstreams",
+     "With NAME, removes only the responses for that name and the names below it, of all types, and those for\n"
+     "aliases that lead there. Host names of instances are looked up again. In a cluster, each node has its own "
+     "cache.\n",
+     NULL, cli_cmd_flush},
     {"notify", "[test NAME]", "list the configured notifiers, or send a test notification",
      "NAME identifies a [notify NAME] section in the server configuration. The test notification is sent\n"
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"

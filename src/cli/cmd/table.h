@@ -36,6 +36,8 @@ int cli_cmd_silence(struct cli *cli, struct args *a);
 int cli_cmd_run(struct cli *cli, struct args *a);
 /* Prints the server's INFO, or one section of it. */
 int cli_cmd_status(struct cli *cli, struct args *a);
+/* Flushes the server's cache, or one domain from it, and prints the number of responses that were removed. */
+int cli_cmd_flush(struct cli *cli, struct args *a);
 /* Writes the registry in the chosen format, once or, with --watch, after every change. */
 int cli_cmd_export(struct cli *cli, struct args *a);
 /* Registers the instances of a service file or, with --dry-run, only validates the file. */

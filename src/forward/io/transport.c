@@ -513,6 +513,16 @@ void forwarder_configure(struct forwarder *f, const struct forward_options *o)
     arm_timer(f);
 }
 
+void forwarder_flush_begin(struct forwarder *f, const struct dns_name *domain)
+{
+    forward_flush_begin(f->state, domain);
+}
+
+bool forwarder_flush_step(struct forwarder *f, uint64_t *n_removed)
+{
+    return forward_flush_step(f->state, n_removed);
+}
+
 const struct forward *forwarder_state(const struct forwarder *f)
 {
     return f->state;

@@ -28,6 +28,9 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct que
 void forwarder_free(struct forwarder *f); /* No TCP client may still be waiting. Accepts NULL. */
 /* Applies new options; see forward_configure. */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);
+/* Flush the cache in steps; see forward_flush_begin and forward_flush_step. */
+void forwarder_flush_begin(struct forwarder *f, const struct dns_name *domain);
+bool forwarder_flush_step(struct forwarder *f, uint64_t *n_removed);
 
 /* Forwards a UDP query that answer_batch has marked for forwarding. An immediate response is left in `item`. A later
  * one is sent on `fd`, which must outlive the forwarder, using the peer address and control data of `h`. */

@@ -15,7 +15,7 @@
 struct protocol_state {
     struct protocol_module_deps deps;
     struct protocol_server *server; /* NULL once the module has stopped */
-    struct command_notifiers notifiers;
+    struct command_tasks tasks;
     struct tls *tls;      /* the loaded files, or NULL */
     struct tls *node_tls; /* see protocol_module_node_tls */
 };
@@ -73,6 +73,51 @@ static void start_test(void *self, const char *name, uint64_t request)
     free(t);
 }
 
+/* ── FLUSH ── */
+
+struct pending_flush {
+    struct flush_request flush;
+    struct protocol_state *protocol;
+    uint64_t request;
+    struct actor_fields actor;
+};
+
+static void write_count(struct resp_writer *w, const void *arg)
+{
+    const uint64_t *count = arg;
+    resp_int(w, *count);
+}
+
+/* Called when a FLUSH completes. Logs it, replies to the client that requested it, and frees the pending flush. */
+static void on_flushed(struct flush_request *flush, uint64_t n_removed)
+{
+    struct pending_flush *pending = CONTAINER_OF(flush, struct pending_flush, flush);
+    char name[DNS_NAME_TEXT_MAX];
+    log_event(LOG_LEVEL_INFO, "cache_flushed", "name", dns_name_text(flush->domain.wire, name), "count",
+              LOG_NUM(n_removed), ACTOR_LOG(pending->actor), NULL);
+    if (pending->protocol->server != NULL) /* a shutdown ends the flush after the connections are closed */
+        protocol_server_reply(pending->protocol->server, pending->request, write_count, &n_removed);
+    free(pending);
+}
+
+/* Queues a flush. Replies to `request` when it completes, or at once if memory runs out. */
+static void start_flush(void *self, const struct dns_name *domain, const char *actor, uint64_t request)
+{
+    struct protocol_state *p = self;
+    struct pending_flush *pending = malloc(sizeof(*pending));
+    if (pending == NULL) {
+        struct err e;
+        (void)err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        protocol_server_reply(p->server, request, write_error, &e);
+        return;
+    }
+    *pending = (struct pending_flush){.flush = {.domain = *domain, .on_done = on_flushed},
+                                      .protocol = p,
+                                      .request = request,
+                                      .actor = actor_split(actor)};
+    flusher_submit(p->deps.flusher, &pending->flush);
+}
+
 /* ── module ── */
 
 /* Loads the TLS files of [registry] into *files, if a certificate is configured. */
@@ -126,8 +171,8 @@ int protocol_module_start(struct protocol_state *p, const struct protocol_module
                           const struct module_settings *settings, struct err *e)
 {
     p->deps = *deps;
-    p->notifiers = (struct command_notifiers){.arg = p, .test = start_test};
-    int rc = protocol_server_new(deps, &p->notifiers, &p->server);
+    p->tasks = (struct command_tasks){.arg = p, .test = start_test, .flush = start_flush};
+    int rc = protocol_server_new(deps, &p->tasks, &p->server);
     if (rc != 0)
         return rc;
     reloaded(p, settings);

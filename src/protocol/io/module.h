@@ -3,6 +3,7 @@
 #define PROTOCOL_IO_MODULE_H
 
 #include "core/core.h"
+#include "nameserver/flush.h"
 #include "net/sockets.h"
 #include "net/tls.h"
 #include "notify/io/module.h"
@@ -21,6 +22,7 @@ struct protocol_module_deps {
     struct core *core;
     struct alerting *alerting;
     struct querylog *querylog;
+    struct flusher *flusher;
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const char *node_ip;                   /* the address that other nodes connect to; NULL on a standalone server */
 };

@@ -241,7 +241,7 @@ void protocol_server_flush(struct protocol_server *c)
 
 /* ── lifecycle ── */
 
-int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
+int protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks,
                         struct protocol_server **out)
 {
     const struct core_deps *parts = core_deps(deps->core);
@@ -269,7 +269,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
         .collect = deps->daemon.collect,
         .collect_arg = deps->daemon.arg,
         .cluster = deps->cluster,
-        .notifiers = notifiers,
+        .tasks = tasks,
         .alerts = deps->alerting->tracker,
         .querylog = deps->querylog,
         .notify = deps->alerting->notify,

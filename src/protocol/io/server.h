@@ -25,9 +25,9 @@ struct protocol_server;
 #define PROTOCOL_REQUEST_MAX (256 * 1024)      /* bytes; enough to restore the largest instance from a backup */
 #define PROTOCOL_REPLY_MAX   (8 * 1024 * 1024) /* bytes; a larger reply that is not streamed is replaced by -LIMIT */
 
-/* Creates a server without listeners, and registers it with the core as a receiver of replies. Borrows `notifiers` and
+/* Creates a server without listeners, and registers it with the core as a receiver of replies. Borrows `tasks` and
  * the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
-int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
+int protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks,
                         struct protocol_server **out) MUST_CHECK;
 /* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
 void protocol_server_free(struct protocol_server *c);

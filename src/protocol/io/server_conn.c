@@ -246,16 +246,18 @@ static void run_event(struct conn *c, struct event *ev)
     command_event_release(ev);
 }
 
-/* Starts NOTIFY TEST. The reply arrives through conn_reply_with, possibly seconds later. */
-static void run_test(struct conn *c, const char *name)
+/* Starts NOTIFY TEST or FLUSH. The reply arrives through conn_reply_with, possibly seconds later. */
+static void run_task(struct conn *c, enum command_outcome outcome, const struct command_call *call)
 {
-    const struct command_notifiers *n = c->server->shared.notifiers;
+    const struct command_tasks *tasks = c->server->shared.tasks;
     uint32_t seq;
 
     if (reply_fifo_push(&c->pending, EVENT_SYNC, &seq) != 0) /* The type is unused, as the reply arrives encoded. */
         conn_abort(c);
+    else if (outcome == COMMAND_TEST)
+        tasks->test(tasks->arg, call->argv[2].text, request_number(c, seq));
     else
-        n->test(n->arg, name, request_number(c, seq));
+        tasks->flush(tasks->arg, &call->domain, c->client.access.actor, request_number(c, seq));
 }
 
 /* Counts an authentication failure if the last request caused one. Logs at most one failure per second for the whole
@@ -292,7 +294,7 @@ static void update_watchers(struct conn *c)
     }
 }
 
-/* Runs one command, which is NULL if unknown, and acts on its outcome: submits its event, starts its notifier test, or
+/* Runs one command, which is NULL if unknown, and acts on its outcome: submits its event, starts its task, or
  * queues its reply. After a reply, also updates the connection's state for QUIT, a changed watch or a long listing. */
 static void run_request(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
@@ -314,8 +316,8 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         run_event(c, &call.event);
         return;
     }
-    if (outcome == COMMAND_TEST) {
-        run_test(c, call.argv[2].text);
+    if (outcome == COMMAND_TEST || outcome == COMMAND_FLUSH) {
+        run_task(c, outcome, &call);
         return;
     }
     reply_end(c, out, mark);

@@ -475,3 +475,9 @@ void resolver_configure(struct resolver *r, const struct forward_table *table)
     close_channels(r); /* The event loop requeues the lookups that this cancels. */
     r->table = *table;
 }
+
+void resolver_flush(struct resolver *r, const struct dns_name *domain)
+{
+    close_channels(r); /* This also discards the cache that a channel has since c-ares 1.31. */
+    host_cache_expire(r->hosts, domain, clock_mono_ms());
+}

@@ -19,5 +19,7 @@ int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver
 void resolver_free(struct resolver *r);
 /* Copies the table of upstreams. If it has changed, pending lookups are restarted. */
 void resolver_configure(struct resolver *r, const struct forward_table *table);
+/* Looks up the lower-case `domain` and the names below it again, and restarts all pending lookups. */
+void resolver_flush(struct resolver *r, const struct dns_name *domain);
 
 #endif

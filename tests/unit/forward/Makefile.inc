@@ -5,6 +5,7 @@ unit_tests += \
 	tests/unit/forward/test_chase \
 	tests/unit/forward/test_delegation \
 	tests/unit/forward/test_failover \
+	tests/unit/forward/test_flush \
 	tests/unit/forward/test_forward \
 	tests/unit/forward/test_loop \
 	tests/unit/forward/test_module \
@@ -29,6 +30,7 @@ tests_unit_forward_test_chain_SOURCES = tests/unit/forward/test_chain.c $(upstre
 tests_unit_forward_test_chase_SOURCES = tests/unit/forward/test_chase.c $(upstreams)
 tests_unit_forward_test_delegation_SOURCES = tests/unit/forward/test_delegation.c $(upstreams)
 tests_unit_forward_test_failover_SOURCES = tests/unit/forward/test_failover.c $(upstreams)
+tests_unit_forward_test_flush_SOURCES = tests/unit/forward/test_flush.c $(upstreams)
 tests_unit_forward_test_forward_SOURCES = tests/unit/forward/test_forward.c $(heap) $(upstreams)
 tests_unit_forward_test_forward_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstreams)

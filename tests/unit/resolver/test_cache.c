@@ -286,6 +286,34 @@ static void test_idle_entries_are_bounded(void **state)
     host_cache_free(h);
 }
 
+static void test_expired_domain_is_looked_up_again(void **state)
+{
+    struct host_cache *h = make_cache();
+    struct subscriber inside = {0}, outside = {0}, idle = {0};
+    struct host_answer result = make_result(600, 1);
+    struct host *due[3];
+    struct dns_name domain;
+    subscribe(h, &inside, "db.example", T0);
+    subscribe(h, &outside, "db.myexample", T0);
+    subscribe(h, &idle, "idle.example", T0);
+    assert_int_equal(host_cache_due(h, T0, due, 3), 3);
+    for (size_t i = 0; i < 3; i++)
+        host_cache_done(h, due[i], &result, T0);
+    host_cache_unsubscribe(h, &idle.f);
+
+    assert_int_equal(dns_name_parse("example", &domain, NULL), 0);
+    host_cache_expire(h, &domain, T0 + 1);
+    assert_int_equal(host_cache_addresses(&inside.f)->n_v4, 1);
+    expect_due(h, T0 + 1, "db.example");
+    subscribe(h, &idle, "idle.example", T0 + 1);
+    expect_due(h, T0 + 1, "idle.example");
+
+    assert_int_equal(dns_name_parse(".", &domain, NULL), 0);
+    host_cache_expire(h, &domain, T0 + 2);
+    expect_due(h, T0 + 2, "db.myexample"); /* The other two lookups are running. */
+    host_cache_free(h);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -298,6 +326,7 @@ int main(void)
         cmocka_unit_test(test_imported_addresses_seed_the_cache),
         cmocka_unit_test(test_idle_entries_are_bounded),
         cmocka_unit_test(test_stale_addresses_expire),
+        cmocka_unit_test(test_expired_domain_is_looked_up_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
