@@ -101,6 +101,8 @@ static void on_event(void *self, enum module_event event)
     struct flusher *f = self;
     if (event == MODULE_AFTER_CORE)
         advance(f);
+    else if (event == MODULE_DEFAULT_ROUTE_CHANGED)
+        flush_everything(f);
 }
 
 /* A reload is complete only when the caches are empty. */

@@ -98,6 +98,19 @@ def test_reload_empties_the_cache(s, upstream):
     assert_flushed(s)
 
 
+def test_new_default_route_empties_the_cache(host, upstream, server):
+    host.run("ip", "link", "add", "uplink", "type", "veth", "peer", "name", "router")
+    host.run("ip", "address", "add", "192.0.2.9/24", "dev", "uplink")
+    for link in ("uplink", "router"):
+        host.run("ip", "link", "set", link, "up")
+    host.run("ip", "route", "add", "default", "via", "192.0.2.1")
+    s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
+    cache_then_move(s, upstream)
+    host.run("ip", "route", "replace", "default", "via", "192.0.2.2")
+    wait_until(lambda: answers(s, "www.example") == answers(s, "intranet.example") == {NEW})
+    wait_until(lambda: s.query_records(s.name("db")) == [NEW], what="the host name is looked up again")
+
+
 def test_name_selects_its_subdomains_and_aliases(s, upstream):
     removed, kept = ["www.example", "a.www.example", "alias.test"], ["example", "mywww.example"]
     for name in removed + kept:
