@@ -322,6 +322,10 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
         resp->flags = 0;
         return answer_out_of_zone(resp, item);
     }
+    if (answer_db_version(resp->reader->db) != resp->version) { /* The name may be in the table by now. */
+        answer_search(resp, d);
+        return finish_local(resp, item);
+    }
     if (resp->snapshot->has_failover)
         resp->is_forwarded = response_try_failover_missing(resp, d);
     if (!resp->is_forwarded) {
@@ -650,6 +654,7 @@ static inline void batch_begin(struct answer_batch *b, struct answer_reader *r, 
     if (rq->now_ms > lag_ms)
         b->resp.lease_ms = rq->now_ms - lag_ms;
     b->view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
+    b->resp.version = answer_db_version(r->db);
     const struct snapshot *snap = current_snapshot(r);
     b->resp.snapshot = snap;
     b->ra = 0;

@@ -170,7 +170,8 @@ static void match_wildcard(const struct response *resp, const struct snapshot_do
         m->is_unknown_service = true;
 }
 
-struct name_match match_name(const struct response *resp, const struct snapshot_domain *d)
+/* Tries the name table, the instance names and the wildcards, in that order. */
+static struct name_match match_once(const struct response *resp, const struct snapshot_domain *d)
 {
     struct name_match m = {.kind = MATCH_MISSING};
     if (d->has_cuts || d->has_wildcards)
@@ -188,6 +189,16 @@ struct name_match match_name(const struct response *resp, const struct snapshot_
         match_wildcard(resp, d, &m);
     m.kind = m.node != NULL ? MATCH_NODE : MATCH_MISSING;
     return m;
+}
+
+struct name_match match_name(const struct response *resp, const struct snapshot_domain *d)
+{
+    for (;;) { /* The name may pass from an instance to a tag during the search. */
+        uint64_t version = answer_db_version(resp->reader->db);
+        struct name_match m = match_once(resp, d);
+        if (answer_db_version(resp->reader->db) == version)
+            return m;
+    }
 }
 
 bool match_is_occluded(const struct response *resp)

@@ -230,14 +230,25 @@ static void put_missing(struct response *resp, const struct snapshot_domain *d, 
     put_denial(resp, d, name_at);
 }
 
+/* Looks up the name in resp->q, and selects its records in `*sel` if it exists. */
+static struct name_match match_and_select(struct response *resp, const struct snapshot_domain *d, struct selection *sel)
+{
+    struct name_match m = match_name(resp, d);
+    *sel = (struct selection){.node = m.node, .member = m.member};
+    if (m.kind == MATCH_NODE)
+        source_select(resp, sel);
+    return m;
+}
+
 /* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. While the registry is
  * loading, writes nothing for a name that depends on it, and sets c->needs_registry. */
 static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
 {
-    const struct name_match m = match_name(resp, d);
-    struct selection sel = {.node = m.node, .member = m.member};
-    if (m.kind == MATCH_NODE)
-        source_select(resp, &sel);
+    struct selection sel;
+    struct name_match m = match_and_select(resp, d, &sel);
+    bool is_empty_non_terminal = m.kind == MATCH_NODE && sel.tmpl == NULL;
+    if (is_empty_non_terminal) /* It may have been a tag until the selection, and be an instance's name now. */
+        m = match_and_select(resp, d, &sel);
     c->needs_registry = c->view != VIEW_CURRENT && !is_known_while_loading(&m, &sel, c->view);
     if (c->needs_registry)
         return NULL;

@@ -25,6 +25,7 @@ struct response {
     struct answer_item *item;
     bool is_forwarded; /* The query fails over or the response is partial, so the forwarder takes over. */
     uint64_t lease_ms; /* Current time on the lease clock. */
+    uint64_t version;  /* answer_db_version before the batch's first lookup. */
     uint8_t *packet;
     uint8_t *at;    /* Write position of the next record. */
     uint8_t *end;   /* End of the space for records; the remainder is reserved for OPT. */

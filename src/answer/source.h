@@ -56,7 +56,7 @@ static inline uint64_t source_version(const struct response *resp, const struct 
     if (sel->target_region != 0) /* The list was read when the region was chosen. */
         return sel->version;
     if (sel->name == NULL) /* A PTR name may have instances of any service. */
-        return atomic_load_explicit(&resp->reader->db->version, memory_order_acquire);
+        return answer_db_version(resp->reader->db);
     return atomic_load_explicit(&sel->name->version, memory_order_acquire);
 }
 

@@ -217,6 +217,7 @@ static int reindex(struct publisher *p, const struct member *old, const struct m
     int rc = index_add(p, &new_keys, next);
     if (rc != 0)
         return rc;
+    answer_db_advance_version(p->db);
     for (int k = 0; k < KEYS; k++)
         if (old_keys.is_set[k])
             member_index_replace(&p->db->members, old_keys.hash[k], old, replacements[k], &p->db->batch);

@@ -111,11 +111,10 @@ struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s)
 static void swap_list(struct publisher *p, struct pub_name *n, struct member_list *list)
 {
     struct member_list *old = atomic_load_explicit(&n->shared.list, memory_order_relaxed);
-    uint64_t version = atomic_load_explicit(&p->db->version, memory_order_relaxed) + 1;
     if (list != NULL) /* A worker that has found a removed name must still find a list. */
         atomic_store_explicit(&n->shared.list, list, memory_order_release);
+    uint64_t version = answer_db_advance_version(p->db);
     atomic_store_explicit(&n->shared.version, version, memory_order_release);
-    atomic_store_explicit(&p->db->version, version, memory_order_release);
     if (old == NULL)
         return;
     if (old->plan != NULL) {
@@ -244,6 +243,7 @@ static int publish_existing(struct publisher *p, struct snapshot *snap, struct p
     if (is_add_only)
         layout |= LAYOUT_ADD_ONLY;
     rc = pub_name_install(p, snap, n, layout);
+    answer_db_advance_version(p->db);
     if (rc != 0 || is_add_only)
         n->layout &= (uint8_t)~LAYOUT_KNOWN;
     return rc;

@@ -99,9 +99,15 @@ size_t lookup_address(const struct answer_db *db, const uint8_t *name, size_t le
 {
     uint8_t address[REVERSE_ADDRESS_MAX];
     struct address_search s = {.address = address, .len = reverse_parse(name, len, address), .found = out, .max = max};
-    if (s.len != 0)
+    if (s.len == 0)
+        return 0;
+    for (;;) { /* The address may pass from one instance to another during the search. */
+        uint64_t version = answer_db_version(db);
         member_index_each(&db->members, member_index_hash(address, s.len, db->key), on_address, &s);
-    return s.n;
+        if (s.n > 0 || answer_db_version(db) == version)
+            return s.n;
+        s.n_scanned = 0;
+    }
 }
 
 const struct snapshot_domain *lookup_target_domain(const struct snapshot *snap)

@@ -86,7 +86,7 @@ struct answer_db {
     _Atomic uint32_t serial;             /* Serial number of all SOA records. */
     _Atomic bool is_serial_used;         /* An SOA query was answered since the serial was last updated. */
     _Atomic enum answer_db_view view;
-    _Atomic uint64_t version;    /* The latest member_name.version. It invalidates cached PTR records. */
+    _Atomic uint64_t version;    /* See answer_db_version. */
     uint64_t key;                /* Hash key of the name table, the id filter and the member index. */
     struct member_index members; /* Members by instance name and by IP address. */
     /* Names of the services whose last instance recently failed and was removed, or NULL. Owned by the publisher. */
@@ -97,7 +97,26 @@ struct answer_db {
     struct answer_reader **readers;
 };
 
+/* Returns a number that advances after a member list has been replaced, and after names or members have been added. It
+ * invalidates cached PTR records.
+ *
+ * A lookup reads several places in turn. It can miss a name that moves meanwhile from a place that it has yet to read
+ * to one that it has read already. The addition precedes the removal, so the version has then changed, and the lookup
+ * must be repeated. */
+static inline uint64_t answer_db_version(const struct answer_db *db)
+{
+    return atomic_load_explicit(&db->version, memory_order_acquire);
+}
+
 /* ── snapshot updates (control thread only) ── */
+
+/* Advances answer_db_version, and returns its new value. */
+static inline uint64_t answer_db_advance_version(struct answer_db *db)
+{
+    uint64_t version = answer_db_version(db) + 1;
+    atomic_store_explicit(&db->version, version, memory_order_release);
+    return version;
+}
 
 struct node_state { /* See the same members of struct answer_node. */
     struct response_template *tmpl;

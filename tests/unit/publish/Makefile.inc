@@ -2,6 +2,7 @@ unit_tests += \
 	tests/unit/publish/test_cache \
 	tests/unit/publish/test_interleaving \
 	tests/unit/publish/test_large \
+	tests/unit/publish/test_moving_names \
 	tests/unit/publish/test_publish \
 	tests/unit/publish/test_regions \
 	tests/unit/publish/test_reload \
@@ -14,6 +15,8 @@ tests_unit_publish_test_cache_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_interleaving_SOURCES = tests/unit/publish/test_interleaving.c tests/lib/c/suspend.h $(dns_fixture)
 tests_unit_publish_test_large_SOURCES = tests/unit/publish/test_large.c $(heap) $(dns_fixture)
 tests_unit_publish_test_large_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_moving_names_SOURCES = tests/unit/publish/test_moving_names.c $(dns_fixture)
+tests_unit_publish_test_moving_names_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=lookup_instance,--wrap=source_select
 tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(dns_fixture)
 tests_unit_publish_test_publish_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_regions_SOURCES = tests/unit/publish/test_regions.c $(heap) $(dns_fixture)
