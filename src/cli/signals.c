@@ -54,3 +54,8 @@ int signals_wait(uint64_t deadline_ms)
             return 0;
     }
 }
+
+bool signals_is_stop(int signo)
+{
+    return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
+}

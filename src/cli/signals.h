@@ -3,6 +3,7 @@
 #define CLI_SIGNALS_H
 
 #include <signal.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Blocks SIGTERM, SIGINT, SIGCHLD, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. Returns a descriptor that is readable while
@@ -12,5 +13,7 @@ int signals_block(void);
 const sigset_t *signals_saved_mask(void);
 /* Returns the next signal, or 0 when clock_mono_ms reaches the deadline. UINT64_MAX waits indefinitely. */
 int signals_wait(uint64_t deadline_ms);
+/* Returns true for the signals that ask a command to stop: SIGTERM, SIGINT, SIGHUP and SIGQUIT. */
+bool signals_is_stop(int signo);
 
 #endif

@@ -123,13 +123,10 @@ bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_
 static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
 {
     for (size_t i = 0; i < COOKIE_SECRET_LEN; i++, text += 2) {
-        int high = ascii_hex_value(text[0]);
-        if (high < 0)
+        int byte = ascii_hex_byte(text);
+        if (byte < 0)
             return NULL;
-        int low = ascii_hex_value(text[1]);
-        if (low < 0)
-            return NULL;
-        out[i] = (uint8_t)(high << 4 | low);
+        out[i] = (uint8_t)byte;
     }
     return text;
 }

@@ -8,18 +8,6 @@
 
 #include "base/text/ascii.h"
 
-/* Returns the byte of an escape such as "%2f", or -1 if it lacks two hexadecimal digits. */
-static int escaped_byte(const char *escape)
-{
-    int high = ascii_hex_value(escape[1]);
-    if (high < 0)
-        return -1;
-    int low = ascii_hex_value(escape[2]);
-    if (low < 0)
-        return -1;
-    return 16 * high + low;
-}
-
 /* Percent-decodes a string in place. In a query string, '+' means a space. Returns 0, or ERR_BADARG for an invalid
  * escape or %00. */
 static int decode(char *text, bool is_query)
@@ -31,7 +19,7 @@ static int decode(char *text, bool is_query)
         } else if (*at != '%') {
             *to++ = *at;
         } else {
-            int byte = escaped_byte(at);
+            int byte = ascii_hex_byte(at + 1);
             if (byte <= 0)
                 return ERR_BADARG;
             *to++ = (char)byte;

@@ -143,10 +143,9 @@ static size_t unescape(const char *s, const char *end, char *out)
     static const char controls[] = "\n\r\t\b\a";
 
     if (*s == 'x' && end - s >= 3) {
-        int high = ascii_hex_value(s[1]);
-        int low = ascii_hex_value(s[2]);
-        if (high >= 0 && low >= 0) {
-            *out = (char)(high * 16 + low);
+        int byte = ascii_hex_byte(s + 1);
+        if (byte >= 0) {
+            *out = (char)byte;
             return 3;
         }
     }

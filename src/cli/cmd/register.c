@@ -15,11 +15,6 @@ const struct arg_row register_options[] = {
     REGISTRATION_ROWS,
 };
 
-static bool is_stop_signal(int signo)
-{
-    return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
-}
-
 /* Registers and renews until a stop signal or a permanent error, and then deregisters. Returns the status of that
  * error, or else that of the deregistration. */
 static int keep_registered(struct cli *cli, struct registration *r)
@@ -34,7 +29,7 @@ static int keep_registered(struct cli *cli, struct registration *r)
         if (status != CLI_OK)
             break;
         int signo = signals_wait(k.next_ms);
-        if (is_stop_signal(signo))
+        if (signals_is_stop(signo))
             break;
     }
     int end_status = keepalive_end(&k);

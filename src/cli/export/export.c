@@ -261,11 +261,6 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
 
 /* ── post-export command ── */
 
-bool export_is_stop_signal(int signo)
-{
-    return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
-}
-
 int export_command(const struct export *x, int *status)
 {
     struct child c;
@@ -279,7 +274,7 @@ int export_command(const struct export *x, int *status)
         return 0;
     for (child_poll(&c); !c.has_exited; child_poll(&c)) {
         int signo = signals_wait(deadline);
-        if (export_is_stop_signal(signo)) {
+        if (signals_is_stop(signo)) {
             stop_signal = signo;
             child_signal(&c, signo);
         } else if (signo == 0) {

@@ -48,7 +48,6 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
  * command and returns that signal, or 0 if none arrived. Call signals_block first. A command that runs for more than a
  * minute is killed. */
 int export_command(const struct export *x, int *status);
-bool export_is_stop_signal(int signo); /* Returns true for the signals that end an export. */
 /* Implements --watch: keeps the file up to date, and reconnects with backoff, until a termination signal arrives.
  * Returns CLI_OK then. Invalid options or credentials at the start are printed and return a failure status instead. */
 int export_follow(struct export *x);

@@ -134,7 +134,7 @@ static int begin_watch(struct export_watcher *watcher, struct err *e)
 static void handle_signal(struct export_watcher *watcher)
 {
     int signo = signals_wait(0);
-    if (export_is_stop_signal(signo))
+    if (signals_is_stop(signo))
         watcher->is_stopping = true;
 }
 

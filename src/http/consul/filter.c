@@ -60,18 +60,6 @@ static void skip_spaces(struct filter_parser *p)
     p->at += strspn(p->at, " \t\n");
 }
 
-/* Returns the byte that the two hexadecimal digits at `digits` denote, or -1. */
-static int hex_byte(const char *digits)
-{
-    int high = ascii_hex_value(digits[0]);
-    if (high < 0)
-        return -1;
-    int low = ascii_hex_value(digits[1]);
-    if (low < 0)
-        return -1;
-    return 16 * high + low;
-}
-
 /* Decodes the escape sequence after a backslash. Records an error and returns NUL for an unsupported one. */
 static char read_escape(struct filter_parser *p)
 {
@@ -83,7 +71,7 @@ static char read_escape(struct filter_parser *p)
         return values[name - names];
     }
     if (*p->at == 'x') {
-        int byte = hex_byte(p->at + 1);
+        int byte = ascii_hex_byte(p->at + 1);
         if (byte > 0) {
             p->at += strlen("x00");
             return (char)byte;
