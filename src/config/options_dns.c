@@ -91,7 +91,8 @@ static const struct option dns_options[] = {
     {"dns", "listen", &option_listen, LIST_AT(dns.listen, dns.n_listen), .value = "127.0.0.1:53",
      .dev_value = "127.0.0.1:5300", .is_fixed = true,
      .help = "Addresses on which the server accepts DNS queries over UDP and TCP, as address:port or [v6]:port. Use "
-             "0.0.0.0:53 and [::]:53 to listen on all interfaces."},
+             "0.0.0.0:53 and [::]:53 to listen on all interfaces. An address that this host does not have, here or in "
+             "another listen option, causes a warning and is served as soon as it appears."},
     {"dns", "domain", &option_domains, LIST_AT(dns.domains, dns.n_domains), .value = "service.local",
      .help = "Domains for which the server is authoritative. Every registered service appears in each of them. The "
              "domains must not be nested, and each is limited to 120 bytes."},

@@ -7,6 +7,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
 	src/daemon/limits.c \
+	src/daemon/listen_watch.c \
+	src/daemon/listen_watch.h \
 	src/daemon/metrics.c \
 	src/daemon/modules.c \
 	src/daemon/modules.h \

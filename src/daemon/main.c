@@ -96,6 +96,7 @@ static void open_log(const struct config *c)
 static int finish_test(const struct options *o, struct inputs *in)
 {
     int rc = services_check(in->config, &in->names, print_error);
+    listen_watch_test(in->config, stderr);
     inputs_free(in);
     if (rc != 0)
         return EXIT_FAILURE;

@@ -13,8 +13,8 @@
 #include "store/metrics.h"
 
 struct process_values {
-    const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http;
-    uint64_t pid, uptime_s, start_ms, workers, reloads, failed_reloads;
+    const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing;
+    uint64_t n_missing, pid, uptime_s, start_ms, workers, reloads, failed_reloads;
     bool is_dev, is_ready;
     struct main_loop_stats loop;
     struct metric_histogram durations;
@@ -69,6 +69,9 @@ static const struct metric rows[] = {
     {"dns_listen", NULL, "Listening addresses for DNS.", AT(dns)},
     {"registry_listen", NULL, "Listening addresses for the rollcall protocol.", AT(registry)},
     {"http_listen", NULL, "Listening addresses for HTTP.", AT(http)},
+    {"missing_listen", NULL, "Listening addresses that this host does not have at present, or empty.", AT(missing)},
+    {NULL, "rollcall_listen_addresses_missing", "Listening addresses that this host does not have at present.",
+     AT(n_missing)},
     {NULL, "process_start_time_seconds", "Start time of the process since the Unix epoch.", AT(start_ms)},
     {NULL, "process_cpu_seconds_total", "User and system CPU time.", .emit = emit_cpu_time},
     {NULL, "process_resident_memory_bytes", "Resident memory size.", .emit = emit_memory},
@@ -102,12 +105,14 @@ static void write_cpus(const struct nameserver *ns, struct buf *out)
 
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
-    struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
+    struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0}, missing = {0};
     if (s->nameserver != NULL)
         write_cpus(s->nameserver, &cpus);
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
+    listen_watch_update(&s->listen_watch); /* No event reports the addresses of an interface that is down. */
+    size_t n_missing = listen_watch_write_missing(&s->listen_watch, &missing);
     uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
     struct process_values v = {
         .version = PACKAGE_VERSION,
@@ -118,6 +123,8 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .dns = buf_cstr(&dns),
         .registry = buf_cstr(&registry),
         .http = buf_cstr(&http),
+        .missing = buf_cstr(&missing),
+        .n_missing = n_missing,
         .pid = (uint64_t)getpid(),
         .uptime_s = uptime_ms / 1000,
         .start_ms = clock_wall_us() / 1000 - uptime_ms,
@@ -134,6 +141,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     buf_fini(&dns);
     buf_fini(&registry);
     buf_fini(&http);
+    buf_fini(&missing);
 }
 
 void server_collect(void *server, struct metric_sink *sink)

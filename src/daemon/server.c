@@ -47,8 +47,10 @@ static void on_module_event(void *arg, enum module_event event)
         server_restore_health(s);
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
-    if (event == MODULE_ADDRESSES_CHANGED)
+    if (event == MODULE_ADDRESSES_CHANGED) {
         server_apply_networks(s);
+        listen_watch_update(&s->listen_watch);
+    }
     modules_emit(&s->modules, event);
 }
 
@@ -342,6 +344,7 @@ static int start_store(struct server *s, struct err *e)
     rc = modules_start(s, MODULE_STAGE_STORE, e);
     if (rc != 0)
         return rc;
+    listen_watch_init(&s->listen_watch, &s->sockets); /* after the hostnet module, so that no change is missed */
     if (s->store_vtable->is_shared)
         s->store = s->node.store;
     return 0;

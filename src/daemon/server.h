@@ -11,6 +11,7 @@
 #include "cluster/io/module.h"
 #include "core/core.h"
 #include "daemon/inputs.h"
+#include "daemon/listen_watch.h"
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
 #include "net/hostnet/module.h"
@@ -22,6 +23,7 @@ struct server {
     struct inputs *inputs;       /* the current configuration */
     struct inputs *initial;      /* the startup configuration, for options that a reload cannot change */
     struct sockets sockets;
+    struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */
     unsigned n_workers;
     struct connection_limits limits;   /* follow the current configuration */
     size_t max_idle_probe_connections; /* fixed at startup */

@@ -1,5 +1,8 @@
 /* Listening sockets are opened once, before privileges are dropped, so that address errors appear at startup. The
- * message suggests a fix if the port is in use or privileged, or if the address is not local.
+ * message suggests a fix if the port is in use or privileged.
+ *
+ * An address that the host does not have is bound all the same (IP_FREEBIND). The kernel delivers to the socket
+ * whenever the address exists, so the server needs no privileges and takes no action when it comes and goes.
  *
  * The DNS sockets of all workers share a port through SO_REUSEPORT. The first UDP and TCP sockets are bound without
  * that option, which fails if another process has the port. The option is set afterwards, so that the others can join.
@@ -68,6 +71,29 @@ bool listen_is_wildcard(const struct config_listen *at)
     return !at->is_unix && memcmp(at->address, any, at->is_v6 ? 16 : 4) == 0;
 }
 
+bool listen_is_missing(const struct config_listen *at)
+{
+    if (at->is_unix)
+        return false;
+    struct config_listen any_port = *at;
+    any_port.port = 0;
+    struct listen_address address;
+    listen_address(&any_port, &address);
+    int fd = socket(address.addr.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    int rc = bind(fd, (struct sockaddr *)&address.addr, address.len);
+    bool is_missing = rc != 0 && errno == EADDRNOTAVAIL;
+    close(fd);
+    return is_missing;
+}
+
+/* Returns true for fe80::/10. */
+static bool is_v6_link_local(const struct config_listen *at)
+{
+    return at->is_v6 && at->address[0] == 0xfe && (at->address[1] & 0xc0) == 0x80;
+}
+
 /* Returns advice to append to the error message, or "" if there is none. */
 static const char *hint(const struct config_listen *at, int error)
 {
@@ -75,8 +101,8 @@ static const char *hint(const struct config_listen *at, int error)
         return "; ports below 1024 need root, CAP_NET_BIND_SERVICE or sysctl net.ipv4.ip_unprivileged_port_start";
     if (error == EADDRINUSE)
         return "; find the process that uses it with `ss -lnp`, or listen on another address or port";
-    if (error == EADDRNOTAVAIL)
-        return "; this machine has no such address";
+    if (error == EINVAL && is_v6_link_local(at))
+        return "; to serve an IPv6 link-local address, listen on [::]";
     if (at->is_unix && error == ENOENT)
         return "; its directory does not exist and could not be created";
     return "";
@@ -140,6 +166,9 @@ static int set_options(int fd, const struct config_listen *at, int socktype, enu
     int rc = 0;
     if (at->is_v6)
         rc = set_int(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+    /* The IPv4 option also applies to IPv6 sockets. Where it is not supported, bind reports a missing address. */
+    if (!listen_is_wildcard(at))
+        (void)set_int(fd, IPPROTO_IP, IP_FREEBIND, 1);
     if (rc == 0 && socktype == SOCK_STREAM)
         rc = set_int(fd, SOL_SOCKET, SO_REUSEADDR, 1);
     if (rc == 0 && socktype == SOCK_DGRAM)

@@ -1,4 +1,5 @@
-/* Listening sockets from the configuration. All are non-blocking and close-on-exec. */
+/* Listening sockets from the configuration. All are non-blocking and close-on-exec. An IP address need not exist when
+ * its socket is opened; the socket receives traffic whenever the host has the address. */
 #ifndef NET_LISTEN_H
 #define NET_LISTEN_H
 
@@ -46,6 +47,9 @@ void listen_close_pairs(struct listen_pair *pairs, unsigned n);
 
 /* True for 0.0.0.0 and [::]. */
 bool listen_is_wildcard(const struct config_listen *at);
+/* Returns true if the host does not have the IP address at present, or if it is a tentative IPv6 address (RFC 4862
+ * section 5.4). Returns false for a Unix socket, and if the kernel cannot be asked. */
+bool listen_is_missing(const struct config_listen *at);
 /* Closes `fd` and, for a Unix socket, removes its file. Does nothing if `fd` is negative. */
 void listen_close(const struct config_listen *at, int fd);
 

@@ -106,6 +106,8 @@ void doctor_query_version(const struct doctor *d, const char *address, char out[
 bool doctor_is_rollcalld(const struct doctor *d, const char *address);
 /* Returns true if the server's INFO lists this upstream. */
 bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
+/* Returns true if a list of addresses in the server's INFO, such as dns_listen, has this one. */
+bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */

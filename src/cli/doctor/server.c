@@ -54,6 +54,20 @@ static void choose_domain(struct doctor *d)
         strcpy(d->domain, "service.local");
 }
 
+bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port)
+{
+    char list[DOCTOR_LISTEN_MAX], item_host[CLIENT_ADDRESS_MAX], item_port[DOCTOR_PORT_MAX];
+    char *rest = NULL;
+    server_info_field(buf_cstr(&d->info), field, list, sizeof(list));
+    for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
+        if (!doctor_split_address(item, strlen(item), item_host, item_port))
+            continue;
+        if (strcmp(item_host, host) == 0 && strcmp(item_port, port) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* Sets d->address and d->port to the first DNS listener in INFO that this host can reach, preferring port 53, which
  * resolv.conf requires. A wildcard address is replaced by the server's address on the connection `c`. Also sets
  * d->server and d->is_server_local. */
@@ -68,6 +82,8 @@ static void choose_address(struct doctor *d, const struct client *c)
     char *rest = NULL;
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
         if (!doctor_split_address(item, strlen(item), host, port))
+            continue;
+        if (doctor_info_lists(d, "missing_listen", host, port))
             continue;
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
@@ -263,6 +279,20 @@ static void report_unreachable(struct doctor *d, const struct err *e)
     }
 }
 
+/* Warns about each listen address that the server's host does not have. */
+static void report_missing_listeners(struct doctor *d)
+{
+    char list[DOCTOR_LISTEN_MAX], path[PATH_MAX];
+    char *rest = NULL;
+    doctor_config_path(d, path);
+    server_info_field(buf_cstr(&d->info), "missing_listen", list, sizeof(list));
+    for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
+        buf_printf(&d->advice, "Bring up its interface or, if it is mistyped, correct it in %s.\n", path);
+        doctor_report(d, DOCTOR_WARNING, "rollcalld waits for the listen address %s, which its host does not have",
+                      item);
+    }
+}
+
 void doctor_server(struct doctor *d)
 {
     char listen[DOCTOR_LISTEN_MAX], version[64], domain[DOCTOR_NAME_MAX];
@@ -280,6 +310,7 @@ void doctor_server(struct doctor *d)
         doctor_report(d, DOCTOR_OK, "rollcalld %s serves the domain %s and listens for DNS on %s", version, domain,
                       listen);
     }
+    report_missing_listeners(d);
 }
 
 /* ── DNS ── */

@@ -125,6 +125,7 @@ def test_node_reclaims_its_name(cluster):
     (["-o", "store.type=sqlite", "-o", "store.path={directory}/other.db"],
      "[store] differs from that of the running server (memory"),
     (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
+    (["-o", "http.listen=unix:{directory}/a/b/http.sock"], "cannot listen on unix:"),
     (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
 ])
 def test_invalid_configuration_aborts_the_upgrade(server, args, text):

@@ -155,10 +155,11 @@ def test_second_server_on_the_port_is_refused(server, option):
     assert s.query_records("web.service.local") == ["10.0.0.1"]
 
 
-def test_non_local_address_fails(server):
-    done = run_rollcalld("--dev", "--dns", "192.0.2.1:0", "--registry", "127.0.0.1:0")
+@pytest.mark.ipv6
+def test_link_local_address_fails(server):
+    done = run_rollcalld("--dev", "--dns", "[fe80::1]:0", "--registry", "127.0.0.1:0")
     assert done.returncode == 1
-    assert "cannot listen on 192.0.2.1:0/udp" in done.stderr and "no such address" in done.stderr
+    assert "cannot listen on [fe80::1]:0/udp" in done.stderr and "listen on [::]" in done.stderr
 
 
 def test_only_a_stale_unix_socket_is_replaced(server):
