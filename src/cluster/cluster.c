@@ -20,8 +20,7 @@
 #include "cluster/store/store.h"
 #include "spec/spec.h"
 
-#define PREFIX_MAX  128
-#define ADDRESS_MAX 256
+#define PREFIX_MAX 128
 
 struct cluster {
     struct cluster_context ctx;
@@ -82,7 +81,7 @@ static int check_options(const struct cluster_options *o, struct err *e)
         return err_set(e, ERR_BADARG,
                        "invalid prefix \"%.64s\": expected at most %d printable characters that end with a slash",
                        o->prefix, PREFIX_MAX);
-    if (strlen(o->address) >= ADDRESS_MAX || strpbrk(o->address, "\n ") != NULL)
+    if (strlen(o->address) >= NODE_ADDRESS_MAX || strpbrk(o->address, "\n ") != NULL)
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected address:port", o->address);
     return 0;
 }
@@ -242,6 +241,11 @@ bool cluster_is_superseded(const struct cluster *c)
     return session_status(c->membership)->is_superseded;
 }
 
+const char *cluster_name_holder(const struct cluster *c)
+{
+    return session_status(c->membership)->refused_by;
+}
+
 void cluster_status(const struct cluster *c, struct cluster_status *out)
 {
     *out = (struct cluster_status){.is_stale = cluster_is_stale(c), .is_full = c->ctx.full_ms != 0};
@@ -302,5 +306,7 @@ const char *cluster_token_of(const struct cluster *c, const char *node)
     const struct node *n = node_find(c->membership, node);
     if (n == NULL)
         return NULL;
+    if (node_is_self(n)) /* The replica may not have this process's node key yet. */
+        return session_status(c->membership)->token;
     return n->token;
 }

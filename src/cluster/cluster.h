@@ -42,6 +42,7 @@ struct cluster_options {
     uint32_t grace_ms;         /* A node without a session is down once no peer has reached it for this long (G). */
     uint32_t compact_ms;       /* The leader compacts etcd history older than this; 0 disables compaction. */
     uint32_t imbalance; /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
+    bool replaces;      /* Take the node name even from a process that responds, as in an upgrade. */
     uint64_t seed;      /* Per-process random seed for the token, the incarnation and jitter. */
 };
 
@@ -103,8 +104,10 @@ bool cluster_is_ready(const struct cluster *c);
 bool cluster_is_stale(const struct cluster *c);
 /* Returns true if this node is the leader, which performs cluster-wide tasks. */
 bool cluster_is_leader(const struct cluster *c);
-/* Returns true if a newer process has taken over this node's name. This process must then exit. */
+/* Returns true if another process has taken over this node's name, or has kept it. This process must then exit. */
 bool cluster_is_superseded(const struct cluster *c);
+/* Returns the address of the running process that has kept this node's name, or NULL if this one was not refused. */
+const char *cluster_name_holder(const struct cluster *c);
 /* Reclaims the node name after another process that had taken it has exited. Must be called before cluster_begin learns
  * of that process. */
 void cluster_reclaim_name(struct cluster *c, uint64_t wall_us);
@@ -155,7 +158,8 @@ struct cluster_member {
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out);
 /* Authenticates a peer: returns true if `token` is this process's token. Compares in constant time. */
 bool cluster_verify_token(const struct cluster *c, const char *token);
-/* Returns the latest known token of `node`, with which this node authenticates to it, or NULL if none is known. */
+/* Returns the latest known token of `node`, with which this node authenticates to it, or NULL if none is known.
+ * For this node's name, it is this process's token. */
 const char *cluster_token_of(const struct cluster *c, const char *node);
 
 #endif

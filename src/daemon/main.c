@@ -44,7 +44,7 @@ static void serve(struct server *s, const struct options *o, int background_fd)
 static int exit_status(int start_rc, enum stop_reason stop)
 {
     if (stop == STOP_SUPERSEDED)
-        return EXIT_SUPERSEDED; /* Must not trigger a restart, or the two processes would keep evicting each other. */
+        return EXIT_SUPERSEDED; /* Must not trigger a restart, which could take the name from its rightful holder. */
     if (start_rc != 0 || stop == STOP_FAILED)
         return EXIT_FAILURE;
     return EXIT_SUCCESS;

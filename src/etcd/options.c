@@ -127,8 +127,8 @@ static const struct option options[] = {
     {"etcd", "prefix", &option_text, AT(prefix), .value = "/rollcall/", .max = 200, .is_fixed = true,
      .help = "Prefix of all etcd keys of this cluster. Clusters with different prefixes can share one etcd."},
     {"etcd", "node", &option_text, AT(node), .value = "", .max = 200, .sample = "node-1", .is_fixed = true,
-     .help = "Name of this node, which must be unique in the cluster. If empty, the host name is used. If a second "
-             "process starts with the same name, it takes over and the first one exits."},
+     .help = "Name of this node, which must be unique in the cluster. If empty, the host name is used. A second "
+             "process with the same name exits if the first one responds at its address. Otherwise it takes over."},
     {"etcd", "address", &option_text, AT(address), .value = "", .max = 63, .sample = "10.0.0.5:5380", .is_fixed = true,
      .help = "Address at which other nodes connect to this node's rollcall protocol listener, as address:port. If "
              "empty, the first non-loopback address in [registry] listen is used. Required if the node listens only on "

@@ -25,11 +25,14 @@ enum command_outcome command_node(struct command_call *call)
     if (call->argc != 4)
         return command_fail(call, ERR_BADARG, "expected NODE <version> <name> <token>");
     const char *name = call->argv[2].text;
+    token = cluster->token_of(cluster->arg, name);
     if (!cluster->knows_token(cluster->arg, call->argv[3].text)) {
-        call->client->auth_failures++;
+        /* After a crash, a node pings the address of its previous process, and so reaches itself. */
+        bool has_own_name = token != NULL && cluster->knows_token(cluster->arg, token);
+        if (!has_own_name)
+            call->client->auth_failures++;
         return command_fail(call, ERR_NOAUTH, "invalid node authentication token");
     }
-    token = cluster->token_of(cluster->arg, name);
     if (token == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "unknown cluster node \"%.60s\"", name);
     call->client->is_node = true;

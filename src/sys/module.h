@@ -54,7 +54,7 @@ enum upgrade_state {
 enum stop_reason {
     STOP_NONE,
     STOP_SIGNAL,
-    STOP_SUPERSEDED, /* Another process joined the cluster under this node's name. */
+    STOP_SUPERSEDED, /* Another process holds this node's name in the cluster. */
     STOP_REPLACED,   /* A graceful upgrade has completed. */
     STOP_FAILED,
 };

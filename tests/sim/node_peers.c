@@ -82,7 +82,8 @@ static void on_deadline(struct vtimer *t)
 static void on_reply(struct vtimer *t)
 {
     struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, delivery);
-    if (call->done != NULL && call->proof[0] != '\0' && !cluster_verify_token(call->from->cluster, call->proof))
+    bool needs_proof = call->done != NULL && call->proof[0] != '\0' && call->to->index != call->from->index;
+    if (needs_proof && !cluster_verify_token(call->from->cluster, call->proof))
         call->code = ERR_UNAVAILABLE;
     if (call->to != NULL)
         call->from->all->is_connected[call->from->index][call->to->index] = call->code != ERR_UNAVAILABLE;

@@ -156,6 +156,7 @@ static void run_start(void)
     o->compact_ms = (uint32_t)parse_ms(option("compact", "0"));
     o->stale_ms = (uint32_t)parse_ms(option("stale", "10"));
     o->imbalance = (uint32_t)number_option("imbalance", 100);
+    o->replaces = number_option("replaces", 0) != 0;
     if (option("check", NULL) != NULL)
         must(check_spec_new(option("check", NULL), &node.default_check, NULL) == 0);
     if (is_word(1, "only"))
@@ -841,7 +842,8 @@ static const struct script_command {
     {"show", run_show, false},
     {"count", run_count, false},
     {"hide", run_hide, false},
-    /* start [registry | only] [node= address= prefix= compact= stale= imbalance= check=]: `only` frees it again. */
+    /* start [registry | only] [node= address= prefix= compact= stale= imbalance= check= replaces=]
+     * `only` frees it again. */
     {"start", run_start, false},
     {"at", run_at, false},         /* at SECONDS: runs until then */
     {"skip", run_skip, false},     /* skip SECONDS: the process is stopped until then */

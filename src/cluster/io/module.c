@@ -3,7 +3,7 @@
  * - Until the registry is loaded, queries for services get SERVFAIL so that clients try another server. If etcd is
  *   unreachable, the node serves its snapshot, logs the reason periodically and extends systemd's startup timeout.
  * - If etcd fails later, the workers serve the local replica, which is marked as stale after a while.
- * - If another process joins under the same name, this process exits.
+ * - If another process keeps or takes over the node name, this process exits.
  * - At shutdown the node first revokes its session, so that the other nodes adopt its instances at once. */
 #include "config.h" /* _GNU_SOURCE */
 
@@ -172,6 +172,7 @@ static int make_cluster(struct local_node *n, struct err *e)
         .grace_ms = n->config->node_grace_ms,
         .compact_ms = n->config->compact_ms,
         .imbalance = IMBALANCE,
+        .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
         .seed = random_u64(),
     };
     const struct cluster_deps deps = {.etcd = n->etcd,
@@ -320,17 +321,30 @@ static void update_nodes(struct local_node *n)
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
 }
 
+/* Logs that another process has kept or taken over the node name. */
+static void log_name_conflict(const struct local_node *n)
+{
+    const char *holder = cluster_name_holder(n->cluster);
+    if (holder != NULL) {
+        log_event(LOG_LEVEL_ERROR, "name_in_use", "node", n->name, "address", holder, "reason",
+                  "a running node at that address has this name; give each node a unique [etcd] node, or stop it first",
+                  NULL);
+        return;
+    }
+    log_event(
+        LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
+        "another process joined the cluster with this node name and took over; give each node a unique [etcd] node",
+        NULL);
+}
+
 /* Runs the cluster's due work, and applies its updates to the registry before any request is read. Selects the data
- * that DNS serves, or shuts the server down if another process has taken over the node name. */
+ * that DNS serves, or shuts the server down if another process has the node name. */
 static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
     update_nodes(n);
     if (cluster_is_superseded(n->cluster)) {
-        log_event(
-            LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
-            "another process joined the cluster with this node name and took over; give each node a unique [etcd] node",
-            NULL);
+        log_name_conflict(n);
         n->deps.daemon.shut_down(n->deps.daemon.arg, STOP_SUPERSEDED);
     } else if (cluster_is_ready(n->cluster)) {
         update_view(n);

@@ -217,11 +217,17 @@ static bool is_silence(int connect_error)
     return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
 }
 
+/* Returns true for another process with this node's name, which is pinged at startup. It usually no longer runs. */
+static bool has_own_name(const struct peer *peer)
+{
+    return strcmp(peer->node, peer->peers->options.node) == 0;
+}
+
 /* Disconnects a failed peer, delays reconnecting, and logs the first failure of an outage. The peer's requests fail,
  * which makes their callers take over the leases. */
 static void fail_peer(struct peer *peer, const char *reason)
 {
-    if (!peer->is_down_logged)
+    if (!peer->is_down_logged && !has_own_name(peer))
         log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "reason", reason,
                   NULL);
     peer->is_down_logged = true;
@@ -266,6 +272,15 @@ static void send_output(struct peer *peer)
  *
  * An error from any function in this section closes the connection. */
 
+/* Returns true if `token` is the one that the peer must have for this node's name. */
+static bool is_expected_token(const struct peer *peer, const char *token)
+{
+    const struct peers_options *o = &peer->peers->options;
+    if (has_own_name(peer))
+        return strcmp(token, peer->token) == 0;
+    return o->verify_token(o->arg, token);
+}
+
 /* Verifies the peer's handshake reply, and marks the connection as authenticated. Returns 0 or ERR_NOAUTH. */
 static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, struct err *reason)
 {
@@ -273,7 +288,7 @@ static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, 
 
     if (reply->error.code != 0)
         return err_set(reason, ERR_NOAUTH, "the peer rejected the handshake: %s", reply->error.text);
-    if (!reply->is_token || !p->options.verify_token(p->options.arg, reply->text))
+    if (!reply->is_token || !is_expected_token(peer, reply->text))
         return err_set(reason, ERR_NOAUTH, "the peer did not return this node's authentication token");
     peer->is_verified = true;
     p->counts.connected++;

@@ -13,6 +13,8 @@
 #include "base/list.h"
 #include "cluster/context.h"
 
+#define NODE_ADDRESS_MAX 256 /* Buffer size for a node's address. */
+
 struct membership;
 
 /* What this node knows from pinging another one. */
@@ -74,7 +76,7 @@ bool node_is_listed(const struct node *n);
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-uint64_t node_incarnation(const struct etcd_kv *kv); /* Returns 0 if `kv` is not a valid node key. */
+bool node_key_is_valid(const struct etcd_kv *kv);
 /* Counts one more instance as owned by the node. */
 void node_add_instance(struct node *n);
 /* Counts one instance fewer as owned by the node. */
@@ -97,12 +99,13 @@ void session_advance_fence(struct membership *m, int64_t fence);
 void session_reset_key(struct membership *m); /* Forgets the node key's revisions after etcd was replaced. */
 
 struct session_status {
-    const char *token;    /* With which peers authenticate to this process. */
-    uint64_t incarnation; /* Identifies this process. A later process with the same node name has a higher one. */
-    bool had_key;         /* This process has held the node key at least once. */
-    bool has_failed;      /* At least one attempt to open the session has failed. */
-    bool is_superseded;   /* A newer process has taken over the node name. */
-    bool has_left;        /* session_leave was called. */
+    const char *token;      /* With which peers authenticate to this process. */
+    uint64_t incarnation;   /* Identifies this process. A later process with the same node name has a higher one. */
+    bool had_key;           /* This process has held the node key at least once. */
+    bool has_failed;        /* At least one attempt to open the session has failed. */
+    bool is_superseded;     /* Another process has taken over the node name, or has kept it. */
+    const char *refused_by; /* The address of the process that has kept it, or NULL. */
+    bool has_left;          /* session_leave was called. */
 };
 const struct session_status *session_status(const struct membership *m);
 

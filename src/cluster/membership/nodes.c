@@ -11,12 +11,6 @@
 
 #define DEAD_LISTED_MS 3600000 /* How long a dead node without instances stays in the node list, for operators. */
 
-/* The value of the key nodes/NODE. */
-struct node_value {
-    const char *address, *token;
-    uint64_t incarnation;
-};
-
 static const struct record_field rows[] = {
     {"address", offsetof(struct node_value, address), false},
     {"token", offsetof(struct node_value, token), false},
@@ -162,22 +156,23 @@ void node_format_own_key(const struct membership *m, struct buf *out)
     fields_format(rows, N_ROWS, &value, out);
 }
 
-/* Returns false if the value is invalid. The strings in `out` point into `scratch`. */
-static bool parse_value(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out)
+bool node_parse_key(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out)
 {
-    *out = (struct node_value){0};
-    if (fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, out) != 0)
+    struct node_value value = {0};
+    *out = value;
+    if (fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, &value) != 0)
         return false;
-    return out->address != NULL && out->token != NULL && strlen(out->token) < PEER_TOKEN_MAX;
+    if (value.address == NULL || value.token == NULL || strlen(value.token) >= PEER_TOKEN_MAX)
+        return false;
+    *out = value;
+    return true;
 }
 
-uint64_t node_incarnation(const struct etcd_kv *kv)
+bool node_key_is_valid(const struct etcd_kv *kv)
 {
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
-    if (!parse_value(kv, scratch, &value))
-        return 0;
-    return value.incarnation;
+    return node_parse_key(kv, scratch, &value);
 }
 
 /* Records that the node has no session, and starts its grace period. The address and the token remain, because the node
@@ -225,7 +220,7 @@ int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete)
 {
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value = {0};
-    if (!is_delete && parse_value(kv, scratch, &value)) {
+    if (!is_delete && node_parse_key(kv, scratch, &value)) {
         int rc = node_joined(n, &value, kv->mod_revision);
         if (rc != 0)
             return rc;
@@ -233,6 +228,6 @@ int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete)
         node_left(n);
     }
     if (node_is_self(n))
-        session_event(n->membership, kv, value.incarnation, is_delete);
+        session_event(n->membership, kv, &value, is_delete);
     return 0;
 }

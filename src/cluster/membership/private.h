@@ -3,9 +3,22 @@
 #define CLUSTER_MEMBERSHIP_PRIVATE_H
 
 #include "base/buf.h"
+#include "cluster/fields.h"
 #include "cluster/membership/membership.h"
 
 #define PING_MS 1000 /* Timeout of a ping to another node. */
+
+/* The value of the key nodes/NODE. */
+struct node_value {
+    const char *address, *token;
+    uint64_t incarnation;
+};
+
+/* Another process that has written the node key under this node's name. */
+struct name_holder {
+    int64_t revision; /* Of its key, until it has been pinged. Otherwise 0. */
+    char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
+};
 
 struct etcd_session {
     struct session_status status;
@@ -15,10 +28,11 @@ struct etcd_session {
     int64_t event_revision; /* Revision of the latest event for the node key. */
     int64_t fence;          /* Node key revision that writes compare, from its event; 0 if not held. */
     bool has_key;           /* This process holds the node key, as far as it knows. */
-    bool is_pending;        /* A grant or a write of the node key is in flight. */
+    bool is_pending;        /* A grant, a write of the node key or a ping of its holder is in flight. */
     bool is_renewing;       /* A keepalive is in flight. */
     uint64_t renew_ms;
     struct retry retry;
+    struct name_holder holder;
 };
 
 /* The progress of session_leave. */
@@ -63,10 +77,11 @@ struct membership {
 
 /* Appends the value of this node's key to `out`. */
 void node_format_own_key(const struct membership *m, struct buf *out);
-/* Handles an event for this node's own key; `incarnation` is the process identity in its value. Sets the fence that
- * writes compare if this is the process's latest write of the key, and clears it otherwise. A delete ends the session,
- * and a key from a newer process supersedes this one. */
-void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete);
+/* Parses a node key. If it is invalid, returns false and fills `out` with zeros. The strings point into `scratch`. */
+bool node_parse_key(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out);
+/* Handles an event for this node's own key. Sets the fence that writes compare if this is the process's latest write of
+ * the key, and clears it otherwise. A delete ends the session, and a key from a newer process supersedes this one. */
+void session_event(struct membership *m, const struct etcd_kv *kv, const struct node_value *value, bool is_delete);
 /* Sets this node's host address, and initialises the public node list. */
 void liveness_init(struct membership *m);
 /* Sets the node's host to the IP address in "IP:PORT". A change marks the node list as outdated. */

@@ -5,13 +5,18 @@
  * write can therefore never commit after the session has expired, a newer process has taken the key, or this process
  * has rewritten the key. The node rewrites it on purpose when the outcome of a transaction is unknown.
  *
- * The node obtains a lease, overwrites any existing key and keeps renewing. If the key expires, it opens a new session.
- * If another process holds the key, the newer process wins and the older one must exit. */
+ * The node obtains a lease, writes the key and keeps renewing. If the key expires, it opens a new session. A new
+ * process that finds the key of another one pings it, and must exit if it replies. Otherwise it overwrites the key, and
+ * the older process must exit when it sees that. */
 #include "cluster/membership/private.h"
+
+#include <stdio.h>
+#include <string.h>
 
 #define RANDOM_BITS      20   /* The low bits of an incarnation. */
 #define RENEWALS_PER_TTL 3    /* Keepalives per session duration. */
 #define RETRIES_PER_TTL  20   /* The same while they fail. */
+#define HOLDER_PING_MS   2000 /* Timeout for the holder of the name. It allows for one lost SYN. */
 #define LEAVE_MS         1000 /* The longest time for which leaving delays a shutdown. */
 
 /* Returns a unique process identity: the start time followed by random bits, so later processes compare higher. */
@@ -61,6 +66,8 @@ void session_reset_key(struct membership *m)
     s->has_key = false;
 }
 
+/* ── other processes with this node's name ── */
+
 /* Handles a node key that the process `incarnation` has written under this node's name. If that process is newer, it
  * supersedes this one. But if this one has never held the key, it raises its own incarnation instead. */
 static void handle_name_conflict(struct membership *m, uint64_t incarnation)
@@ -75,6 +82,45 @@ static void handle_name_conflict(struct membership *m, uint64_t incarnation)
     /* This process started later, but the clock went back. It must still outrank the other one. */
     uint64_t other_start_ms = incarnation >> RANDOM_BITS;
     status->incarnation = new_incarnation(m, other_start_ms + 1);
+}
+
+/* Remembers the writer of the node key's latest revision, if this process must ping it before it takes the name. */
+static void note_holder(struct membership *m, const struct node_value *value)
+{
+    struct etcd_session *s = &m->session;
+    if (s->status.had_key || s->status.is_superseded || m->ctx->options.replaces)
+        return;
+    bool is_other_process = value->token != NULL && strcmp(value->token, s->token) != 0;
+    if (!is_other_process)
+        return;
+    s->holder.revision = s->key_revision;
+    (void)snprintf(s->holder.address, sizeof(s->holder.address), "%s", value->address);
+    (void)snprintf(s->holder.token, sizeof(s->holder.token), "%s", value->token);
+}
+
+/* Receives the outcome of ping_holder. Any other process rejects the holder's token, which counts as no reply. */
+static void on_holder_pinged(void *arg, int code, uint32_t lease_ms, const char *text)
+{
+    struct membership *m = arg;
+    struct etcd_session *s = &m->session;
+    s->is_pending = false;
+    context_wake(m->ctx);
+    if (!peer_has_replied(code))
+        return;
+    s->status.is_superseded = true;
+    s->status.refused_by = s->holder.address;
+}
+
+/* Asks whether the holder of the node key still runs. A later revision of the key needs another ping. */
+static void ping_holder(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    struct peers *peers = m->ctx->deps.peers;
+    const struct peer_address to = {.node = m->self->name, .address = s->holder.address, .token = s->holder.token};
+    const struct proxy_request ping = {.kind = PEER_PING, .service = "", .id = "", .from = m->self->name};
+    s->holder.revision = 0;
+    s->is_pending = true;
+    peers->vtable->request(peers, &to, &ping, HOLDER_PING_MS, on_holder_pinged, m);
 }
 
 void session_reclaim_name(struct membership *m, uint64_t wall_us)
@@ -112,7 +158,7 @@ static void on_key_deleted(struct membership *m)
     drop_session(s);
 }
 
-void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete)
+void session_event(struct membership *m, const struct etcd_kv *kv, const struct node_value *value, bool is_delete)
 {
     struct etcd_session *s = &m->session;
     bool is_latest = kv->mod_revision >= s->key_revision; /* The response to a later put may have arrived first. */
@@ -124,14 +170,15 @@ void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t inca
         return;
     }
     if (is_latest) {
-        bool is_ours = incarnation == s->status.incarnation && kv->lease == s->lease;
+        bool is_ours = value->incarnation == s->status.incarnation && kv->lease == s->lease;
         s->key_revision = kv->mod_revision;
         if (is_ours)
             s->fence = kv->mod_revision;
         else
             s->has_key = false;
+        note_holder(m, value);
     }
-    handle_name_conflict(m, incarnation);
+    handle_name_conflict(m, value->incarnation);
 }
 
 /* Handles a write of the node key that failed its comparison, and returned the current key instead. Remembers the
@@ -143,8 +190,12 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
         return;
     }
     const struct etcd_kv *kv = result->ops[0].kv;
+    char scratch[FIELDS_SHORT_MAX];
+    struct node_value value;
+    (void)node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
     m->session.key_revision = kv->mod_revision;
-    handle_name_conflict(m, node_incarnation(kv));
+    note_holder(m, &value);
+    handle_name_conflict(m, value.incarnation);
 }
 
 /* Receives the result of write_node_key. After a success, this process holds the key, unless it has changed again. An
@@ -263,7 +314,10 @@ void session_begin(struct membership *m)
         return;
     if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
-    if (s->lease != 0) {
+    bool must_ping_holder = s->key_revision != 0 && s->key_revision == s->holder.revision;
+    if (must_ping_holder) {
+        ping_holder(m);
+    } else if (s->lease != 0) {
         write_node_key(m);
     } else {
         s->is_pending = true;

@@ -60,7 +60,7 @@ static bool do_nodes_match(const struct cluster_store *s, const struct etcd_rang
         const struct etcd_kv *kv = &result->kvs[i];
         if (!copy_name(s, kv, KEY_NODES, name))
             continue;
-        if (strlen(name) > NODE_NAME_MAX || node_incarnation(kv) == 0)
+        if (strlen(name) > NODE_NAME_MAX || !node_key_is_valid(kv))
             continue;
         const struct node *n = node_find(s->membership, name);
         if (n == NULL || n->key_revision != kv->mod_revision)

@@ -202,15 +202,6 @@ def test_startup_waits_for_etcd(cluster):
     assert late.query_records("web.service.local", "A") == ["10.0.0.1"]
 
 
-def test_duplicate_node_name_supersedes_the_old_process(cluster):
-    c = cluster(nodes=1)
-    twin = c.add("n0")
-    assert c[0].process.wait(TIMEOUT_S) == 3
-    assert c[0].log().count("event=superseded") == 1
-    c[0].expected_status = 3
-    assert twin.call("REGISTER", "web", "10.0.0.1", 80)[1] == LEASE_S
-
-
 def test_status_and_ls_cover_all_nodes(cluster):
     """The client fetches lease and check details from the owner."""
     c = cluster(nodes=2)

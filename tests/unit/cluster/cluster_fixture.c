@@ -304,8 +304,11 @@ static void send_request(struct peers *p, const struct peer_address *to, const s
     struct host *h = (struct host *)(void *)p;
     struct pending_request *q = malloc(sizeof(*q));
     must(q != NULL && timeout_ms > 0 && request->service != NULL);
-    append_trace(h, "asks %s at %s", to->node, to->address);
     *q = (struct pending_request){.done = done_, .arg = arg, .code = h->peer_code};
+    if (strcmp(to->node, h->name) == 0)
+        q->code = ERR_UNAVAILABLE; /* An earlier process with the same name never responds. */
+    else
+        append_trace(h, "asks %s at %s", to->node, to->address);
     vtimer_init(&q->timer, &h->fixture->time, NULL, on_peer_reply);
     vtimer_arm(&q->timer, 500);
 }
