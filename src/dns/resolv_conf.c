@@ -8,18 +8,22 @@
 #define DNS_PORT 53
 #define SPACES   " \t\r\n"
 
-/* Adds a name server with port 53, unless the list is full. Text that is not an IP address, apart from the %scope of an
- * IPv6 one, is stored in r->invalid instead. */
-static void add_server(struct resolv_conf *r, const char *text)
+bool resolv_conf_parse_server(const char *text, struct forward_server *out)
 {
-    struct forward_server server = {.port = DNS_PORT};
     char unscoped[RESOLV_ADDRESS_MAX];
     snprintf(unscoped, sizeof(unscoped), "%.*s", (int)strcspn(text, "%"), text);
-    if (inet_pton(AF_INET, text, server.address) == 1) {
-        server.is_v6 = false;
-    } else if (inet_pton(AF_INET6, unscoped, server.address) == 1) {
-        server.is_v6 = true;
-    } else {
+    *out = (struct forward_server){.port = DNS_PORT};
+    if (inet_pton(AF_INET, text, out->address) == 1)
+        return true;
+    out->is_v6 = true;
+    return inet_pton(AF_INET6, unscoped, out->address) == 1;
+}
+
+/* Adds a name server, unless the list is full. Text that is not an address is stored in r->invalid instead. */
+static void add_server(struct resolv_conf *r, const char *text)
+{
+    struct forward_server server;
+    if (!resolv_conf_parse_server(text, &server)) {
         snprintf(r->invalid, sizeof(r->invalid), "%s", text);
         return;
     }

@@ -26,5 +26,8 @@ struct resolv_conf {
 void resolv_conf_read(char *text, struct resolv_conf *out);
 /* Adds one line to `r`, which is initially zeroed. Applies no defaults. */
 void resolv_conf_read_line(char *line, struct resolv_conf *r);
+/* Parses an IP address into a server with port 53, and ignores the %scope of an IPv6 one. Returns false for other
+ * text. */
+bool resolv_conf_parse_server(const char *text, struct forward_server *out);
 
 #endif

@@ -35,3 +35,40 @@ bool forward_server_is_public(const struct forward_server *s)
             return true;
     return false;
 }
+
+bool forward_server_equal(const struct forward_server *a, const struct forward_server *b)
+{
+    if (a->is_v6 != b->is_v6 || a->port != b->port || a->scope != b->scope)
+        return false;
+    return memcmp(a->address, b->address, sizeof(a->address)) == 0;
+}
+
+bool server_list_has(const struct server_list *list, const struct forward_server *server)
+{
+    for (size_t i = 0; i < list->n; i++)
+        if (forward_server_equal(&list->servers[i], server))
+            return true;
+    return false;
+}
+
+void server_list_add(struct server_list *list, const struct forward_server *server)
+{
+    if (list->n < FORWARD_SERVERS_MAX && !server_list_has(list, server))
+        list->servers[list->n++] = *server;
+}
+
+void server_list_add_all(struct server_list *list, const struct server_list *other)
+{
+    for (size_t i = 0; i < other->n; i++)
+        server_list_add(list, &other->servers[i]);
+}
+
+bool server_list_equal(const struct server_list *a, const struct server_list *b)
+{
+    if (a->n != b->n)
+        return false;
+    for (size_t i = 0; i < a->n; i++)
+        if (!forward_server_equal(&a->servers[i], &b->servers[i]))
+            return false;
+    return true;
+}

@@ -6,6 +6,8 @@ libforward_a_SOURCES = \
 	src/forward/chain.h \
 	src/forward/chase.c \
 	src/forward/chase.h \
+	src/forward/defaults.c \
+	src/forward/defaults.h \
 	src/forward/delegation.c \
 	src/forward/delegation.h \
 	src/forward/failover.c \
@@ -35,8 +37,14 @@ libforward_a_SOURCES = \
 noinst_LIBRARIES += libforward_io.a
 libforward_io_a_SOURCES = \
 	src/forward/io/acl.h \
+	src/forward/io/defaults_file.c \
+	src/forward/io/defaults_file.h \
 	src/forward/io/module.c \
 	src/forward/io/module.h \
 	src/forward/io/monitor.c \
+	src/forward/io/sources.c \
+	src/forward/io/sources.h \
 	src/forward/io/transport.c \
-	src/forward/io/transport.h
+	src/forward/io/transport.h \
+	src/forward/io/watch.c \
+	src/forward/io/watch.h

@@ -33,7 +33,8 @@ const struct forward_counters *forward_counters(const struct forward *f)
 struct forward_health forward_health(const struct forward *f, size_t server)
 {
     const struct forward_upstream *upstream = &f->upstreams[server];
-    uint32_t excluded = forward_looping_servers(f) & ~forward_usable_servers(f);
+    uint32_t last_resorts = forward_usable_servers(f) & ~forward_replaceable_servers(f);
+    uint32_t excluded = forward_looping_servers(f) & ~last_resorts;
     return (struct forward_health){.rtt_us = atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed),
                                    .timeouts = atomic_load_explicit(&upstream->timeouts, memory_order_relaxed),
                                    .errors = atomic_load_explicit(&upstream->errors, memory_order_relaxed),
@@ -259,6 +260,33 @@ static bool suggests_loop(const struct forward_inflight *inflight, const uint8_t
     return has_failed && inflight->is_coalesced && forward_route_is_root(inflight->route);
 }
 
+/* Sends the queries in flight on the default route again, if their eligible upstreams have changed. */
+static void reroute_default_queries(struct forward *f, uint64_t now_ms)
+{
+    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n)) {
+        struct forward_inflight *inflight = CONTAINER_OF(n, struct forward_inflight, node);
+        if (inflight->route == NULL || inflight->route->fallback == 0)
+            continue;
+        if (forward_eligible_servers(f, &inflight->query, inflight->route) == inflight->servers)
+            continue;
+        forward_attempts_close(f, inflight);
+        inflight_begin(f, inflight, inflight->route, now_ms);
+    }
+}
+
+/* Evaluates the response to a loop probe of `server`, a bit mask. If the fallback thereby begins or ends, forgets the
+ * responses of the upstreams that were in use, which may know other names. */
+static void complete_probe(struct forward *f, uint32_t server, const uint8_t *packet, size_t len, uint64_t now_ms)
+{
+    uint32_t loops_before = forward_looping_servers(f);
+    forward_loop_result(f, server, packet, len);
+    uint32_t changed = loops_before ^ forward_looping_servers(f);
+    if ((changed & forward_replaceable_servers(f)) == 0)
+        return;
+    forward_cache_reset(f->cache, f->options.cache_bytes, f->options.stale_ms);
+    reroute_default_queries(f, now_ms);
+}
+
 /* `inflight` stays readable after inflight_end only until another query starts. The callbacks cannot start one, and
  * waiters that need one are set aside until all have seen the result. */
 void forward_complete(struct forward *f, struct forward_inflight *inflight, uint8_t *packet, size_t len,
@@ -282,7 +310,7 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     }
     continue_waiters(f, &unserved, now_ms);
     if (is_probe)
-        forward_loop_result(f, servers, packet, len);
+        complete_probe(f, servers, packet, len, now_ms);
     else if (needs_probe)
         forward_loop_probe(f, servers, now_ms);
 }
@@ -430,6 +458,11 @@ static void upstreams_reset(struct forward *f)
 {
     atomic_store_explicit(&f->loops, 0, memory_order_relaxed);
     atomic_store_explicit(&f->usable, 0, memory_order_relaxed);
+    const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
+    uint32_t replaceable = 0;
+    if (root != NULL && root->fallback != 0)
+        replaceable = root->servers;
+    atomic_store_explicit(&f->replaceable, replaceable, memory_order_relaxed);
     f->public_servers = 0;
     for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
         forward_server_assign(f, i, &f->options.table.servers[i]);
@@ -519,4 +552,5 @@ void forward_configure(struct forward *f, const struct forward_options *options,
     forward_cache_reset(f->cache, options->cache_bytes, options->stale_ms);
     for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
         inflight_restart(f, CONTAINER_OF(n, struct forward_inflight, node), now_ms);
+    forward_loop_probe(f, forward_replaceable_servers(f), now_ms);
 }

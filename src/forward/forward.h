@@ -132,14 +132,17 @@ bool forward_is_idle(const struct forward *f); /* True if no client is waiting f
 
 /* Returns the forwarder's live counters. Safe to call from any thread. */
 const struct forward_counters *forward_counters(const struct forward *f);
-/* Returns the health of upstream number `server`. An upstream in a forwarding loop has is_loop set only if it has never
- * returned a usable response, because it otherwise remains a last resort. Safe to call from any thread. */
+/* Returns the health of upstream number `server`. An upstream in a forwarding loop has is_loop set only if it has a
+ * fallback or has never returned a usable response, because it otherwise remains in use. Safe to call from any
+ * thread. */
 struct forward_health forward_health(const struct forward *f, size_t server);
 
 /* The state of forwarding, combined over all workers. */
 struct forward_values {
     struct forward_counters sum;
-    const char *files; /* Comma-separated paths of the files from which upstreams are read. */
+    const char *files;    /* Comma-separated paths of the files from which upstreams are read. */
+    const char *source;   /* The file that names the first default upstream, or "" if they are configured. */
+    const char *fallback; /* Comma-separated addresses. */
     struct upstream_values {
         const char *address, *state;
         struct forward_health health;

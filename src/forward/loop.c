@@ -5,6 +5,10 @@
  * that answer comes back, the upstream forwards to this server, perhaps indirectly. It may also use other servers, so
  * it is excluded completely only if it has never returned a usable response, until a probe finds no loop.
  *
+ * A route with a fallback expects a loop: a VPN's resolver may have taken this server's place in resolv.conf, and
+ * forward to it. Its upstreams are probed at once, and again whenever one is slow or fails. The queries in flight move
+ * to the fallback as soon as the loop is found, so that none of them fails.
+ *
  * Loop detection covers only the default route. A per-domain upstream may legitimately forward other names to us. */
 #include "forward/loop.h"
 
@@ -14,7 +18,9 @@
 #include "forward/special.h"
 #include "forward/upstream.h"
 
-#define PROBE_MS 30000 /* Minimum interval between loop probes to one upstream. */
+/* Minimum intervals between loop probes to one upstream. */
+#define PROBE_MS        30000
+#define URGENT_PROBE_MS 1000 /* Clients are waiting, and a fallback could serve them. */
 
 /* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits. The top-level domain is unassigned; one from
  * RFC 6761 would not work, because resolvers answer those locally. */
@@ -81,18 +87,30 @@ static void send_probe(struct forward *f, size_t server, uint64_t now_ms)
     forward_start_background(f, &q, &f->probe_route, now_ms);
 }
 
-void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms)
+/* Probes each of `servers` whose last probe is at least `interval_ms` old. */
+static void probe_due_servers(struct forward *f, uint32_t servers, uint64_t interval_ms, uint64_t now_ms)
 {
     if (f->options.loop_token == 0)
         return;
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
         size_t server = (size_t)__builtin_ctz(rest);
         struct forward_upstream *upstream = &f->upstreams[server];
-        if (upstream->probed_ms != 0 && now_ms - upstream->probed_ms < PROBE_MS)
+        if (upstream->probed_ms != 0 && now_ms - upstream->probed_ms < interval_ms)
             continue;
         upstream->probed_ms = now_ms;
         send_probe(f, server, now_ms);
     }
+}
+
+void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms)
+{
+    probe_due_servers(f, servers, PROBE_MS, now_ms);
+}
+
+void forward_loop_probe_replaceable(struct forward *f, uint32_t servers, uint64_t now_ms)
+{
+    uint32_t suspects = servers & forward_replaceable_servers(f) & ~forward_looping_servers(f);
+    probe_due_servers(f, suspects, URGENT_PROBE_MS, now_ms);
 }
 
 void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len)
@@ -101,6 +119,9 @@ void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *pack
     struct wire_writer w = wire_writer(proof, sizeof(proof));
     write_proof(f, &w);
     bool is_loop = memcmp(packet + len - sizeof(proof), proof, sizeof(proof)) == 0;
+    bool is_replaceable = (forward_replaceable_servers(f) & server) != 0;
+    if (is_replaceable && dns_rcode(packet) == DNS_SERVFAIL) /* A lost probe must not end a working fallback. */
+        return;
     uint32_t loops = forward_looping_servers(f) & ~server;
     if (is_loop)
         loops |= server;
@@ -134,6 +155,8 @@ uint32_t forward_eligible_servers(const struct forward *f, const struct forward_
         return route->servers;
     size_t apex_at;
     uint32_t servers = route->servers;
+    if ((servers & ~forward_looping_servers(f)) == 0)
+        servers |= route->fallback;
     if ((servers & f->public_servers) != 0 && forward_special_find(q, &apex_at) != NULL)
         servers &= ~f->public_servers; /* They cannot know a private name, and must not learn it. */
     uint32_t loop_free = servers & ~forward_looping_servers(f);

@@ -14,8 +14,14 @@ static inline uint32_t forward_usable_servers(const struct forward *f)
 {
     return atomic_load_explicit(&f->usable, memory_order_relaxed);
 }
+/* Returns the bit mask of the default upstreams if they have a fallback, and otherwise 0. */
+static inline uint32_t forward_replaceable_servers(const struct forward *f)
+{
+    return atomic_load_explicit(&f->replaceable, memory_order_relaxed);
+}
 /* Returns the bit mask of the upstreams on `route` that may receive `q`, or 0 if `route` is NULL. The default route
- * omits public resolvers for special-use names, and avoids upstreams in a forwarding loop. */
+ * omits public resolvers for special-use names, and avoids upstreams in a forwarding loop. If all of them are in one, it
+ * uses its fallback. */
 uint32_t forward_eligible_servers(const struct forward *f, const struct forward_query *q,
                                   const struct forward_route *route);
 /* Records that the upstream has returned a usable response to `q`, unless `q` is a loop probe. */
@@ -23,8 +29,11 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 /* Sends a forwarding loop probe to each of `servers` that has not been probed recently. Does nothing if loop detection
  * is disabled. */
 void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
+/* Like forward_loop_probe, but far more often, and only for upstreams that have a fallback and no known loop. */
+void forward_loop_probe_replaceable(struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Handles a loop probe's response, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. Marks
- * that upstream as looping if the response is this process's own, and otherwise clears the mark. */
+ * that upstream as looping if the response is this process's own, and otherwise clears the mark. SERVFAIL leaves the
+ * mark of an upstream with a fallback as it is. */
 void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
 /* Returns true if `q` is a loop probe that this process has sent and an upstream has forwarded back to it. */
 bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q);

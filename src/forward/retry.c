@@ -340,9 +340,17 @@ static void mark_timed_out(struct forward *f, struct forward_inflight *inflight,
     }
 }
 
+/* Probes the upstreams of a slow or failing query for a forwarding loop, if its route has a fallback. */
+static void suspect_loop(struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
+{
+    if (inflight->route != NULL && inflight->route->fallback != 0)
+        forward_loop_probe_replaceable(f, inflight->servers, now_ms);
+}
+
 void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     mark_timed_out(f, inflight, now_ms);
+    suspect_loop(f, inflight, now_ms);
     bool has_open = has_open_attempt(inflight);
     bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
     bool has_failed = now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0;
@@ -508,6 +516,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
+    suspect_loop(f, inflight, now_ms);
     if (has_unexpired_attempt(inflight))
         return;
     bool can_retry = inflight->untried != 0 && inflight->n_attempts < f->options.tries;

@@ -38,6 +38,8 @@ libnet_a_SOURCES = \
 	src/net/inherited.h \
 	src/net/listen.c \
 	src/net/listen.h \
+	src/net/name_servers.c \
+	src/net/name_servers.h \
 	src/net/netconf.c \
 	src/net/netconf.h \
 	src/net/sockets.c \

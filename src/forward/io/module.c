@@ -4,22 +4,18 @@
 
 #include "forward/io/module.h"
 
-#include <errno.h>
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "forward/options.h"
 #include "net/hostnet/clients.h"
-#include "net/netconf.h"
 #include "resolver/io/cares.h"
 #include "sys/random.h"
 
-#define POLL_S      2.0
-#define SYSTEM_FILE "/etc/resolv.conf"
+#define POLL_S 2.0
 
 struct route_builder {
     struct forwarding *forwarding;
@@ -35,37 +31,11 @@ static size_t address_len(bool is_v6)
     return is_v6 ? 16 : 4;
 }
 
-static bool has_address(const struct forward_server *server, bool is_v6, const uint8_t *address)
-{
-    return server->is_v6 == is_v6 && memcmp(server->address, address, address_len(is_v6)) == 0;
-}
-
-/* Returns true if a query to `server` would reach the listener. The IPv6 wildcard address also receives IPv4. */
-static bool reaches_listener(const struct hostnet *h, const struct forward_server *server,
-                             const struct config_listen *listener)
-{
-    if (listener->port != server->port)
-        return false;
-    if (has_address(server, listener->is_v6, listener->address))
-        return true;
-    bool receives_family = listener->is_v6 || !server->is_v6;
-    return receives_family && listen_is_wildcard(listener) && hostnet_has_address(h, server->is_v6, server->address);
-}
-
-/* Returns true if a query to `server` would reach one of this process's own DNS listeners. */
-static bool is_this_server(const struct forward_module_deps *deps, const struct forward_server *server)
-{
-    for (size_t i = 0; i < deps->sockets->n_dns; i++)
-        if (reaches_listener(deps->hostnet, server, &deps->sockets->dns[i]))
-            return true;
-    return false;
-}
-
 /* Returns the index of `server` among the `n` servers, or `n` if it is not there. */
 static size_t index_of(const struct forward_server *server, const struct forward_server *servers, size_t n)
 {
     size_t i = 0;
-    while (i < n && memcmp(&servers[i], server, sizeof(*server)) != 0)
+    while (i < n && !forward_server_equal(&servers[i], server))
         i++;
     return i;
 }
@@ -75,7 +45,7 @@ static size_t index_of(const struct forward_server *server, const struct forward
 static void add_server(struct route_builder *builder, const struct forward_server *server, bool is_named)
 {
     struct forward_table *table = &builder->options->table;
-    if (is_this_server(&builder->forwarding->deps, server))
+    if (upstream_is_this_server(&builder->forwarding->sources, server))
         return;
     size_t i = index_of(server, table->servers, table->n_servers);
     if (i == FORWARD_SERVERS_MAX) {
@@ -85,7 +55,11 @@ static void add_server(struct route_builder *builder, const struct forward_serve
     }
     uint32_t bit = UINT32_C(1) << i;
     if (i == table->n_servers) {
-        memcpy(&table->servers[i], server, sizeof(*server));
+        struct forward_server *slot = &table->servers[i]; /* Tables are compared with memcmp, so padding stays zero. */
+        slot->is_v6 = server->is_v6;
+        slot->port = server->port;
+        slot->scope = server->scope;
+        memcpy(slot->address, server->address, sizeof(slot->address));
         table->n_servers++;
         builder->named |= bit;
     }
@@ -94,95 +68,44 @@ static void add_server(struct route_builder *builder, const struct forward_serve
     builder->servers |= bit;
 }
 
-/* Reads the name servers of a resolv.conf file. Returns false, with an empty list, if it is unreadable. */
-static bool read_list(const char *path, struct forwarding_list *out)
+static void add_list(struct route_builder *builder, const struct server_list *list)
 {
-    memset(out, 0, sizeof(*out));
-    int n = netconf_name_servers(path, out->servers, CONFIG_LIST_MAX);
-    if (n < 0)
-        return false;
-    out->n = (size_t)n;
-    return true;
-}
-
-/* Returns how many of the listed name servers are this server itself. */
-static size_t count_own(const struct forward_module_deps *deps, const struct forwarding_list *list)
-{
-    size_t n = 0;
     for (size_t i = 0; i < list->n; i++)
-        if (is_this_server(deps, &list->servers[i]))
-            n++;
-    return n;
+        add_server(builder, &list->servers[i], false);
 }
 
-/* Returns true if `list` has every server of `other`. */
-static bool lists_all_of(const struct forwarding_list *list, const struct forwarding_list *other)
-{
-    for (size_t i = 0; i < other->n; i++)
-        if (index_of(&other->servers[i], list->servers, list->n) == list->n)
-            return false;
-    return true;
-}
-
-/* Returns true if resolv.conf has been pointed at this server: its contents `now` list no other server, or this server
- * has taken the place of one in the earlier contents `before`. */
-static bool is_switched(const struct forward_module_deps *deps, const struct forwarding_list *before,
-                        const struct forwarding_list *now)
-{
-    size_t n_own = count_own(deps, now);
-    if (n_own == now->n)
-        return true;
-    bool is_newly_listed = n_own > 0 && count_own(deps, before) == 0;
-    return is_newly_listed && !lists_all_of(now, before);
-}
-
-/* `now` is the current contents of resolv.conf. If that file has been pointed at this server, adds the upstreams that
- * it listed before, from a copy in the state directory. Otherwise updates the copy if it differs and the module is
- * running. With --dev, the copy is kept only in memory. */
-static void use_or_update_saved_servers(struct route_builder *builder, const struct forwarding_list *now)
-{
-    const struct config *c = builder->forwarding->config;
-    struct forwarding_list *saved = &builder->forwarding->saved;
-    char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s/resolv.conf", c->server.state_dir);
-    if (saved->n == 0 && !c->is_dev)
-        (void)read_list(path, saved);
-    if (is_switched(&builder->forwarding->deps, saved, now)) {
-        for (size_t i = 0; i < saved->n; i++)
-            add_server(builder, &saved->servers[i], false);
-        if (builder->servers != 0)
-            log_event(LOG_LEVEL_INFO, "upstreams_kept", "file", path, "impact",
-                      "the previous upstreams stay in use; to change them, set [forward] upstreams", NULL);
-    } else if (builder->forwarding->is_running && memcmp(saved, now, sizeof(*now)) != 0) {
-        memcpy(saved, now, sizeof(*now));
-        if (!c->is_dev && netconf_save_name_servers(path, now->servers, now->n) != 0)
-            log_event(LOG_LEVEL_WARN, "upstreams_not_saved", "file", path, "reason", strerror(errno), "impact",
-                      "[forward] upstreams must be set before resolv.conf points to this server", NULL);
-    }
-}
-
-/* Adds the name servers of a resolv.conf file to the current section, and warns if it is unreadable. If the file is the
- * only default upstream, also uses or updates its copy in the state directory. */
+/* Adds the name servers of a resolv.conf file to the current section, and warns if it is unreadable. */
 static void add_file(struct route_builder *builder, const char *path)
 {
-    const struct config_forward *root = forward_config(builder->forwarding->config);
-    struct forwarding_list list;
-    if (!read_list(path, &list))
-        log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
-                  "cannot read this file, which is listed in [forward] upstreams", NULL);
-    bool is_only_default = root->n_upstreams == 1 && path == root->upstreams[0].file; /* The same entry, not a copy. */
-    if (is_only_default)
-        use_or_update_saved_servers(builder, &list);
-    for (size_t i = 0; i < list.n; i++)
-        add_server(builder, &list.servers[i], false);
+    struct server_list list;
+    upstream_file_read(path, &list);
+    add_list(builder, &list);
+}
+
+/* Returns the path of the file that is the only default upstream, or NULL. forward/defaults.h applies to that file. */
+static const char *sole_default_file(const struct config_forward *root)
+{
+    if (root->n_upstreams != 1 || root->upstreams[0].file[0] == '\0')
+        return NULL;
+    return root->upstreams[0].file;
+}
+
+/* Adds the chosen default upstreams to the current section, and their fallback only to the table. Returns the bit mask
+ * of the fallback. */
+static uint32_t add_defaults(struct route_builder *builder)
+{
+    const struct defaults_choice *choice = &builder->forwarding->sources.choice;
+    add_list(builder, &choice->upstreams);
+    uint32_t upstreams = builder->servers;
+    add_list(builder, &choice->fallback);
+    uint32_t fallback = builder->servers & ~upstreams;
+    builder->servers = upstreams;
+    return fallback;
 }
 
 static void add_address(struct route_builder *builder, bool is_v6, const uint8_t *address, uint16_t port, bool is_named)
 {
-    struct forward_server server;
-    memset(&server, 0, sizeof(server)); /* Servers are compared with memcmp. */
-    server.is_v6 = is_v6;
-    server.port = port;
+    struct forward_server server = {.is_v6 = is_v6, .port = port};
     memcpy(server.address, address, address_len(is_v6));
     add_server(builder, &server, is_named);
 }
@@ -246,9 +169,14 @@ static void add_route(struct route_builder *builder, const struct config_forward
         return;
     }
     builder->servers = 0;
-    for (size_t i = 0; i < section->n_upstreams; i++) {
-        has_host |= section->upstreams[i].host[0] != '\0';
-        add_upstream(builder, &section->upstreams[i]);
+    uint32_t fallback = 0;
+    if (number == 0 && sole_default_file(section) != NULL) {
+        fallback = add_defaults(builder);
+    } else {
+        for (size_t i = 0; i < section->n_upstreams; i++) {
+            has_host |= section->upstreams[i].host[0] != '\0';
+            add_upstream(builder, &section->upstreams[i]);
+        }
     }
     if (section->n_upstreams > 0 && builder->servers == 0 && !has_host) {
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
@@ -262,6 +190,7 @@ static void add_route(struct route_builder *builder, const struct config_forward
     memcpy(route->remote_domain.wire, section->remote_domain.wire, route->remote_domain.len);
     route->number = number;
     route->servers = builder->servers;
+    route->fallback = fallback;
     route->is_cluster = section->is_cluster;
     route->is_ordered = number == 0 && is_ordered(section, &options->table);
 }
@@ -294,7 +223,7 @@ static void build_resolver_routes(const struct route_builder *all, const struct 
     }
     builder.servers = out->table.routes[0].servers & ~all->named;
     if (has_only_host_names(root))
-        add_file(&builder, SYSTEM_FILE);
+        add_file(&builder, SYSTEM_RESOLV_CONF);
     out->table.routes[0].servers = builder.servers;
 }
 
@@ -324,8 +253,11 @@ static void update_options(struct forwarding *f)
 void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets,
                                    const struct hostnet *hostnet)
 {
-    const struct forward_module_deps deps = {.sockets = sockets, .hostnet = hostnet, .resolver = resolver};
-    update_options(&(struct forwarding){.deps = deps, .config = c});
+    struct forwarding f = {.deps = {.hostnet = hostnet, .resolver = resolver},
+                           .config = c,
+                           .sources = {.sockets = sockets, .hostnet = hostnet, .is_read_only = true}};
+    upstream_sources_configure(&f.sources, sole_default_file(forward_config(c)), c);
+    update_options(&f);
 }
 
 /* Recomputes the options, and emits the event that makes the DNS workers adopt them. */
@@ -337,14 +269,42 @@ static void update_workers(struct forwarding *f)
 
 /* ── watching files and host names ── */
 
-/* Polls the files for changes. inotify is unsuitable, because resolv.conf is often a symbolic
- * link, and its target may not exist yet at boot. */
-static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
+/* Returns a hash of the name servers in a resolv.conf file, or 0 if it is unreadable. */
+static uint64_t file_digest(const char *path)
 {
-    struct forwarding *f = timer->data;
-    bool has_changed = false;
+    struct server_list list;
+    if (name_servers_read(path, &list) != 0)
+        return 0;
+    uint64_t digest = 1;
+    for (const struct forward_server *s = list.servers; s < list.servers + list.n; s++)
+        digest = hash_bytes(s->address, address_len(s->is_v6), digest + s->scope);
+    return digest;
+}
+
+static void watch_record(void *watch, const char *path)
+{
+    file_watch_add(watch, path);
+}
+
+/* Asks for notice of changes to all files from which upstreams are read. */
+static void renew_watches(struct forwarding *f)
+{
+    const char *default_file = sole_default_file(forward_config(f->config));
+    if (default_file != NULL)
+        file_watch_add(&f->watch, default_file);
+    if (upstream_sources_use_records(&f->sources))
+        name_servers_each_record_path(watch_record, &f->watch);
+    for (size_t i = 0; i < f->n_files; i++)
+        file_watch_add(&f->watch, f->files[i].path);
+}
+
+/* Reads all files again, and updates the workers if the upstreams have changed. */
+static void check_files(struct forwarding *f, bool is_poll)
+{
+    renew_watches(f);
+    bool has_changed = upstream_sources_refresh(&f->sources, is_poll);
     for (size_t i = 0; i < f->n_files; i++) {
-        uint64_t digest = netconf_name_servers_digest(f->files[i].path);
+        uint64_t digest = file_digest(f->files[i].path);
         if (digest != f->files[i].digest) {
             log_event(LOG_LEVEL_INFO, "forward_file_changed", "file", f->files[i].path, NULL);
             f->files[i].digest = digest;
@@ -353,6 +313,16 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     }
     if (has_changed)
         update_workers(f);
+}
+
+static void on_file_event(struct file_watch *watch)
+{
+    check_files(CONTAINER_OF(watch, struct forwarding, watch), false);
+}
+
+static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    check_files(timer->data, true);
 }
 
 /* Called when the host name of an upstream has been looked up for the first time, or its addresses have changed. */
@@ -366,7 +336,7 @@ static void on_host(struct host_subscriber *subscriber)
 static void watch_file(struct forwarding *f, const char *path)
 {
     if (f->n_files < FORWARDING_FILES)
-        f->files[f->n_files++] = (struct forwarding_file){path, netconf_name_servers_digest(path)};
+        f->files[f->n_files++] = (struct forwarding_file){path, file_digest(path)};
 }
 
 /* Subscribes to the addresses of an upstream's host name, unless the list of hosts is full. Logs a failure. */
@@ -412,11 +382,14 @@ static void reloaded(void *self, const struct module_settings *settings)
     const struct config_forward *c = forward_config(settings->config);
     f->config = settings->config;
     unwatch(f);
-    watch_section(f, c);
+    if (sole_default_file(c) == NULL)
+        watch_section(f, c);
     for (size_t i = 0; i < c->n_domains; i++)
         watch_section(f, &c->domains[i]);
     if (has_only_host_names(c))
-        watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
+        watch_file(f, SYSTEM_RESOLV_CONF); /* The host name resolver falls back to this file. */
+    upstream_sources_configure(&f->sources, sole_default_file(c), f->config);
+    renew_watches(f);
     ev_timer_again(f->deps.loop, &f->poll);
     update_options(f);
 }
@@ -425,7 +398,8 @@ int forward_module_start(struct forwarding *f, const struct forward_module_deps 
                          const struct module_settings *settings, struct err *e)
 {
     f->deps = *deps;
-    f->is_running = true;
+    f->sources = (struct upstream_sources){.sockets = deps->sockets, .hostnet = deps->hostnet};
+    f->watch = (struct file_watch){.loop = deps->loop, .on_change = on_file_event};
     f->loop_token = random_u64();
     ev_timer_init(&f->poll, on_poll, POLL_S, POLL_S);
     f->poll.data = f;
@@ -443,8 +417,11 @@ void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder
 /* The host's addresses decide which clients are local, and which upstreams are this server itself. */
 static void on_event(void *self, enum module_event event)
 {
-    if (event == MODULE_ADDRESSES_CHANGED)
-        update_workers(self);
+    struct forwarding *f = self;
+    if (event == MODULE_ADDRESSES_CHANGED) {
+        (void)upstream_sources_refresh(&f->sources, false);
+        update_workers(f);
+    }
 }
 
 static void stop(void *self)
@@ -452,6 +429,7 @@ static void stop(void *self)
     struct forwarding *f = self;
     ev_timer_stop(f->deps.loop, &f->poll);
     ev_timer_stop(f->deps.loop, &f->monitor);
+    file_watch_stop(&f->watch);
     unwatch(f);
     free(f->workers);
 }

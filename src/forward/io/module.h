@@ -5,6 +5,8 @@
 
 #include "forward/forward.h"
 #include "forward/io/acl.h"
+#include "forward/io/sources.h"
+#include "forward/io/watch.h"
 #include "net/hostnet/hostnet.h"
 #include "net/sockets.h"
 #include "resolver/cache.h"
@@ -24,11 +26,6 @@ struct forwarding_file {
     uint64_t digest;
 };
 
-struct forwarding_list { /* The name servers of a resolv.conf file. */
-    struct forward_server servers[CONFIG_LIST_MAX];
-    size_t n;
-};
-
 struct forward_module_deps {
     struct ev_loop *loop;
     struct daemon_callbacks daemon;
@@ -46,7 +43,6 @@ struct forwarding {
     /* The remaining members are private to the module. */
     struct forward_module_deps deps;
     const struct config *config;
-    bool is_running; /* False in forwarding_configure_resolver. */
     const struct forward **workers;
     unsigned n_workers;
     struct ev_timer poll, monitor;
@@ -55,7 +51,9 @@ struct forwarding {
     bool is_failing;       /* The failure of all default upstreams has been logged. */
     struct forwarding_file files[FORWARDING_FILES];
     size_t n_files;
-    struct forwarding_list saved; /* What the default file listed before it pointed to this server. */
+    struct upstream_sources sources; /* Chooses the default upstreams if a file is their only entry. */
+    struct file_watch watch;
+    struct server_list logged_loops; /* The upstreams whose current forwarding loop has been logged. */
     struct forwarding_host hosts[FORWARD_SERVERS_MAX];
     size_t n_hosts;
 };

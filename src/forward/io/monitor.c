@@ -60,24 +60,57 @@ static const char *state_of(const struct forward_health *h)
     return h->rtt_us > 0 ? "up" : "unknown";
 }
 
-static char *text_of(const struct forward_server *server, char out[LISTEN_TEXT_MAX])
+/* Returns the default route, or one without upstreams. */
+static struct forward_route default_route(const struct forwarding *f)
 {
-    struct config_listen at = {.is_v6 = server->is_v6, .port = server->port};
-    memcpy(at.address, server->address, sizeof(at.address));
-    return listen_text(&at, out);
+    const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
+    if (root == NULL)
+        return (struct forward_route){.servers = 0};
+    return *root;
+}
+
+/* Returns the bit mask of the default upstreams, including their fallback while that is in use. */
+static uint32_t default_servers(const struct forwarding *f)
+{
+    struct forward_route root = default_route(f);
+    for (uint32_t rest = root.servers; rest != 0; rest &= rest - 1)
+        if (!health(f, (size_t)__builtin_ctz(rest)).is_loop)
+            return root.servers;
+    return root.servers | root.fallback;
+}
+
+/* Returns the bit mask of the upstreams of all routes, without a fallback that is not in use. */
+static uint32_t active_servers(const struct forwarding *f)
+{
+    uint32_t servers = default_servers(f);
+    for (size_t i = 0; i < f->options.table.n_routes; i++)
+        servers |= f->options.table.routes[i].servers;
+    return servers;
+}
+
+/* Writes the addresses of the default upstreams' fallback, separated by commas. */
+static void print_fallback(const struct forwarding *f, struct buf *out)
+{
+    for (uint32_t rest = default_route(f).fallback; rest != 0; rest &= rest - 1) {
+        char text[LISTEN_TEXT_MAX];
+        upstream_text(&f->options.table.servers[__builtin_ctz(rest)], text);
+        buf_printf(out, "%s%s", out->len > 0 ? "," : "", text);
+    }
 }
 
 void forwarding_collect(const void *self, struct metric_sink *sink)
 {
     const struct forwarding *f = self;
-    struct forward_values v = {.n_upstreams = f->options.table.n_servers, .is_failing = f->is_failing};
+    struct forward_values v = {.source = upstream_sources_origin(&f->sources), .is_failing = f->is_failing};
     char addresses[FORWARD_SERVERS_MAX][LISTEN_TEXT_MAX];
     for (unsigned i = 0; i < f->n_workers; i++)
         counters_accumulate(&v.sum, forward_counters(f->workers[i]), sizeof(v.sum));
-    for (size_t i = 0; i < v.n_upstreams; i++) {
+    for (uint32_t rest = active_servers(f); rest != 0; rest &= rest - 1) {
+        size_t i = (size_t)__builtin_ctz(rest);
         struct forward_health h = health(f, i);
-        text_of(&f->options.table.servers[i], addresses[i]);
-        v.upstreams[i] = (struct upstream_values){.address = addresses[i], .state = state_of(&h), .health = h};
+        upstream_text(&f->options.table.servers[i], addresses[i]);
+        v.upstreams[v.n_upstreams++] =
+            (struct upstream_values){.address = addresses[i], .state = state_of(&h), .health = h};
     }
     const struct config_forward *c = forward_config(f->config);
     struct buf files;
@@ -86,7 +119,12 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
         if (c->upstreams[i].file[0] != '\0')
             buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
     v.files = buf_cstr(&files);
+    struct buf fallback;
+    buf_init(&fallback, 0);
+    print_fallback(f, &fallback);
+    v.fallback = buf_cstr(&fallback);
     metrics_emit(sink, &forward_metrics, &v);
+    buf_fini(&fallback);
     buf_fini(&files);
 }
 
@@ -101,12 +139,37 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
         char text[LISTEN_TEXT_MAX];
         size_t i = (size_t)__builtin_ctz(rest);
         struct forward_health h = health(f, i);
-        buf_printf(&reason, "%s%s %s", reason.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text),
+        buf_printf(&reason, "%s%s %s", reason.len > 0 ? ", " : "", upstream_text(&f->options.table.servers[i], text),
                    state_of(&h));
     }
     log_event(LOG_LEVEL_WARN, "upstreams_failing", "reason", buf_cstr(&reason), "impact",
               "queries for names outside the served domains fail", NULL);
     buf_fini(&reason);
+}
+
+static void log_loop(const struct forwarding *f, const struct forward_server *server)
+{
+    char text[LISTEN_TEXT_MAX];
+    const char *impact = "the other upstreams are used, if there are any";
+    if ((default_servers(f) & default_route(f).fallback) != 0)
+        impact = "the host's earlier name servers are used instead";
+    log_event(LOG_LEVEL_WARN, "forwarding_loop", "upstream", upstream_text(server, text), "reason",
+              "this upstream forwards queries back to this server", "impact", impact, NULL);
+}
+
+/* Logs each forwarding loop that has begun since the last call. */
+static void log_new_loops(struct forwarding *f)
+{
+    struct server_list loops = {.n = 0};
+    for (size_t i = 0; i < f->options.table.n_servers; i++) {
+        const struct forward_server *server = &f->options.table.servers[i];
+        if (!health(f, i).is_loop)
+            continue;
+        server_list_add(&loops, server);
+        if (!server_list_has(&f->logged_loops, server))
+            log_loop(f, server);
+    }
+    f->logged_loops = loops;
 }
 
 enum upstream_verdict { UPSTREAM_UNKNOWN, UPSTREAM_HEALTHY, UPSTREAM_FAILING };
@@ -133,13 +196,13 @@ static enum upstream_verdict classify(const struct forwarding *f, size_t server)
     return UPSTREAM_UNKNOWN;
 }
 
-/* Logs once when all default upstreams have been failing for POLLS polls, and once when one of them recovers.
+/* Logs new forwarding loops. Logs once when all default upstreams have been failing for POLLS polls, and once when one of them recovers.
  * f->is_failing is set in between. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;
-    const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
-    uint32_t servers = root != NULL ? root->servers : 0;
+    log_new_loops(f);
+    uint32_t servers = default_servers(f);
     bool are_all_failing = servers != 0;
     bool is_any_healthy = false;
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {

@@ -3,6 +3,8 @@ unit_tests += \
 	tests/unit/forward/test_cache_entries \
 	tests/unit/forward/test_chain \
 	tests/unit/forward/test_chase \
+	tests/unit/forward/test_defaults \
+	tests/unit/forward/test_defaults_file \
 	tests/unit/forward/test_delegation \
 	tests/unit/forward/test_failover \
 	tests/unit/forward/test_flush \
@@ -28,6 +30,7 @@ tests_unit_forward_test_cache_entries_SOURCES = tests/unit/forward/test_cache_en
 tests_unit_forward_test_cache_entries_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_chain_SOURCES = tests/unit/forward/test_chain.c $(upstreams)
 tests_unit_forward_test_chase_SOURCES = tests/unit/forward/test_chase.c $(upstreams)
+tests_unit_forward_test_defaults_file_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_forward_test_delegation_SOURCES = tests/unit/forward/test_delegation.c $(upstreams)
 tests_unit_forward_test_failover_SOURCES = tests/unit/forward/test_failover.c $(upstreams)
 tests_unit_forward_test_flush_SOURCES = tests/unit/forward/test_flush.c $(upstreams)
@@ -37,7 +40,8 @@ tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstream
 tests_unit_forward_test_module_SOURCES = tests/unit/forward/test_module.c $(config_fixture) $(upstreams)
 tests_unit_forward_test_module_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_forward_test_module_LDFLAGS = -Wl,--wrap=log_event,--wrap=resolver_configure \
-	-Wl,--wrap=netconf_name_servers,--wrap=netconf_name_servers_digest,--wrap=netconf_save_name_servers
+	-Wl,--wrap=name_servers_read,--wrap=name_servers_read_records \
+	-Wl,--wrap=defaults_file_read,--wrap=defaults_file_write
 tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_fixture)
 tests_unit_forward_test_order_SOURCES = tests/unit/forward/test_order.c $(upstreams)
 tests_unit_forward_test_rename_SOURCES = tests/unit/forward/test_rename.c $(packets)

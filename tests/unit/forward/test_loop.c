@@ -247,6 +247,100 @@ static void result_of_a_probe_concerns_only_its_upstream(void **state)
     assert_int_equal(forward_looping_servers(u.forward), 2);
 }
 
+/* ── the fallback ── */
+
+/* Upstream a is the default upstream, and b is its fallback. */
+static void setup_fallback(void)
+{
+    setup();
+    u.servers[1] = (struct upstream){.delay_ms = 1, .ttl_s = 60};
+    u.o.cache_bytes = 1 << 20;
+    u.o.table.routes[0].servers = 1;
+    u.o.table.routes[0].fallback = 2;
+    upstreams_configure(&u);
+}
+
+static size_t n_sent_to_fallback(void)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < u.n_queries; i++)
+        if (u.queries[i].server == 1)
+            n++;
+    return n;
+}
+
+static void loop_is_found_before_any_query(void **state)
+{
+    setup_fallback();
+    run_with_loop(1);
+    assert_true(forward_health(u.forward, 0).is_loop);
+    assert_int_equal(servers_for("www A"), 2);
+    assert_int_equal(servers_for(OTHER_PROBE " AAAA"), 1);
+}
+
+static void query_in_flight_moves_to_the_fallback(void **state)
+{
+    setup_fallback();
+    upstreams_resolve(&u, "www A", 0);
+    run_with_loop(5);
+    assert_non_null(strstr(upstreams_response_text(&u), "NOERROR"));
+    assert_int_equal(n_sent_to_fallback(), 1);
+}
+
+static void timeouts_and_errors_do_not_start_the_fallback(void **state)
+{
+    setup_fallback();
+    for (int i = 0; i < 20; i++)
+        upstreams_resolve(&u, "www A", 6000);
+    assert_non_null(strstr(upstreams_response_text(&u), "SERVFAIL"));
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_REFUSED};
+    upstreams_resolve(&u, "www A", 6000);
+    u.servers[0].is_closed = true;
+    upstreams_resolve(&u, "www A", 6000);
+    assert_int_equal(n_sent_to_fallback(), 0);
+}
+
+/* The upstream has answered the first probe and a query itself. */
+static void query_that_discovers_a_later_loop_succeeds(void **state)
+{
+    setup_fallback();
+    u.servers[0] = (struct upstream){.delay_ms = 1, .ttl_s = 60};
+    upstreams_resolve(&u, "one A", 5000);
+    u.servers[0].is_unresponsive = true;
+    n_handled = u.n_queries;
+    upstreams_resolve(&u, "two A", 0);
+    run_with_loop(500);
+    assert_non_null(strstr(upstreams_response_text(&u), "NOERROR rd ra | two"));
+    assert_true(forward_health(u.forward, 0).is_loop);
+}
+
+static void errors_start_at_most_one_probe_per_second(void **state)
+{
+    setup_fallback();
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_REFUSED};
+    upstreams_run(&u, 5000);
+    uint64_t n_before = n_probes();
+    upstreams_resolve(&u, "one A", 999);
+    upstreams_resolve(&u, "two A", 1);
+    assert_int_equal(n_probes() - n_before, 1);
+    upstreams_resolve(&u, "three A", 2);
+    assert_int_equal(n_probes() - n_before, 2);
+}
+
+static void fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached(void **state)
+{
+    setup_fallback();
+    run_with_loop(1);
+    upstreams_run(&u, 30000);
+    upstreams_resolve(&u, "one A", 30000); /* The probe times out. */
+    assert_true(forward_health(u.forward, 0).is_loop);
+    assert_true(upstreams_resolve(&u, "one A", 0));
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_NXDOMAIN};
+    upstreams_resolve(&u, "two A", 10);
+    upstreams_resolve(&u, "one A", 10);
+    assert_non_null(strstr(upstreams_response_text(&u), "NXDOMAIN"));
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -264,6 +358,12 @@ int main(void)
         TEST(only_the_own_probe_is_answered),
         TEST(looping_upstream_gets_only_probes_unless_it_is_the_last_resort),
         TEST(result_of_a_probe_concerns_only_its_upstream),
+        TEST(loop_is_found_before_any_query),
+        TEST(query_in_flight_moves_to_the_fallback),
+        TEST(timeouts_and_errors_do_not_start_the_fallback),
+        TEST(query_that_discovers_a_later_loop_succeeds),
+        TEST(errors_start_at_most_one_probe_per_second),
+        TEST(fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,13 +9,13 @@
 #include <cmocka.h>
 
 #include "base/log.h"
+#include "forward/io/defaults_file.h"
 #include "forward/io/module.h"
 #include "forward/options.h"
 #include "forward/state.h"
 #include "tests/unit/config/config_fixture.h"
 #include "tests/unit/forward/upstreams.h"
 
-#define SAVED   "/state/resolv.conf"
 #define FILES   3
 #define WORKERS 2
 
@@ -33,7 +33,9 @@ static struct fixture {
         const char *path;
         char servers[64]; /* A digit N is 192.0.2.N, and P is a public resolver. "-" makes the file unreadable. */
     } files[FILES];
-    bool cannot_save;
+    struct defaults_memory stored; /* The contents of the state file. */
+    int read_error, write_error;
+    unsigned n_writes;
     struct hostnet_address addresses[2];
     struct hostnet hostnet;
 } t;
@@ -42,9 +44,10 @@ static struct fixture {
 
 void __wrap_log_event(enum log_level level, const char *event, ...);
 void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table);
-int __wrap_netconf_name_servers(const char *path, struct forward_server *out, size_t cap);
-int __wrap_netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n);
-uint64_t __wrap_netconf_name_servers_digest(const char *path);
+int __wrap_name_servers_read(const char *path, struct server_list *out);
+void __wrap_name_servers_read_records(const struct name_servers_host *host, struct name_servers_records *out);
+int __wrap_defaults_file_read(const char *path, struct defaults_memory *out);
+int __wrap_defaults_file_write(const char *path, const struct defaults_memory *memory);
 
 void __wrap_log_event(enum log_level level, const char *event, ...)
 {
@@ -70,32 +73,41 @@ static char *file(const char *path)
     return t.files[i].servers;
 }
 
-int __wrap_netconf_name_servers(const char *path, struct forward_server *out, size_t cap)
+int __wrap_name_servers_read(const char *path, struct server_list *out)
 {
     const char *servers = file(path);
+    memset(out, 0, sizeof(*out));
     if (servers[0] == '-')
         return ERR_IO;
     for (size_t i = 0; servers[i] != '\0'; i++) {
-        out[i].port = 53;
-        memcpy(out[i].address, servers[i] == 'P' ? "\10\10\10" : "\300\0\2", 3);
-        out[i].address[3] = (uint8_t)(servers[i] - '0');
+        struct forward_server server = {.port = 53};
+        memcpy(server.address, servers[i] == 'P' ? "\10\10\10" : "\300\0\2", 3);
+        server.address[3] = (uint8_t)(servers[i] - '0');
+        server_list_add(out, &server);
     }
-    return (int)strlen(servers);
-}
-
-int __wrap_netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n)
-{
-    if (t.cannot_save)
-        return ERR_IO;
-    for (size_t i = 0; i < n; i++)
-        file(path)[i] = (char)('0' + servers[i].address[3]);
-    file(path)[n] = '\0';
     return 0;
 }
 
-uint64_t __wrap_netconf_name_servers_digest(const char *path)
+void __wrap_name_servers_read_records(const struct name_servers_host *host, struct name_servers_records *out)
 {
-    return strtoull(file(path), NULL, 36);
+    strcpy(out->uplink.path, "/record");
+    (void)__wrap_name_servers_read("/record", &out->uplink.list);
+}
+
+int __wrap_defaults_file_read(const char *path, struct defaults_memory *out)
+{
+    assert_string_equal(path, "/state/upstreams");
+    if (t.read_error == 0)
+        *out = t.stored;
+    return t.read_error;
+}
+
+int __wrap_defaults_file_write(const char *path, const struct defaults_memory *memory)
+{
+    t.n_writes++;
+    if (t.write_error == 0)
+        t.stored = *memory;
+    return t.write_error;
 }
 
 /* ── fixture ── */
@@ -111,7 +123,7 @@ static int setup(void **state)
 {
     memset(&t, 0, sizeof(t));
     t.files[0] = (struct fake_file){"/etc/resolv.conf", "12"};
-    t.files[1] = (struct fake_file){SAVED, "-"};
+    t.files[1] = (struct fake_file){"/record", "-"};
     t.files[2] = (struct fake_file){"/other", "3"};
     t.addresses[0] = (struct hostnet_address){.ip = {4, {192, 0, 2, 9}}, .prefix_len = 24};
     t.hostnet = (struct hostnet){.addresses = t.addresses, .n_addresses = 1};
@@ -127,6 +139,7 @@ static void stop(void)
         return;
     forward_module.stop(&t.module);
     assert_false(ev_is_active(&t.module.poll) || ev_is_active(&t.module.monitor));
+    assert_false(ev_is_active(&t.module.watch.io));
     struct host_cache_counts counts;
     host_cache_counts(t.hosts, &counts);
     assert_int_equal(counts.names, 0);
@@ -181,7 +194,8 @@ static void fire(struct ev_timer *timer)
     ev_invoke(t.loop, timer, EV_TIMER);
 }
 
-/* Formats each route as its domain, its properties and the last byte of each upstream's address. */
+/* Formats each route as its domain, its properties and the last byte of each upstream's address. Each server
+ * of the fallback follows the word "or". */
 static const char *text_of(const struct forward_table *table)
 {
     static char text[8192];
@@ -199,8 +213,10 @@ static const char *text_of(const struct forward_table *table)
             at += sprintf(at, " ordered");
         for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
             const struct forward_server *server = &table->servers[i];
-            if ((route->servers & forward_server_bit(i)) == 0)
+            if (((route->servers | route->fallback) & forward_server_bit(i)) == 0)
                 continue;
+            if ((route->fallback & forward_server_bit(i)) != 0)
+                at += sprintf(at, " or");
             assert_true(i < table->n_servers);
             at += sprintf(at, server->is_v6 ? " ::%u" : " %u", server->address[server->is_v6 ? 15 : 3]);
             if (server->port != 53)
@@ -242,7 +258,7 @@ static void sections_share_their_upstreams(void **state)
     assert_int_equal(t.module.options.table.n_servers, 4);
     assert_memory_equal(&t.resolver, &t.module.options.table, sizeof(t.resolver));
     expect_log("");
-    assert_string_equal(file(SAVED), "-");
+    assert_int_equal(t.n_writes, 0);
 }
 
 static void default_upstreams_are_ordered_if_they_may_know_different_names(void **state)
@@ -312,39 +328,82 @@ static void changes_of_files_are_followed(void **state)
     expect_log("");
 }
 
-static void replaced_upstreams_stay_in_use(void **state)
+static void write_resolv_conf(const char *servers)
 {
-    static const struct {
-        const char *before, *now, *routes, *saved;
-    } cases[] = {
-        {"12", "9", ". ordered 1 2", "12"},     {"12", "", ". ordered 1 2", "12"},
-        {"12", "932", ". ordered 1 2 3", "12"}, {"12", "912", ". ordered 1 2", "912"},
-        {"12", "3", ". ordered 3", "3"},        {"912", "93", ". ordered 3", "93"},
-    };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        strcpy(file(SAVED), cases[i].before);
-        strcpy(file("/etc/resolv.conf"), cases[i].now);
-        configure("");
-        expect_routes(cases[i].routes);
-        expect_log(strcmp(cases[i].saved, cases[i].before) == 0 ? "upstreams_kept\n" : "");
-        assert_string_equal(file(SAVED), cases[i].saved);
-        stop();
-    }
-    strcpy(file(SAVED), "-");
-    strcpy(file("/etc/resolv.conf"), "9");
-    configure("");
-    expect_log("no_upstreams\n");
+    strcpy(file("/etc/resolv.conf"), servers);
+    t.module.watch.on_change(&t.module.watch);
 }
 
-static void copy_is_kept_in_memory_if_it_cannot_be_saved(void **state)
+static void upstreams_return_after_a_vpn_and_a_restart(void **state)
 {
-    t.cannot_save = true;
     configure("");
-    configure("");
-    expect_log("upstreams_not_saved\n");
+    expect_log("");
+    write_resolv_conf("9");
+    expect_routes(". ordered 1 2");
+    expect_log("upstreams_kept\n");
+    assert_int_equal(t.n_changes, 0);
+    write_resolv_conf("59");
+    expect_routes(". ordered 5 or 1 or 2");
+    expect_log("upstreams_changed\n");
+    assert_true(t.n_changes == 1 && t.n_writes == 2);
+    stop();
     strcpy(file("/etc/resolv.conf"), "9");
     configure("");
     expect_routes(". ordered 1 2");
+    expect_resolver(". ordered 1 2");
+    expect_log("upstreams_kept\n");
+}
+
+static void file_without_servers_counts_only_at_the_second_poll(void **state)
+{
+    configure("");
+    write_resolv_conf("9");
+    for (int i = 0; i < 2; i++) {
+        write_resolv_conf("5");
+        buf_reset(&t.log);
+        write_resolv_conf(i == 0 ? "" : "-");
+        write_resolv_conf(i == 0 ? "" : "-");
+        fire(&t.module.poll);
+        expect_routes(". ordered 5 or 1 or 2");
+        fire(&t.module.poll);
+        expect_routes(". ordered 1 2");
+        fire(&t.module.poll);
+        expect_log(i == 0 ? "upstreams_kept\n" : "forward_file_unreadable\nupstreams_kept\n");
+    }
+}
+
+static void records_are_followed_only_for_the_system_file(void **state)
+{
+    strcpy(file("/etc/resolv.conf"), "9");
+    configure("");
+    expect_log("no_upstreams\n");
+    strcpy(file("/record"), "4");
+    fire(&t.module.poll);
+    expect_routes(". ordered 4");
+    assert_string_equal(upstream_sources_origin(&t.module.sources), "/record");
+    strcpy(file("/other"), "9");
+    configure("upstreams = /other");
+    expect_routes(".");
+}
+
+static void memory_works_without_its_file(void **state)
+{
+    t.write_error = ERR_IO;
+    configure("");
+    configure("");
+    expect_log("upstreams_not_saved\n");
+    write_resolv_conf("9");
+    expect_routes(". ordered 1 2");
+}
+
+static void file_of_an_unknown_version_is_not_overwritten(void **state)
+{
+    t.read_error = ERR_BADARG;
+    configure("");
+    write_resolv_conf("9");
+    expect_routes(". ordered 1 2");
+    expect_log("upstreams_not_saved\nupstreams_kept\n");
+    assert_int_equal(t.n_writes, 0);
 }
 
 static void copy_is_only_for_a_sole_default_file_of_a_running_server(void **state)
@@ -355,15 +414,15 @@ static void copy_is_only_for_a_sole_default_file_of_a_running_server(void **stat
     expect_resolver(". ordered 1 2");
     configure("upstreams = /etc/resolv.conf, /other");
     configure("upstreams = 192.0.2.1\n[forward corp]\nupstreams = /other");
-    assert_string_equal(file(SAVED), "-");
+    assert_int_equal(t.n_writes, 0);
     stop();
-    strcpy(file(SAVED), "4");
+    assert_int_equal(__wrap_name_servers_read("/other", &t.stored.saved), 0);
     strcpy(file("/etc/resolv.conf"), "91");
     config = parse("");
     config->is_dev = true;
     apply(config);
     expect_routes(". ordered 1");
-    assert_string_equal(file(SAVED), "4");
+    assert_int_equal(t.n_writes, 0);
 }
 
 /* ── host names ── */
@@ -524,6 +583,7 @@ static void failure_of_all_upstreams_is_logged_once_after_three_polls(void **sta
     observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 2, .rcode = DNS_REFUSED});
     observe(0, 3, (struct forward_health){.rtt_us = 1}); /* This one is not a default upstream. */
     monitor(5);
+    expect_log("forwarding_loop (192.0.2.2:53)\n");
     observe(1, 0, (struct forward_health){.rtt_us = 1, .timeouts = 1});
     monitor(2);
     observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 1, .rcode = DNS_REFUSED});
@@ -545,6 +605,25 @@ static void failure_of_all_upstreams_is_logged_once_after_three_polls(void **sta
     expect_metric(true, "rollcall_upstreams_failing 0\n");
 }
 
+static void fallback_is_reported_as_an_upstream_only_during_a_loop(void **state)
+{
+    configure("");
+    write_resolv_conf("9");
+    expect_metric(false, "upstream_source:/state/upstreams\r\nupstream_fallback:\r\n");
+    write_resolv_conf("5");
+    buf_reset(&t.log);
+    expect_metric(false, "upstream_source:/etc/resolv.conf\r\nupstream_fallback:192.0.2.1:53,192.0.2.2:53\r\n");
+    expect_metric(true, "{upstream=\"192.0.2.5:53\"} 0\n#");
+    for (int i = 0; i < 2; i++) {
+        observe(0, 0, (struct forward_health){.is_loop = true});
+        monitor(5);
+        expect_log("forwarding_loop\n"); /* The upstreams are not failing. */
+        expect_metric(false, "upstream_2:address=192.0.2.2:53");
+        observe(0, 0, (struct forward_health){0});
+        monitor(1);
+    }
+}
+
 static void nothing_fails_without_default_upstreams(void **state)
 {
     configure("upstreams = no");
@@ -563,8 +642,11 @@ int main(void)
         TEST(this_server_is_never_an_upstream),
         TEST(excess_upstreams_and_sections_are_logged),
         TEST(changes_of_files_are_followed),
-        TEST(replaced_upstreams_stay_in_use),
-        TEST(copy_is_kept_in_memory_if_it_cannot_be_saved),
+        TEST(upstreams_return_after_a_vpn_and_a_restart),
+        TEST(file_without_servers_counts_only_at_the_second_poll),
+        TEST(records_are_followed_only_for_the_system_file),
+        TEST(memory_works_without_its_file),
+        TEST(file_of_an_unknown_version_is_not_overwritten),
         TEST(copy_is_only_for_a_sole_default_file_of_a_running_server),
         TEST(named_upstream_is_not_used_to_resolve_names),
         TEST(resolver_falls_back_to_the_system_file),
@@ -573,6 +655,8 @@ int main(void)
                                         teardown_workers),
         cmocka_unit_test_setup_teardown(workers_are_summed_in_the_metrics, setup_workers, teardown_workers),
         cmocka_unit_test_setup_teardown(failure_of_all_upstreams_is_logged_once_after_three_polls, setup_workers,
+                                        teardown_workers),
+        cmocka_unit_test_setup_teardown(fallback_is_reported_as_an_upstream_only_during_a_loop, setup_workers,
                                         teardown_workers),
         TEST(nothing_fails_without_default_upstreams),
     };

@@ -95,33 +95,13 @@ static void forwarding_is_limited_to_allowed_clients(void **state)
     assert_int_equal(forward_acl_check(&o, &other), OUT_OF_ZONE_PROHIBITED);
 }
 
-static void name_servers_are_read_from_file(void **state)
-{
-    char path[] = "/tmp/rollcall-resolv-XXXXXX";
-    struct forward_server s[8];
-    int fd = mkstemp(path);
-    FILE *f = fdopen(fd, "w");
-    fputs("# nameserver 192.0.2.9\n;nameserver 192.0.2.9\nsearch a b\nnameserver 192.0.2.1\nnameserver\t2001:db8::1  # "
-          "x\n"
-          "nameserver fe80::1%lo\nnameserver dns.example\nnameserver\nnameservers 192.0.2.9\n nameserver "
-          "192.0.2.9\noptions rotate",
-          f);
-    fclose(f);
-    assert_int_equal(netconf_name_servers(path, s, 8), 3);
-    assert_true(!s[0].is_v6 && s[0].address[3] == 1 && s[0].port == 53);
-    assert_true(s[1].is_v6 && s[1].address[15] == 1 && s[1].scope == 0);
-    assert_true(s[2].is_v6 && s[2].address[0] == 0xfe && s[2].scope == 1);
-    assert_int_equal(netconf_name_servers(path, s, 1), 1);
-    unlink(path);
-    assert_int_equal(netconf_name_servers(path, s, 8), ERR_IO);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(addresses_match_by_prefix),       cmocka_unit_test(empty_acl_denies_all),
-        cmocka_unit_test(acl_is_deduplicated_and_bounded), cmocka_unit_test(forwarding_is_limited_to_allowed_clients),
-        cmocka_unit_test(name_servers_are_read_from_file),
+        cmocka_unit_test(addresses_match_by_prefix),
+        cmocka_unit_test(empty_acl_denies_all),
+        cmocka_unit_test(acl_is_deduplicated_and_bounded),
+        cmocka_unit_test(forwarding_is_limited_to_allowed_clients),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

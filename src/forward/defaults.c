@@ -1,0 +1,145 @@
+#include "forward/defaults.h"
+
+#include <string.h>
+
+#define UNDERLYING_SOURCES 3
+
+static bool has_all_of(const struct server_list *list, const struct server_list *other)
+{
+    for (size_t i = 0; i < other->n; i++)
+        if (!server_list_has(list, &other->servers[i]))
+            return false;
+    return true;
+}
+
+static bool has_records(const struct defaults_host *host)
+{
+    return host->vpn.n > 0 || host->uplink.n > 0;
+}
+
+/* Returns how many servers at the beginning of resolv.conf have displaced this server: all of them if the file does not
+ * list it, and otherwise those before it, unless they were there when the file was switched. */
+static size_t count_displacing(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (!host->lists_this_server)
+        return host->listed.n;
+    if (!memory->is_switched || server_list_has(&memory->peers, &host->listed.servers[0]))
+        return 0;
+    return host->n_before;
+}
+
+/* Saves the servers in resolv.conf, of which there is at least one. */
+static void save_listed(struct defaults_memory *memory, const struct defaults_host *host)
+{
+    const struct forward_server *first = &host->listed.servers[0];
+    bool is_on_record = server_list_has(&host->vpn, first) || server_list_has(&host->uplink, first);
+    /* A network may go down before its servers leave the file. */
+    bool is_known_connected = memory->was_connected && server_list_equal(&memory->saved, &host->listed);
+    memory->was_connected = is_known_connected || host->reach_of(host->arg, first) != REACH_ROUTED;
+    memory->saved = host->listed;
+    memory->is_manual = has_records(host) && !is_on_record;
+}
+
+/* Returns true if the host is no longer on the network of the saved servers. */
+static bool has_left_network(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    return memory->was_connected && host->reach_of(host->arg, &memory->saved.servers[0]) == REACH_ROUTED;
+}
+
+/* Returns true if this server was only added to the host's list, as by a DHCP client's `prepend`, now or at the
+ * previous change. The rest of resolv.conf is then still maintained. */
+static bool is_only_added(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (host->listed.n == 0)
+        return false;
+    return has_all_of(&host->listed, &memory->saved) || has_all_of(&memory->peers, &memory->saved);
+}
+
+/* Returns true if the servers in a resolv.conf without this server supersede the saved ones for good. After the switch
+ * they are presumed to be a VPN's, unless they belong to a new network to which the host has moved. */
+static bool supersedes_saved(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (host->listed.n == 0)
+        return false;
+    if (!memory->is_switched)
+        return true;
+    if (memory->saved.n == 0) /* The switch came before the first start. */
+        return !has_records(host);
+    if (server_list_equal(&host->listed, &memory->saved)) /* The switch has been undone. */
+        return true;
+    return has_left_network(memory, host) && host->reach_of(host->arg, &host->listed.servers[0]) == REACH_LAN;
+}
+
+static void update_memory(struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (host->lists_this_server) {
+        if (count_displacing(memory, host) > 0)
+            return;
+        if (is_only_added(memory, host))
+            save_listed(memory, host);
+        memory->is_switched = true;
+        memory->peers = host->listed;
+    } else if (supersedes_saved(memory, host)) {
+        save_listed(memory, host);
+        memory->is_switched = false;
+        memory->peers.n = 0;
+    }
+}
+
+static bool memory_equal(const struct defaults_memory *a, const struct defaults_memory *b)
+{
+    if (a->is_manual != b->is_manual || a->was_connected != b->was_connected || a->is_switched != b->is_switched)
+        return false;
+    return server_list_equal(&a->saved, &b->saved) && server_list_equal(&a->peers, &b->peers);
+}
+
+bool defaults_remember(struct defaults_memory *memory, const struct defaults_host *host)
+{
+    const struct defaults_memory before = *memory;
+    update_memory(memory, host);
+    return !memory_equal(&before, memory);
+}
+
+/* Appends to `out` the most preferred list of underlying servers that has a server outside `used`, and returns its
+ * source. Returns DEFAULTS_FILE if there is none. */
+static enum defaults_source add_underlying(const struct defaults_memory *memory, const struct defaults_host *host,
+                                           const struct server_list *used, struct server_list *out)
+{
+    static const enum defaults_source records_first[] = {DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_SAVED};
+    static const enum defaults_source saved_first[] = {DEFAULTS_SAVED, DEFAULTS_VPN, DEFAULTS_UPLINK};
+    const struct server_list *lists[] = {
+        [DEFAULTS_VPN] = &host->vpn, [DEFAULTS_UPLINK] = &host->uplink, [DEFAULTS_SAVED] = &memory->saved};
+    const enum defaults_source *order = records_first;
+    if (memory->is_manual && !has_left_network(memory, host))
+        order = saved_first;
+    for (size_t i = 0; i < UNDERLYING_SOURCES; i++) {
+        if (!has_all_of(used, lists[order[i]])) {
+            server_list_add_all(out, lists[order[i]]);
+            return order[i];
+        }
+    }
+    return DEFAULTS_FILE;
+}
+
+void defaults_choose(const struct defaults_memory *memory, const struct defaults_host *host,
+                     struct defaults_choice *out)
+{
+    memset(out, 0, sizeof(*out));
+    size_t n_displacing = count_displacing(memory, host);
+    if (n_displacing > 0) {
+        out->source = DEFAULTS_FILE;
+        for (size_t i = 0; i < n_displacing; i++)
+            server_list_add(&out->upstreams, &host->listed.servers[i]);
+    } else {
+        const struct server_list none = {.n = 0};
+        out->source = add_underlying(memory, host, &none, &out->upstreams);
+        server_list_add_all(&out->upstreams, &host->listed);
+    }
+
+    struct server_list next = {.n = 0};
+    (void)add_underlying(memory, host, &out->upstreams, &next);
+    server_list_add_all(&next, &host->listed);
+    for (size_t i = 0; i < next.n; i++)
+        if (!server_list_has(&out->upstreams, &next.servers[i]))
+            server_list_add(&out->fallback, &next.servers[i]);
+}

@@ -1,0 +1,195 @@
+"""The default upstreams of a host whose resolv.conf points to rollcalld, while VPNs and networks come and go."""
+
+import contextlib
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from lan import Lan
+from tools import Tool
+from upstream import Upstream, drop, found
+from waiting import wait_until
+
+HOME, VPN, CAFE, LOCAL_VPN = "10.0.0.53", "10.8.0.53", "10.1.0.53", "127.0.0.2"
+THIS = "127.0.0.1"
+WEB, WIKI = "10.0.0.80", "10.8.0.80"
+
+
+def name_servers(*addresses):
+    return "".join(f"nameserver {address}\n" for address in addresses)
+
+
+class Laptop:
+    """Each of the network's name servers resolves all names to its own address."""
+
+    def __init__(self, lan, make_server, upstreams):
+        self.host, self.make_server, self.upstreams = lan.client, make_server, upstreams
+        self.remote, self.server = lan.remote, None
+
+    def start(self, *listed):
+        self.list(*listed)
+        self.server = self.make_server(dev=False, config="", dns=f"{THIS}:53", registry=f"{THIS}:5380",
+                                       http=f"{THIS}:8500", through=self.host.wrapper)
+        self.server.call("REGISTER", "web", WEB, 80)
+        return self.server
+
+    def start_and_switch(self):
+        self.start(HOME)
+        self.list(THIS)
+        wait_until(lambda: self.status("upstream_source") != "/etc/resolv.conf")
+        return self.server
+
+    def list(self, *addresses):
+        self.host.write("resolv.conf", name_servers(*addresses))
+
+    def status(self, field):
+        return re.search(rf"^{field}:(.*)$", self.server.redis_cli("INFO", "forward"), re.M)[1].strip()
+
+    def wait_for_upstream(self, address):
+        """The name is always the same, so a response that stays in the cache fails the test."""
+        wait_until(lambda: self.server.query_records("www.example.com") == [address], what=f"{address} answers")
+
+    def lookup(self, name):
+        return self.host.output("getent", "ahostsv4", name).split(" ")[0]
+
+    def reload(self):
+        count = self.server.log().count("event=reloaded")
+        self.server.signal(signal.SIGHUP)
+        self.server.wait_log("event=reloaded", count + 1)
+
+    def start_vpn_resolver(self):
+        """Starts a dnsmasq that knows corp.example, and forwards other names to rollcalld."""
+        log = self.host.directory / "dnsmasq.log"
+        with log.open("w") as f:
+            process = self.host.start(
+                "dnsmasq", "-k", "-C", "/dev/null", "--no-resolv", "--no-hosts", "--user=root", "--pid-file=",
+                "--log-facility=-", "--bind-interfaces", f"--listen-address={LOCAL_VPN}", f"--server={THIS}",
+                "--local=/corp.example/", f"--host-record=wiki.corp.example,{WIKI}", stdout=f, stderr=subprocess.STDOUT)
+        wait_until(lambda: "using nameserver" in log.read_text())
+        return process
+
+
+@pytest.fixture
+def laptop(server, tmp_path):
+    with contextlib.ExitStack() as stack:
+        lan = Lan(tmp_path, interfaces=("10.0.0.20/24",))
+        stack.callback(lan.close)
+        with lan.remote:
+            upstreams = {address: Upstream(lambda query, a=address: found(query, a), address, 53)
+                         for address in (HOME, VPN, CAFE)}
+            for upstream in upstreams.values():
+                upstream.__enter__()
+
+        def close_upstreams():
+            with lan.remote:
+                for upstream in upstreams.values():
+                    upstream.close()
+
+        stack.callback(close_upstreams)
+        stack.enter_context(lan.client)
+        yield Laptop(lan, server, upstreams)
+
+
+@pytest.mark.parametrize("listed", [[VPN], [VPN, THIS]], ids=["replaced", "prepended"])
+def test_upstreams_return_after_a_vpn(laptop, listed):
+    s = laptop.start_and_switch()
+    for action in (lambda: None, laptop.reload, s.restart, s.replace):
+        laptop.list(*listed)
+        laptop.wait_for_upstream(VPN)
+        action()
+        assert s.query_records("www.example.com") == [VPN]
+        laptop.list(THIS)
+        laptop.wait_for_upstream(HOME)
+    laptop.list(*listed)
+    laptop.wait_for_upstream(VPN)
+    s.stop()
+    laptop.list(THIS)
+    s.start()
+    assert laptop.lookup("www.example.com") == HOME and laptop.lookup("web.service.local") == WEB
+    assert re.search(r"upstream_source\W+/.*/upstreams\n", s.cli("status", "forward").stdout)
+
+
+@pytest.mark.invariant
+def test_names_do_not_leave_a_vpn_that_times_out(laptop):
+    s = laptop.start_and_switch()
+    laptop.list(VPN, THIS)
+    laptop.wait_for_upstream(VPN)
+    laptop.upstreams[VPN].handler = drop
+    assert s.dns.rcode("wiki.corp.example") == "SERVFAIL"
+    laptop.upstreams[VPN].handler = lambda query: found(query, WIKI)
+    assert s.query_records("mail.corp.example") == [WIKI]
+    assert not [name for name in laptop.upstreams[HOME].names() if "corp" in name]
+
+
+@pytest.mark.third_party
+@pytest.mark.parametrize("starts_late", [False, True], ids=["running", "starts-late"])
+def test_vpn_resolver_forwards_to_this_server(laptop, starts_late):
+    s = laptop.start_and_switch()
+    if not starts_late:
+        resolver = laptop.start_vpn_resolver()
+    laptop.host.write("resolv.conf", name_servers(LOCAL_VPN) + "options attempts:1 timeout:20\n")
+    wait_until(lambda: laptop.status("upstream_fallback") == f"{HOME}:53")
+    if starts_late:
+        resolver = laptop.start_vpn_resolver()
+    assert laptop.lookup("first.example.com") == HOME
+    assert laptop.lookup("web.service.local") == WEB and laptop.lookup("wiki.corp.example") == WIKI
+    assert s.query_records("direct.example.com") == s.query_records("tcp.example.com", tcp=True) == [HOME]
+    assert LOCAL_VPN in s.wait_log("event=forwarding_loop")[0]
+    assert "state=forwarding_loop" in laptop.status("upstream_0")
+    laptop.reload()
+    assert laptop.lookup("reloaded.example.com") == HOME
+    assert s.log().count("event=forwarding_loop") == 1
+    s.restart()
+    assert laptop.lookup("restarted.example.com") == HOME
+    resolver.kill()
+    laptop.list(THIS)
+    wait_until(lambda: laptop.status("upstream_fallback") == "")
+    laptop.wait_for_upstream(HOME)
+
+
+def test_networkmanager_is_followed(laptop):
+    record = "run/NetworkManager/no-stub-resolv.conf"
+    laptop.host.write(record, name_servers(HOME))
+    laptop.start(THIS)
+    assert laptop.lookup("www.example.com") == HOME
+    laptop.host.write(record, name_servers(CAFE))
+    laptop.wait_for_upstream(CAFE)
+    assert laptop.status("upstream_source") == "/" + record
+
+
+@pytest.mark.third_party
+def test_resolvconf_is_followed(laptop):
+    """resolvconf ends resolv.conf after a loopback address, so only its records show the changes."""
+    program = Path(Tool("resolvconf").program)
+    helpers = program.parent.parent / "lib/resolvconf"  # The package may be unpacked anywhere.
+    script = laptop.host.write("resolvconf", program.read_text().replace("/lib/resolvconf", str(helpers)))
+
+    def resolvconf(option, interface, *addresses):
+        process = laptop.host.start("bash", script, option, interface, stdin=subprocess.PIPE, text=True)
+        process.communicate(name_servers(*addresses))
+        assert process.returncode == 0
+
+    resolvconf("-a", "eth0.dhclient", HOME)
+    resolvconf("-a", "lo.rollcall", THIS)
+    laptop.start_and_switch()
+    resolvconf("-a", "tun0", VPN)
+    laptop.wait_for_upstream(VPN)
+    resolvconf("-a", "eth0.dhclient", CAFE)
+    wait_until(lambda: laptop.status("upstream_fallback") == f"{CAFE}:53")
+    resolvconf("-d", "tun0")
+    laptop.wait_for_upstream(CAFE)
+
+
+def test_host_moves_to_a_network_whose_dhcp_client_keeps_no_record(laptop):
+    laptop.start_and_switch()
+    saved = Path(laptop.status("upstream_source"))
+    laptop.remote.ip("route add 10.1.0.20 dev eth0")
+    laptop.host.ip("address flush dev eth0", "address add 10.1.0.20/24 dev eth0", "route add default via 10.1.0.254")
+    laptop.list(CAFE)
+    wait_until(lambda: CAFE in saved.read_text())
+    laptop.list(THIS)
+    wait_until(lambda: laptop.status("upstream_source") != "/etc/resolv.conf")
+    assert laptop.lookup("www.example.com") == CAFE

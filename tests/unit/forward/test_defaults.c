@@ -1,0 +1,229 @@
+/* Tests the choice of the default upstreams. A letter is a server, and "." is this one. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "forward/defaults.h"
+
+static struct fixture {
+    struct defaults_memory memory;
+    struct defaults_choice choice;
+    const char *vpn, *uplink;    /* The host's records. */
+    const char *connected, *lan; /* The servers that are not REACH_ROUTED. */
+} t;
+
+static int setup(void **state)
+{
+    t = (struct fixture){.vpn = "", .uplink = "", .connected = "", .lan = ""};
+    return 0;
+}
+
+static enum defaults_reach reach_of(const void *arg, const struct forward_server *server)
+{
+    if (strchr(t.lan, server->address[0]) != NULL)
+        return REACH_LAN;
+    if (strchr(t.connected, server->address[0]) != NULL)
+        return REACH_CONNECTED;
+    return REACH_ROUTED;
+}
+
+static struct server_list list_of(const char *letters)
+{
+    struct server_list list = {.n = 0};
+    for (const char *letter = letters; *letter != '\0'; letter++)
+        if (*letter != '.')
+            server_list_add(&list, &(struct forward_server){.address = {(uint8_t)*letter}});
+    return list;
+}
+
+static char *print_list(char *at, const struct server_list *list)
+{
+    for (size_t i = 0; i < list->n; i++)
+        *at++ = (char)list->servers[i].address[0];
+    return at;
+}
+
+/* Passes the successive contents of resolv.conf, separated by spaces, and returns the last choice as "UPSTREAMS" or
+ * "UPSTREAMS/FALLBACK". "-" is a file without servers. */
+static const char *after(const char *contents)
+{
+    static char text[80];
+    char copy[80];
+    char *rest = NULL;
+    snprintf(copy, sizeof(copy), "%s", contents);
+    for (const char *file = strtok_r(copy, " ", &rest); file != NULL; file = strtok_r(NULL, " ", &rest)) {
+        const struct defaults_host host = {.listed = list_of(file[0] == '-' ? "" : file),
+                                           .lists_this_server = strchr(file, '.') != NULL,
+                                           .n_before = strcspn(file, "."),
+                                           .vpn = list_of(t.vpn),
+                                           .uplink = list_of(t.uplink),
+                                           .reach_of = reach_of};
+        (void)defaults_remember(&t.memory, &host);
+        assert_false(defaults_remember(&t.memory, &host)); /* A poll or a restart changes nothing. */
+        defaults_choose(&t.memory, &host, &t.choice);
+    }
+    char *at = print_list(text, &t.choice.upstreams);
+    if (t.choice.fallback.n > 0)
+        *at++ = '/';
+    *print_list(at, &t.choice.fallback) = '\0';
+    return text;
+}
+
+#define expect(contents, choice) assert_string_equal(after(contents), choice)
+
+static void file_alone_decides_without_records(void **state)
+{
+    static const struct {
+        const char *contents, *choice;
+    } cases[] = {
+        /* Before the switch, the file is followed. */
+        {"ab", "ab"},
+        {"ab c", "c"},
+        {"ab -", "ab"},
+        {"ab - c .", "c"},
+        /* The switch */
+        {"ab .", "ab"},
+        {"ab .cb", "abc"},
+        {"ab m.n", "abmn"},
+        {"ab m.n m.o", "abmo"},
+        {"ab . ab c .", "c"},
+        {".", ""},
+        {". a .", "a"},
+        {".p", "p"},
+        /* This server is only added to a list that is still maintained. */
+        {"ab .ba", "ba"},
+        {"ab .ab .c", "c"},
+        {"ab .ab .c .", "c"},
+        {"ab ab.", "ab"},
+        /* A VPN replaces the file, or puts its servers before or after this one. */
+        {"ab . vw", "vw/ab"},
+        {"ab . v .", "ab"},
+        {"ab . v.", "v/ab"},
+        {"ab . v. .", "ab"},
+        {"ab . .v .", "ab"},
+        {"ab . va", "va/b"},
+        {"ab . va .", "ab"},
+        {"ab .p v.p", "v/abp"},
+        {"ab .p v .p", "abp"},
+        {"ab m.n vm.n m.n", "abmn"},
+        {"ab .ab v.ab", "v/ab"},
+        {"ab .ab v .ab .c", "c"},
+        {"ab . - v - .", "ab"},
+        {"ab . v -", "ab"},
+        /* Two VPNs */
+        {"a . v w", "w/a"},
+        {"a . v w v", "v/a"},
+        {"a . v w v .", "a"},
+        {"a . v. wv.", "wv/a"},
+        {"a . v . w .", "a"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        setup(state);
+        const char *choice = after(cases[i].contents);
+        if (strcmp(choice, cases[i].choice) != 0)
+            fail_msg("\"%s\" gives \"%s\" instead of \"%s\"", cases[i].contents, choice, cases[i].choice);
+    }
+}
+
+static void records_are_followed_while_the_file_points_here(void **state)
+{
+    t.uplink = "ab";
+    expect("ab", "ab");
+    assert_int_equal(t.choice.source, DEFAULTS_FILE);
+    expect(".", "ab");
+    assert_int_equal(t.choice.source, DEFAULTS_UPLINK);
+    t.uplink = "c";
+    expect(".", "c/ab");
+    expect("v", "v/c");
+    expect("c .p", "cp/ab");
+    t.uplink = "";
+    expect(".", "ab");
+    assert_int_equal(t.choice.source, DEFAULTS_SAVED);
+}
+
+static void records_serve_a_first_start_after_the_switch(void **state)
+{
+    t.uplink = "a";
+    expect(".", "a");
+    expect("v", "v/a");
+    expect(".", "a");
+}
+
+static void uplink_is_only_the_fallback_of_a_recorded_vpn(void **state)
+{
+    t.uplink = "a";
+    t.vpn = "v";
+    expect(".", "v/a");
+    assert_int_equal(t.choice.source, DEFAULTS_VPN);
+    expect("v", "v/a");
+    t.vpn = "";
+    expect(".", "a");
+}
+
+static void list_that_began_with_a_recorded_vpn_is_not_manual(void **state)
+{
+    t.uplink = "a";
+    t.vpn = "v";
+    expect("va .", "v/a");
+    t.vpn = "";
+    expect(".", "a/v");
+}
+
+static void manual_servers_outrank_the_records_on_their_network(void **state)
+{
+    t.uplink = "a";
+    t.connected = "m";
+    expect("m .", "m/a");
+    t.uplink = "b";
+    expect("v .", "m/b");
+    t.connected = "";
+    expect(".", "b/m");
+}
+
+static void servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone(void **state)
+{
+    t.lan = "an";
+    expect("a . n .", "a"); /* The host has not left. */
+    t.lan = "n";
+    t.connected = "v";
+    expect("v .", "a");
+    expect("r .", "a");
+    expect("n .", "n");
+}
+
+static void routed_servers_are_never_presumed_gone(void **state)
+{
+    t.lan = "an";
+    expect("a r .", "r");
+    expect("n .", "r");
+}
+
+static void network_may_go_down_before_its_servers_leave_the_file(void **state)
+{
+    t.connected = "v";
+    expect("v", "v");
+    t.connected = "";
+    t.lan = "a";
+    expect("v . a .", "a");
+}
+
+#define TEST(f) cmocka_unit_test_setup(f, setup)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(file_alone_decides_without_records),
+        TEST(records_are_followed_while_the_file_points_here),
+        TEST(records_serve_a_first_start_after_the_switch),
+        TEST(uplink_is_only_the_fallback_of_a_recorded_vpn),
+        TEST(list_that_began_with_a_recorded_vpn_is_not_manual),
+        TEST(manual_servers_outrank_the_records_on_their_network),
+        TEST(servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone),
+        TEST(routed_servers_are_never_presumed_gone),
+        TEST(network_may_go_down_before_its_servers_leave_the_file),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
