@@ -8,4 +8,5 @@ EXTRA_DIST += \
 	tests/model/creation.py \
 	tests/model/expiry.py \
 	tests/model/explore.py \
-	tests/model/health.py
+	tests/model/health.py \
+	tests/model/timeout.py

@@ -10,8 +10,9 @@ from creation import CreationModel
 from expiry import ExpiryModel
 from explore import explore
 from health import ConfirmationModel, OverlayModel
+from timeout import TimeoutModel
 
-MODELS = (ExpiryModel, CreationModel, BindingModel, ConfirmationModel, OverlayModel)
+MODELS = (ExpiryModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel)
 
 
 def print_counterexample(result):

@@ -92,10 +92,8 @@ int64_t session_fence(const struct membership *m);
 /* Returns the condition that the node key still has the revision `fence`. It points to `key`. */
 struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX]);
 /* Schedules a rewrite of the node key, so that no write that compares the key's revision `fence` can commit afterwards.
- * Does nothing if the key has changed since. FENCE_CURRENT always causes a rewrite. Until the rewrite, this node cannot
- * write. */
+ * Does nothing if the key has changed since. Until the rewrite, this node cannot write. */
 void session_advance_fence(struct membership *m, int64_t fence);
-#define FENCE_CURRENT INT64_MAX
 void session_reset_key(struct membership *m); /* Forgets the node key's revisions after etcd was replaced. */
 
 struct session_status {

@@ -127,7 +127,7 @@ static void start_read(struct cluster_store *s)
     read->received = s->replica.received;
     read->last_write = s->replica.last_write;
     read->sent_ms = s->ctx->now_ms;
-    if (!writes_has_abandoned(s)) /* STORE_SYNC requests wait until abandoned creates are resolved (rule 10). */
+    if (!writes_has_abandoned(s)) /* STORE_SYNC requests wait until abandoned writes are resolved (rule 10). */
         list_splice(&read->syncs, &s->freshness.syncs);
     char key[KEY_MAX];
     const struct etcd_range range = {.key = key, .key_len = context_key(s->ctx, KEY_LAST, "", key), .keys_only = true};

@@ -17,7 +17,8 @@
  * expired session have no effect.
  *
  * After WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
- * arrives later, it is delivered like a change by another node. */
+ * arrives later, it is delivered like a change by another node. Its batch is in doubt until it is resolved. Meanwhile,
+ * no other batch is sent and STORE_SYNC waits, so that the write cannot take effect after a later request (rule 10). */
 #include "cluster/store/private.h"
 
 #include <stdlib.h>
@@ -111,9 +112,18 @@ static void move_to_queue(struct cluster_store *s, struct write *w)
  * Further writes for that instance therefore wait until the abandoned write's batch is resolved. So does STORE_SYNC, on
  * which replies without a write depend. */
 
+/* Returns true if a write whose outcome was reported as unknown may still commit. */
+static bool has_batch_in_doubt(const struct write_queue *q)
+{
+    LIST_FOR_EACH (const struct batch, b, &q->batches, link)
+        if (b->is_in_doubt)
+            return true;
+    return false;
+}
+
 bool writes_has_abandoned(const struct cluster_store *s)
 {
-    return !list_is_empty(&s->writes.abandoned);
+    return !list_is_empty(&s->writes.abandoned) || has_batch_in_doubt(&s->writes);
 }
 
 /* Returns true if a create of `path` has lost a conflict but is still in flight, so that it may yet commit. */
@@ -361,6 +371,11 @@ void writes_requeue_in_flight(struct cluster_store *s)
     struct list resend;
     list_init(&resend);
     LIST_FOR_EACH_SAFE (struct batch, b, &s->writes.batches, link) {
+        bool is_key_unchanged = b->fence == membership_self(s->membership)->key_revision;
+        if (is_key_unchanged) { /* A resync has read it again, so the batch can still commit. */
+            session_advance_fence(s->membership, b->fence);
+            continue;
+        }
         LIST_FOR_EACH (struct write, w, &b->writes, item.link)
             w->batch = NULL;
         list_splice(&resend, &b->writes);
@@ -371,29 +386,40 @@ void writes_requeue_in_flight(struct cluster_store *s)
     list_splice(&s->writes.queued, &resend);
 }
 
-void writes_mark_unknown(struct cluster_store *s)
+/* Reports the outcome of a write in flight as unknown. Its batch stays unresolved, because it may still commit. */
+static void give_up_on_write(struct cluster_store *s, struct write *w)
 {
-    if (writes_has_abandoned(s))
-        session_advance_fence(s->membership, FENCE_CURRENT); /* This keeps the abandoned creates from committing. */
-    LIST_FOR_EACH_SAFE (struct batch, b, &s->writes.batches, link)
-        fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+    w->batch->is_in_doubt = true;
+    fail_write(s, w, UPDATE_OUTCOME_UNKNOWN, unknown_message);
 }
 
-/* Fails the writes at the front of the list whose deadlines have passed. */
-static void expire_list(struct cluster_store *s, struct list *writes, enum store_update_kind kind, const char *text)
+void writes_mark_unknown(struct cluster_store *s)
+{
+    LIST_FOR_EACH (struct batch, b, &s->writes.batches, link) {
+        LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
+            give_up_on_write(s, w);
+        session_advance_fence(s->membership, b->fence); /* The watch may never resolve the batch. */
+    }
+}
+
+/* Ends the writes at the front of the list whose deadlines have passed. */
+static void expire_list(struct cluster_store *s, struct list *writes)
 {
     LIST_FOR_EACH_SAFE (struct write, w, writes, item.link) {
         if (w->item.deadline_ms > s->ctx->now_ms)
             return;
-        fail_write(s, w, kind, text);
+        if (w->batch != NULL)
+            give_up_on_write(s, w);
+        else
+            fail_write(s, w, UPDATE_FAILED, timeout_message);
     }
 }
 
 void writes_expire(struct cluster_store *s)
 {
-    expire_list(s, &s->writes.queued, UPDATE_FAILED, timeout_message);
+    expire_list(s, &s->writes.queued);
     LIST_FOR_EACH (struct batch, b, &s->writes.batches, link)
-        expire_list(s, &b->writes, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+        expire_list(s, &b->writes);
 }
 
 /* ── sending ── */
@@ -526,7 +552,7 @@ void writes_send(struct cluster_store *s)
 {
     struct write_queue *q = &s->writes;
     int64_t fence = session_fence(s->membership);
-    if (fence == 0 || !replica_is_watching(s))
+    if (fence == 0 || !replica_is_watching(s) || has_batch_in_doubt(q))
         return;
     while (!list_is_empty(&q->queued) && q->n_batches < BATCHES_MAX) {
         struct batch *b = malloc(sizeof(*b));

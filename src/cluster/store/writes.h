@@ -28,6 +28,7 @@ struct batch {
     uint64_t number;
     int64_t fence;
     uint8_t reason;                 /* Of all its deletes, or 0. */
+    bool is_in_doubt;               /* The outcome of one of its writes has been reported as unknown. */
     bool is_resolved, has_response; /* The batch is freed when both are true. */
 };
 
@@ -60,14 +61,15 @@ int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK
  * ERR_NOMEM. */
 int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 /* Sends the queued writes in batches, up to a limit of batches in flight. Does nothing unless this node holds its node
- * key and the watch is running. */
+ * key, the watch is running and no batch is in doubt. */
 void writes_send(struct cluster_store *s);
 /* Ends the writes that have timed out: a queued one is reported as failed, and one in flight as having an unknown
  * outcome. */
 void writes_expire(struct cluster_store *s);
 
 struct write *write_find(const struct cluster_store *s, const char *path); /* Returns the pending write, or NULL. */
-bool writes_has_abandoned(const struct cluster_store *s); /* True if an abandoned create may still commit. */
+/* Returns true if an abandoned create, or a write whose outcome was reported as unknown, may still commit. */
+bool writes_has_abandoned(const struct cluster_store *s);
 /* Cancels a write that lost a conflict. The registry receives the conflicting change instead of a result. The write is
  * freed, except for an in-flight create, which may still commit and is kept until its batch is resolved. */
 void write_abandon(struct cluster_store *s, struct write *w);
@@ -82,10 +84,11 @@ struct last_writer last_writer_parse(const struct cluster_store *s, const struct
  * that are still in the batch had no event, so they failed their comparison. Each is requeued if the revision to
  * compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. */
 void batch_committed(struct cluster_store *s, uint64_t number);
-/* Requeues all in-flight writes after the node key has changed, because their transactions can no longer commit. */
+/* Handles an event for this node's key. If the key has changed, requeues all in-flight writes, because their
+ * transactions can no longer commit. */
 void writes_requeue_in_flight(struct cluster_store *s);
-/* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. If an abandoned
- * create is in flight, also schedules a rewrite of the node key. */
+/* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. Schedules a
+ * rewrite of the node key, which resolves their batches. */
 void writes_mark_unknown(struct cluster_store *s);
 
 #endif
