@@ -24,6 +24,13 @@ struct server_list { /* Servers in order of preference, without duplicates. */
     size_t n;
 };
 
+#define SEARCH_DOMAINS_MAX 6
+
+struct search_list { /* The search domains of a resolv.conf file, in lower case. */
+    struct dns_name domains[SEARCH_DOMAINS_MAX];
+    size_t n;
+};
+
 struct forward_route {
     struct dns_name domain;        /* In lower case. The root domain is the default route. */
     struct dns_name remote_domain; /* Lower-case name that the upstreams use for `domain`; empty if the same. */

@@ -274,17 +274,21 @@ static void reroute_default_queries(struct forward *f, uint64_t now_ms)
     }
 }
 
-/* Evaluates the response to a loop probe of `server`, a bit mask. If the fallback thereby begins or ends, forgets the
- * responses of the upstreams that were in use, which may know other names. */
-static void complete_probe(struct forward *f, uint32_t server, const uint8_t *packet, size_t len, uint64_t now_ms)
+/* Evaluates the response to a loop probe. If the fallback thereby begins or ends, forgets the responses of the upstreams
+ * that were in use, which may know other names. */
+static void complete_probe(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
+                           size_t len, uint64_t now_ms)
 {
-    uint32_t loops_before = forward_looping_servers(f);
-    forward_loop_result(f, server, packet, len);
-    uint32_t changed = loops_before ^ forward_looping_servers(f);
-    if ((changed & forward_replaceable_servers(f)) == 0)
+    const struct forward_query probe = inflight->query; /* Further probes reuse `inflight`. */
+    uint32_t server = inflight->servers;
+    bool has_changed = forward_loop_result(f, server, &probe, packet, len);
+    if ((server & forward_replaceable_servers(f)) == 0)
         return;
-    forward_cache_reset(f->cache, f->options.cache_bytes, f->options.stale_ms);
-    reroute_default_queries(f, now_ms);
+    if (has_changed) {
+        forward_cache_reset(f->cache, f->options.cache_bytes, f->options.stale_ms);
+        reroute_default_queries(f, now_ms);
+    }
+    forward_loop_probe_search(f, server, &probe, now_ms);
 }
 
 /* `inflight` stays readable after inflight_end only until another query starts. The callbacks cannot start one, and
@@ -310,7 +314,7 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     }
     continue_waiters(f, &unserved, now_ms);
     if (is_probe)
-        complete_probe(f, servers, packet, len, now_ms);
+        complete_probe(f, inflight, packet, len, now_ms);
     else if (needs_probe)
         forward_loop_probe(f, servers, now_ms);
 }
@@ -458,6 +462,7 @@ static void upstreams_reset(struct forward *f)
 {
     atomic_store_explicit(&f->loops, 0, memory_order_relaxed);
     atomic_store_explicit(&f->usable, 0, memory_order_relaxed);
+    memset(f->search_loops, 0, sizeof(f->search_loops));
     const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
     uint32_t replaceable = 0;
     if (root != NULL && root->fallback != 0)

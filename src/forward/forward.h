@@ -23,6 +23,13 @@
 #define FORWARD_TRIES_MAX   8
 #define FORWARD_SOCKETS_MAX 512
 
+#define FORWARD_PROBE_SLOTS 256
+
+/* The latest loop probes that have come back to this process. A probe may return to any worker, so they share this. */
+struct forward_returned_probes {
+    _Atomic uint64_t hashes[FORWARD_PROBE_SLOTS];
+};
+
 struct forward_options {
     struct forward_table table;
     uint32_t timeout_ms; /* Total timeout of a query, including retries. */
@@ -32,6 +39,9 @@ struct forward_options {
     uint64_t stale_ms;  /* How long after expiry a cached response may be served if the upstreams fail. */
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t loop_token;
+    struct forward_returned_probes *returned_probes; /* Outlives the forwarder. May be NULL. */
+    /* The domains that a looping default upstream with a fallback may still resolve, as a VPN's resolver does. */
+    struct search_list search;
 };
 
 /* A name's position relative to the local domains. */

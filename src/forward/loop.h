@@ -29,16 +29,20 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 /* Sends a forwarding loop probe to each of `servers` that has not been probed recently. Does nothing if loop detection
  * is disabled. */
 void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
-/* Like forward_loop_probe, but far more often, and only for upstreams that have a fallback and no known loop. */
+/* Like forward_loop_probe, but far more often, and only for upstreams that have a fallback. */
 void forward_loop_probe_replaceable(struct forward *f, uint32_t servers, uint64_t now_ms);
-/* Handles a loop probe's response, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. Marks
- * that upstream as looping if the response is this process's own, and otherwise clears the mark. SERVFAIL leaves the
- * mark of an upstream with a fallback as it is. */
-void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
+/* Continues after `probe` has been evaluated. If it was not below a search domain, and `server`, a bit mask, is in a
+ * loop, probes that upstream below each search domain. */
+void forward_loop_probe_search(struct forward *f, uint32_t server, const struct forward_query *probe, uint64_t now_ms);
+/* Handles the response to `probe`, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. Marks
+ * that upstream as looping for the probe's domain if the probe has come back, and otherwise clears the mark, except
+ * after SERVFAIL from an upstream with a fallback. Returns true if the mark has changed. */
+bool forward_loop_result(struct forward *f, uint32_t server, const struct forward_query *probe, const uint8_t *packet,
+                         size_t len);
 /* Returns true if `q` is a loop probe that this process has sent and an upstream has forwarded back to it. */
 bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q);
 /* Writes the response to this process's own loop probe to `out`, and returns its length. Its AAAA record holds the loop
- * token, by which forward_loop_result recognises the loop. */
+ * token, by which forward_loop_result recognises the loop. Also records the probe in options.returned_probes. */
 size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint8_t *out);
 
 #endif

@@ -185,13 +185,14 @@ struct forward {
     uint64_t key;
     uint32_t n_waiters, n_busy, n_ever_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
-    bool has_clusters;                /* At least one route leads to a remote cluster. */
-    _Atomic uint32_t loops;           /* Bit i is set if upstream i forwards queries back to this server. */
-    _Atomic uint32_t usable;          /* Bit i is set if upstream i has ever returned a usable response. */
-    _Atomic uint32_t replaceable;     /* Bit i is set if upstream i is a default upstream with a fallback. */
-    struct forward_route probe_route; /* The route used by forwarding loop probes. */
-    struct forward_route zone_route;  /* The route of the latest query to a delegated zone. */
-    uint32_t public_servers;          /* Bit i is set if upstream i is a well-known public resolver. */
+    bool has_clusters;                         /* At least one route leads to a remote cluster. */
+    _Atomic uint32_t loops;                    /* Bit i is set if upstream i forwards queries back to this server. */
+    _Atomic uint32_t usable;                   /* Bit i is set if upstream i has ever returned a usable response. */
+    _Atomic uint32_t replaceable;              /* Bit i is set if upstream i is a default upstream with a fallback. */
+    uint32_t search_loops[SEARCH_DOMAINS_MAX]; /* Like `loops`, for the names in each of options.search. */
+    struct forward_route probe_route;          /* The route used by forwarding loop probes. */
+    struct forward_route zone_route;           /* The route of the latest query to a delegated zone. */
+    uint32_t public_servers;                   /* Bit i is set if upstream i is a well-known public resolver. */
     struct forward_waiter *waiters;
     struct forward_chase *chases;           /* Parallel to `waiters`. */
     struct forward_failover *failovers;     /* Parallel to `waiters`. */

@@ -104,6 +104,26 @@ int name_servers_read(const char *path, struct server_list *out)
     return 0;
 }
 
+void name_servers_read_search(const char *path, struct search_list *out)
+{
+    struct resolv_conf conf = {.n_servers = 0};
+    memset(out, 0, sizeof(*out));
+    if (read_lines(path, on_resolv_conf_line, &conf) != 0)
+        return;
+    char *rest = NULL;
+    const char *word = strtok_r(conf.search, " ", &rest);
+    while (word != NULL && out->n < SEARCH_DOMAINS_MAX) {
+        struct dns_name domain;
+        if (dns_name_parse(word, &domain, NULL) == 0 && domain.len > 1) {
+            dns_name_fold_exact(&domain);
+            struct dns_name *slot = &out->domains[out->n++]; /* Its unused bytes stay zero. */
+            slot->len = domain.len;
+            memcpy(slot->wire, domain.wire, domain.len);
+        }
+        word = strtok_r(NULL, " ", &rest);
+    }
+}
+
 /* ── the records of other programs ── */
 
 /* Appends the addresses that follow `prefix`, if the line begins with it after any indentation. */

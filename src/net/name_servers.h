@@ -13,6 +13,8 @@
  * is systemd-resolved, reads its upstreams instead. Returns 0, or ERR_IO and an empty list if the file is
  * unreadable. */
 int name_servers_read(const char *path, struct server_list *out) MUST_CHECK;
+/* Reads the first valid search domains of such a file, except the root. The list is empty if it is unreadable. */
+void name_servers_read_search(const char *path, struct search_list *out);
 
 /* Appends an address such as "192.0.2.1" or "fe80::1%eth0", with port 53. Ignores other text. */
 void name_servers_add(struct server_list *list, const char *text);

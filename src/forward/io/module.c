@@ -245,6 +245,8 @@ static void update_options(struct forwarding *f)
     f->options.cache_bytes = c->cache;
     f->options.stale_ms = c->serve_stale_ms;
     f->options.loop_token = f->loop_token;
+    f->options.returned_probes = &f->returned_probes;
+    f->options.search = f->sources.search;
     f->acl.is_forwarding = f->options.table.n_routes > 0;
     hostnet_build_acl(f->deps.hostnet, &c->allow, &f->acl.allow);
     resolver_configure(f->deps.resolver, &resolver.table);

@@ -53,6 +53,7 @@ struct forwarding {
     size_t n_files;
     struct upstream_sources sources; /* Chooses the default upstreams if a file is their only entry. */
     struct file_watch watch;
+    struct forward_returned_probes returned_probes;
     struct server_list logged_loops; /* The upstreams whose current forwarding loop has been logged. */
     struct forwarding_host hosts[FORWARD_SERVERS_MAX];
     size_t n_hosts;

@@ -184,6 +184,17 @@ static bool choose(struct upstream_sources *s)
     return has_new_upstreams || !server_list_equal(&before.fallback, &s->choice.fallback);
 }
 
+/* Reads the search domains if they matter, because the upstreams have a fallback. Returns true if they have changed. */
+static bool update_search(struct upstream_sources *s)
+{
+    const struct search_list before = s->search;
+    if (s->choice.fallback.n > 0)
+        name_servers_read_search(s->path, &s->search);
+    else
+        memset(&s->search, 0, sizeof(s->search));
+    return memcmp(&before, &s->search, sizeof(before)) != 0;
+}
+
 void upstream_file_read(const char *path, struct server_list *out)
 {
     if (name_servers_read(path, out) != 0)
@@ -196,6 +207,7 @@ void upstream_sources_configure(struct upstream_sources *s, const char *path, co
     s->path = path;
     if (path == NULL) {
         memset(&s->choice, 0, sizeof(s->choice));
+        memset(&s->search, 0, sizeof(s->search));
         return;
     }
     if (!s->is_loaded)
@@ -203,6 +215,7 @@ void upstream_sources_configure(struct upstream_sources *s, const char *path, co
     upstream_file_read(path, &s->file);
     s->n_empty_polls = 0;
     (void)choose(s);
+    (void)update_search(s);
 }
 
 bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll)
@@ -210,7 +223,8 @@ bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll)
     if (s->path == NULL)
         return false;
     struct server_list file;
-    if (name_servers_read(s->path, &file) == 0 && file.n > 0) {
+    bool has_servers = name_servers_read(s->path, &file) == 0 && file.n > 0;
+    if (has_servers) {
         s->file = file;
         s->n_empty_polls = 0;
     } else if (is_poll && s->file.n > 0) {
@@ -218,5 +232,8 @@ bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll)
         if (s->n_empty_polls >= EMPTY_POLLS)
             upstream_file_read(s->path, &s->file);
     }
-    return choose(s);
+    bool has_changed = choose(s);
+    if (has_servers && update_search(s))
+        has_changed = true;
+    return has_changed;
 }

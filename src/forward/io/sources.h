@@ -17,6 +17,7 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
     bool is_read_only; /* Neither save the memory nor log changes. */
 
     struct defaults_choice choice;
+    struct search_list search; /* Of the file; empty unless the choice has a fallback. */
 
     /* The remaining members are private. */
     const char *path;        /* Of the resolv.conf file, or NULL. */
@@ -31,8 +32,8 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
 /* Follows the resolv.conf file `path` from now on, or none if it is NULL, and updates the choice. Borrows `path`. The
  * first call with a path loads the memory. With --dev, the memory is neither loaded nor saved. */
 void upstream_sources_configure(struct upstream_sources *s, const char *path, const struct config *c);
-/* Reads the files again, and returns true if the choice has changed. A resolv.conf without servers is probably being
- * rewritten, so it is ignored until the second call with `is_poll` that finds it so. */
+/* Reads the files again, and returns true if the choice or the search list has changed. A resolv.conf without
+ * servers is probably being rewritten, so it is ignored until the second call with `is_poll` that finds it so. */
 bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll);
 /* Returns true if the host's records are consulted. They say nothing about other files than the system's. */
 bool upstream_sources_use_records(const struct upstream_sources *s);

@@ -60,14 +60,15 @@ class Laptop:
         self.server.signal(signal.SIGHUP)
         self.server.wait_log("event=reloaded", count + 1)
 
-    def start_vpn_resolver(self):
+    def start_vpn_resolver(self, *options):
         """Starts a dnsmasq that knows corp.example, and forwards other names to rollcalld."""
         log = self.host.directory / "dnsmasq.log"
         with log.open("w") as f:
             process = self.host.start(
                 "dnsmasq", "-k", "-C", "/dev/null", "--no-resolv", "--no-hosts", "--user=root", "--pid-file=",
                 "--log-facility=-", "--bind-interfaces", f"--listen-address={LOCAL_VPN}", f"--server={THIS}",
-                "--local=/corp.example/", f"--host-record=wiki.corp.example,{WIKI}", stdout=f, stderr=subprocess.STDOUT)
+                "--local=/corp.example/", f"--host-record=wiki.corp.example,{WIKI}", *options,
+                stdout=f, stderr=subprocess.STDOUT)
         wait_until(lambda: "using nameserver" in log.read_text())
         return process
 
@@ -125,18 +126,22 @@ def test_names_do_not_leave_a_vpn_that_times_out(laptop):
 
 
 @pytest.mark.third_party
-@pytest.mark.parametrize("starts_late", [False, True], ids=["running", "starts-late"])
-def test_vpn_resolver_forwards_to_this_server(laptop, starts_late):
+@pytest.mark.parametrize("starts_late, options", [(False, []), (True, ["--filter-AAAA"])],
+                         ids=["running", "starts-late-and-filters"])
+def test_vpn_resolver_forwards_to_this_server(laptop, starts_late, options):
     s = laptop.start_and_switch()
     if not starts_late:
-        resolver = laptop.start_vpn_resolver()
-    laptop.host.write("resolv.conf", name_servers(LOCAL_VPN) + "options attempts:1 timeout:20\n")
+        resolver = laptop.start_vpn_resolver(*options)
+    laptop.host.write("resolv.conf", name_servers(LOCAL_VPN) + "search corp.example example.com service.local\n"
+                      "options attempts:1 timeout:20\n")
     wait_until(lambda: laptop.status("upstream_fallback") == f"{HOME}:53")
     if starts_late:
-        resolver = laptop.start_vpn_resolver()
+        resolver = laptop.start_vpn_resolver(*options)
     assert laptop.lookup("first.example.com") == HOME
     assert laptop.lookup("web.service.local") == WEB and laptop.lookup("wiki.corp.example") == WIKI
     assert s.query_records("direct.example.com") == s.query_records("tcp.example.com", tcp=True) == [HOME]
+    assert s.query_records("www.example.org") == [HOME] and s.query_records("wiki.corp.example") == [WIKI]
+    assert s.dns.rcode("missing.corp.example") == "NXDOMAIN"
     assert LOCAL_VPN in s.wait_log("event=forwarding_loop")[0]
     assert "state=forwarding_loop" in laptop.status("upstream_0")
     laptop.reload()

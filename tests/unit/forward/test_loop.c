@@ -237,13 +237,14 @@ static void looping_upstream_gets_only_probes_unless_it_is_the_last_resort(void 
 
 static void result_of_a_probe_concerns_only_its_upstream(void **state)
 {
+    const struct forward_query probe = packet_upstream_query(OWN_PROBE " AAAA");
     setup();
     upstreams_resolve(&u, OWN_PROBE " AAAA", 0);
-    forward_loop_result(u.forward, 1, u.response, u.response_len);
-    forward_loop_result(u.forward, 2, u.response, u.response_len);
+    forward_loop_result(u.forward, 1, &probe, u.response, u.response_len);
+    forward_loop_result(u.forward, 2, &probe, u.response, u.response_len);
     assert_int_equal(forward_looping_servers(u.forward), 3);
     u.response[u.response_len - 1] ^= 1; /* The address must contain the token. */
-    forward_loop_result(u.forward, 1, u.response, u.response_len);
+    forward_loop_result(u.forward, 1, &probe, u.response, u.response_len);
     assert_int_equal(forward_looping_servers(u.forward), 2);
 }
 
@@ -341,6 +342,76 @@ static void fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached(voi
     assert_non_null(strstr(upstreams_response_text(&u), "NXDOMAIN"));
 }
 
+static void returning_probe_proves_a_loop_whatever_the_response(void **state)
+{
+    static struct forward_returned_probes returned;
+    const struct forward_query probe = packet_upstream_query(OWN_PROBE " AAAA");
+    uint8_t failure[DNS_UDP_MIN];
+    size_t len = forward_write_error(&probe, DNS_SERVFAIL, FORWARD_NO_EDE, failure);
+    setup_fallback();
+    u.o.returned_probes = &returned;
+    upstreams_configure(&u);
+    upstreams_resolve(&u, "1123456789abcdef.1234567890abcdef.rollcall-loop AAAA", 0);
+    assert_false(forward_loop_result(u.forward, 1, &probe, failure, len));
+    upstreams_resolve(&u, OWN_PROBE " AAAA", 0);
+    assert_true(forward_loop_result(u.forward, 1, &probe, failure, len));
+    assert_int_equal(forward_looping_servers(u.forward), 1);
+}
+
+static void add_search_domain(const char *text)
+{
+    assert_int_equal(dns_name_parse(text, &u.o.search.domains[u.o.search.n++], NULL), 0);
+}
+
+/* Passes the upstream query with this index back to this server, and its response to the forwarder. */
+static void loop_back(size_t index)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    const struct upstream_query *q = &u.queries[index];
+    memcpy(packet, q->bytes, q->len);
+    upstreams_inject(&u, q, packet, upstreams_submit_packet(&u, "", packet, q->len, false, 9));
+}
+
+#define LABEL_60 "123456789012345678901234567890123456789012345678901234567890"
+
+static void looping_upstream_keeps_the_search_domains_that_it_resolves(void **state)
+{
+    setup_fallback();
+    add_search_domain("example");
+    add_search_domain("corp.example");
+    add_search_domain(LABEL_60 "." LABEL_60 "." LABEL_60 "." LABEL_60); /* It leaves no room for a probe. */
+    upstreams_configure(&u);
+    size_t root_probe = u.n_queries - 1;
+    loop_back(root_probe);
+    assert_int_equal(u.n_queries, root_probe + 3);
+    const struct upstream_query *last = &u.queries[root_probe + 2];
+    assert_non_null(strstr(packet_query_text(last->bytes, last->len), ".rollcall-loop.corp.example AAAA"));
+    assert_int_equal(servers_for("www.example A"), 1);
+    upstreams_resolve(&u, "www.example A", 0);
+    loop_back(root_probe + 1);
+    upstreams_run(&u, 2);
+    assert_non_null(strstr(upstreams_response_text(&u), "NOERROR"));
+    assert_int_equal(u.n_queries, root_probe + 5);
+    assert_int_equal(servers_for("www.other A"), 2);
+    assert_int_equal(servers_for("xcorp.example A"), 2);
+    assert_int_equal(servers_for("corp.example A"), 1);
+    upstreams_resolve(&u, "wiki.corp.example A", 6000);
+    assert_int_equal(servers_for("wiki.corp.example A"), 1);
+    assert_int_equal(n_sent_to_fallback(), 1);
+}
+
+static void search_domains_are_not_probed_without_a_loop(void **state)
+{
+    setup_fallback();
+    upstreams_run(&u, 5000);
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_NXDOMAIN};
+    uint64_t n_before = n_probes();
+    add_search_domain("example");
+    upstreams_configure(&u);
+    upstreams_run(&u, 100);
+    assert_int_equal(n_probes() - n_before, 1);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -364,6 +435,9 @@ int main(void)
         TEST(query_that_discovers_a_later_loop_succeeds),
         TEST(errors_start_at_most_one_probe_per_second),
         TEST(fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached),
+        TEST(returning_probe_proves_a_loop_whatever_the_response),
+        TEST(looping_upstream_keeps_the_search_domains_that_it_resolves),
+        TEST(search_domains_are_not_probed_without_a_loop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

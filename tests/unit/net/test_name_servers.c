@@ -98,6 +98,19 @@ static void name_servers_are_read_from_file(void **state)
     assert_int_equal(name_servers_read(root, &list), ERR_IO);
 }
 
+static void first_valid_search_domains_are_read(void **state)
+{
+    struct search_list search;
+    const char *path = write_file("/resolv.conf", "search x\nsearch . Corp.Example. a..b 2 3 4 5 6 7\n");
+    name_servers_read_search(path, &search);
+    assert_int_equal(search.n, 6);
+    assert_string_equal((const char *)search.domains[0].wire, "\4corp\7example");
+    assert_string_equal((const char *)search.domains[5].wire, "\0016");
+    remove(path);
+    name_servers_read_search(path, &search);
+    assert_int_equal(search.n, 0);
+}
+
 static void each_source_outranks_the_ones_before(void **state)
 {
     static const struct {
@@ -159,6 +172,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(name_servers_are_read_from_file),
+        TEST(first_valid_search_domains_are_read),
         TEST(each_source_outranks_the_ones_before),
         TEST(record_of_only_this_server_is_skipped),
         TEST(tunnels_are_kept_apart_from_uplinks),
