@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#define UNDERLYING_SOURCES 3
+#define UNDERLYING_SOURCES 4
 
 static bool has_all_of(const struct server_list *list, const struct server_list *other)
 {
@@ -36,6 +36,8 @@ static void save_listed(struct defaults_memory *memory, const struct defaults_ho
     /* A network may go down before its servers leave the file. */
     bool is_known_connected = memory->was_connected && server_list_equal(&memory->saved, &host->listed);
     memory->was_connected = is_known_connected || host->reach_of(host->arg, first) != REACH_ROUTED;
+    if (!has_all_of(&host->listed, &memory->saved))
+        memory->older = memory->saved;
     memory->saved = host->listed;
     memory->is_manual = has_records(host) && !is_on_record;
 }
@@ -90,6 +92,7 @@ static bool memory_equal(const struct defaults_memory *a, const struct defaults_
 {
     if (a->is_manual != b->is_manual || a->was_connected != b->was_connected || a->is_switched != b->is_switched)
         return false;
+    /* `older` changes only together with `saved`. */
     return server_list_equal(&a->saved, &b->saved) && server_list_equal(&a->peers, &b->peers);
 }
 
@@ -100,15 +103,25 @@ bool defaults_remember(struct defaults_memory *memory, const struct defaults_hos
     return !memory_equal(&before, memory);
 }
 
+bool defaults_remember_loop(struct defaults_memory *memory)
+{
+    if (memory->is_switched)
+        return false;
+    *memory = (struct defaults_memory){.saved = memory->older, .is_switched = true};
+    return true;
+}
+
 /* Appends to `out` the most preferred list of underlying servers that has a server outside `used`, and returns its
  * source. Returns DEFAULTS_FILE if there is none. */
 static enum defaults_source add_underlying(const struct defaults_memory *memory, const struct defaults_host *host,
                                            const struct server_list *used, struct server_list *out)
 {
-    static const enum defaults_source records_first[] = {DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_SAVED};
-    static const enum defaults_source saved_first[] = {DEFAULTS_SAVED, DEFAULTS_VPN, DEFAULTS_UPLINK};
-    const struct server_list *lists[] = {
-        [DEFAULTS_VPN] = &host->vpn, [DEFAULTS_UPLINK] = &host->uplink, [DEFAULTS_SAVED] = &memory->saved};
+    static const enum defaults_source records_first[] = {DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_SAVED, DEFAULTS_OLDER};
+    static const enum defaults_source saved_first[] = {DEFAULTS_SAVED, DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_OLDER};
+    const struct server_list *lists[] = {[DEFAULTS_VPN] = &host->vpn,
+                                         [DEFAULTS_UPLINK] = &host->uplink,
+                                         [DEFAULTS_SAVED] = &memory->saved,
+                                         [DEFAULTS_OLDER] = &memory->older};
     const enum defaults_source *order = records_first;
     if (memory->is_manual && !has_left_network(memory, host))
         order = saved_first;

@@ -15,6 +15,7 @@ enum defaults_source {
     DEFAULTS_VPN,    /* The host's records for tunnels and local resolvers. */
     DEFAULTS_UPLINK, /* The host's records for other interfaces. */
     DEFAULTS_SAVED,  /* defaults_memory.saved */
+    DEFAULTS_OLDER,  /* defaults_memory.older, which is only ever a fallback */
 };
 
 /* How the host reaches a server. */
@@ -37,7 +38,8 @@ struct defaults_host {
 /* What must be remembered, also across a restart. It is initially zeroed. */
 struct defaults_memory {
     struct server_list saved; /* The servers in resolv.conf before the switch. */
-    bool is_manual;           /* The host's records named other servers then, so an administrator chose `saved`. */
+    struct server_list older; /* The servers that `saved` has replaced. */
+    bool is_manual;           /* The host's records did not name `saved`, so an administrator chose them. */
     bool was_connected;       /* The first of them was on a directly connected network. */
     bool is_switched;         /* resolv.conf has pointed to this server since it listed `saved`. */
     struct server_list peers; /* The other servers in the file when it last did: cluster nodes or a public spare. */
@@ -51,6 +53,9 @@ struct defaults_choice {
 
 /* Updates the memory after a change on the host. Returns true if it has changed. */
 bool defaults_remember(struct defaults_memory *memory, const struct defaults_host *host);
+/* Updates the memory while the fallback is in use. A loop proves a switch, even if resolv.conf was not read at that time.
+ * Returns true if the memory has changed. */
+bool defaults_remember_loop(struct defaults_memory *memory);
 /* Chooses the upstreams, after defaults_remember has seen `host`. The lists may be empty. */
 void defaults_choose(const struct defaults_memory *memory, const struct defaults_host *host,
                      struct defaults_choice *out);

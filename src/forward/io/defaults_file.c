@@ -28,6 +28,8 @@ static void read_line(char *line, struct defaults_memory *out)
         out->was_connected = true;
     else if (strcmp(keyword, "nameserver") == 0 && address != NULL)
         name_servers_add(&out->saved, address);
+    else if (strcmp(keyword, "older") == 0 && address != NULL)
+        name_servers_add(&out->older, address);
     else if (strcmp(keyword, "peer") == 0 && address != NULL)
         name_servers_add(&out->peers, address);
 }
@@ -62,6 +64,7 @@ static void print_memory(FILE *f, const struct defaults_memory *memory)
     if (memory->was_connected)
         fputs("connected\n", f);
     name_servers_print(f, "nameserver", &memory->saved);
+    name_servers_print(f, "older", &memory->older);
     name_servers_print(f, "peer", &memory->peers);
 }
 

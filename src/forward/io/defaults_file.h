@@ -3,6 +3,7 @@
  *     version 1
  *     switched                 one line for each flag that is set
  *     nameserver 192.0.2.1     the saved servers
+ *     older 192.0.2.3
  *     peer 192.0.2.2
  */
 #ifndef FORWARD_IO_DEFAULTS_FILE_H

@@ -79,6 +79,11 @@ static uint32_t default_servers(const struct forwarding *f)
     return root.servers | root.fallback;
 }
 
+static bool uses_fallback(const struct forwarding *f)
+{
+    return (default_servers(f) & default_route(f).fallback) != 0;
+}
+
 /* Returns the bit mask of the upstreams of all routes, without a fallback that is not in use. */
 static uint32_t active_servers(const struct forwarding *f)
 {
@@ -151,7 +156,7 @@ static void log_loop(const struct forwarding *f, const struct forward_server *se
 {
     char text[LISTEN_TEXT_MAX];
     const char *impact = "the other upstreams are used, if there are any";
-    if ((default_servers(f) & default_route(f).fallback) != 0)
+    if (uses_fallback(f))
         impact = "the host's earlier name servers are used instead";
     log_event(LOG_LEVEL_WARN, "forwarding_loop", "upstream", upstream_text(server, text), "reason",
               "this upstream forwards queries back to this server", "impact", impact, NULL);
@@ -201,6 +206,8 @@ static enum upstream_verdict classify(const struct forwarding *f, size_t server)
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;
+    if (uses_fallback(f))
+        upstream_sources_report_loop(&f->sources);
     log_new_loops(f);
     uint32_t servers = default_servers(f);
     bool are_all_failing = servers != 0;

@@ -102,6 +102,12 @@ static void save_memory(const struct upstream_sources *s)
         log_not_saved(s, strerror(errno));
 }
 
+void upstream_sources_report_loop(struct upstream_sources *s)
+{
+    if (defaults_remember_loop(&s->memory))
+        save_memory(s);
+}
+
 /* ── the choice ── */
 
 char *upstream_text(const struct forward_server *server, char out[LISTEN_TEXT_MAX])

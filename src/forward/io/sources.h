@@ -35,6 +35,8 @@ void upstream_sources_configure(struct upstream_sources *s, const char *path, co
 /* Reads the files again, and returns true if the choice or the search list has changed. A resolv.conf without
  * servers is probably being rewritten, so it is ignored until the second call with `is_poll` that finds it so. */
 bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll);
+/* Reports that all upstreams of the choice forward back to this server. The next refresh applies any effect. */
+void upstream_sources_report_loop(struct upstream_sources *s);
 /* Returns true if the host's records are consulted. They say nothing about other files than the system's. */
 bool upstream_sources_use_records(const struct upstream_sources *s);
 /* Returns the path of the file that names the first upstream, or "" if there is none. */

@@ -155,6 +155,21 @@ def test_vpn_resolver_forwards_to_this_server(laptop, starts_late, options):
     laptop.wait_for_upstream(HOME)
 
 
+@pytest.mark.third_party
+def test_switch_and_vpn_come_while_the_server_is_stopped(laptop):
+    s = laptop.start(HOME)
+    s.stop()
+    resolver = laptop.start_vpn_resolver()
+    laptop.list(LOCAL_VPN)
+    s.start()
+    assert s.query_records("first.example.com") == [HOME]
+    s.wait_log("event=forwarding_loop")
+    resolver.kill()
+    laptop.list(THIS)
+    wait_until(lambda: laptop.status("upstream_source") != "/etc/resolv.conf")
+    assert laptop.lookup("second.example.com") == HOME
+
+
 def test_networkmanager_is_followed(laptop):
     record = "run/NetworkManager/no-stub-resolv.conf"
     laptop.host.write(record, name_servers(HOME))

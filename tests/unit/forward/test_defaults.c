@@ -81,22 +81,23 @@ static void file_alone_decides_without_records(void **state)
     } cases[] = {
         /* Before the switch, the file is followed. */
         {"ab", "ab"},
-        {"ab c", "c"},
+        {"ab c", "c/ab"},
+        {"a ab abc", "abc"},
         {"ab -", "ab"},
-        {"ab - c .", "c"},
+        {"ab - c .", "c/ab"},
         /* The switch */
         {"ab .", "ab"},
         {"ab .cb", "abc"},
         {"ab m.n", "abmn"},
         {"ab m.n m.o", "abmo"},
-        {"ab . ab c .", "c"},
+        {"ab . ab c .", "c/ab"},
         {".", ""},
         {". a .", "a"},
         {".p", "p"},
         /* This server is only added to a list that is still maintained. */
         {"ab .ba", "ba"},
-        {"ab .ab .c", "c"},
-        {"ab .ab .c .", "c"},
+        {"ab .ab .c", "c/ab"},
+        {"ab .ab .c .", "c/ab"},
         {"ab ab.", "ab"},
         /* A VPN replaces the file, or puts its servers before or after this one. */
         {"ab . vw", "vw/ab"},
@@ -110,7 +111,7 @@ static void file_alone_decides_without_records(void **state)
         {"ab .p v .p", "abp"},
         {"ab m.n vm.n m.n", "abmn"},
         {"ab .ab v.ab", "v/ab"},
-        {"ab .ab v .ab .c", "c"},
+        {"ab .ab v .ab .c", "c/ab"},
         {"ab . - v - .", "ab"},
         {"ab . v -", "ab"},
         /* Two VPNs */
@@ -191,14 +192,14 @@ static void servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone(void 
     t.connected = "v";
     expect("v .", "a");
     expect("r .", "a");
-    expect("n .", "n");
+    expect("n .", "n/a");
 }
 
 static void routed_servers_are_never_presumed_gone(void **state)
 {
     t.lan = "an";
-    expect("a r .", "r");
-    expect("n .", "r");
+    expect("a r .", "r/a");
+    expect("n .", "r/a");
 }
 
 static void network_may_go_down_before_its_servers_leave_the_file(void **state)
@@ -207,7 +208,24 @@ static void network_may_go_down_before_its_servers_leave_the_file(void **state)
     expect("v", "v");
     t.connected = "";
     t.lan = "a";
-    expect("v . a .", "a");
+    expect("v . a .", "a/v");
+}
+
+static void loop_proves_a_switch_that_was_not_seen(void **state)
+{
+    expect("a v", "v/a");
+    assert_true(defaults_remember_loop(&t.memory));
+    expect("v", "v/a");
+    assert_false(defaults_remember_loop(&t.memory));
+    expect(".", "a");
+}
+
+static void looping_resolver_at_the_first_start_is_not_manual(void **state)
+{
+    t.uplink = "a";
+    expect("v", "v/a");
+    assert_true(defaults_remember_loop(&t.memory));
+    expect("v .", "a");
 }
 
 #define TEST(f) cmocka_unit_test_setup(f, setup)
@@ -224,6 +242,8 @@ int main(void)
         TEST(servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone),
         TEST(routed_servers_are_never_presumed_gone),
         TEST(network_may_go_down_before_its_servers_leave_the_file),
+        TEST(loop_proves_a_switch_that_was_not_seen),
+        TEST(looping_resolver_at_the_first_start_is_not_manual),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
