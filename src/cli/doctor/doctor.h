@@ -95,8 +95,8 @@ int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response
 bool doctor_resolves_domain(const struct doctor *d, const char *address, struct err *cause);
 /* Summarizes the RCODE and EDE of a negative response, such as "REFUSED, EDE 20" or "2 registered, 0 served". */
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
-/* Lists the upstreams that rollcalld takes from this host's resolv.conf, as "10.0.0.6, 10.0.0.7" or "". rollcalld would
- * lose them if the file named only rollcalld. */
+/* Lists the upstreams that rollcalld would lose if this host's resolv.conf named only rollcalld, as
+ * "10.0.0.6, 10.0.0.7" or "". */
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
 /* Advises adding the service domain to the resolver's search list. */
 void doctor_advise_search(struct doctor *d);

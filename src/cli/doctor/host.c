@@ -140,10 +140,19 @@ static bool server_reads_resolv_conf(struct doctor *d)
     return false;
 }
 
+/* Returns true if rollcalld keeps its upstreams when it replaces them in resolv.conf. Configuring them would then only
+ * stop it from following DHCP and VPNs. */
+static bool server_keeps_upstreams(struct doctor *d)
+{
+    char source[DOCTOR_LISTEN_MAX];
+    server_info_field(buf_cstr(&d->info), "upstream_source", source, sizeof(source));
+    return source[0] != '\0';
+}
+
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
 {
     out[0] = '\0';
-    if (!server_reads_resolv_conf(d))
+    if (!server_reads_resolv_conf(d) || server_keeps_upstreams(d))
         return;
     size_t len = 0;
     for (size_t i = 0; i < d->resolv.n_servers; i++) {

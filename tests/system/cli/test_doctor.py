@@ -132,11 +132,26 @@ def test_failed_root_ns_query_is_a_warning(host, root, server):
     assert found == {} and state == "warning" and what.endswith("for the root NS records failed: REFUSED")
 
 
-def test_advice_preserves_the_upstreams(host, root, server):
-    """The server reads its upstreams from the resolv.conf that the advice would overwrite."""
+def test_advice_does_not_fix_upstreams_that_the_server_keeps(host, root, server):
     directory = root(resolv=f"nameserver {UPSTREAM}\n")
     with host:
-        other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {directory}/etc/resolv.conf\n")
+        other = server(dns="127.0.0.13:53", dev=False, config=f"[forward]\nupstreams = {directory}/etc/resolv.conf\n")
+    args = ["--root", directory, "-s", f"127.0.0.1:{other.registry_port}"]
+    assert "upstreams =" not in host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
+    _, found = host.doctor(*args)
+    [advice] = [f for f in found if f["check"] == "resolv.conf"]
+    root(resolv=advice["lines"])
+    other.wait_log("event=upstreams_kept")
+    status, found = host.doctor(*args)
+    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards out-of-zone queries"]
+
+
+def test_advice_preserves_the_upstreams(host, root, server):
+    """The advice would overwrite a resolv.conf that is one of several entries, so the server keeps no copy."""
+    directory = root(resolv=f"nameserver {UPSTREAM}\n")
+    with host:
+        other = server(dns="127.0.0.12:53", dev=False,
+                       config=f"[forward]\nupstreams = {directory}/etc/resolv.conf, {directory}/etc/hosts\n")
     args = ["--root", directory, "-s", f"127.0.0.1:{other.registry_port}"]
     text = host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
     assert text.startswith(f"# First: set upstreams = {UPSTREAM} in [forward] of {other.path('rollcalld.conf')}, ")
