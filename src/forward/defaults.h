@@ -53,8 +53,8 @@ struct defaults_choice {
 
 /* Updates the memory after a change on the host. Returns true if it has changed. */
 bool defaults_remember(struct defaults_memory *memory, const struct defaults_host *host);
-/* Updates the memory while the fallback is in use. A loop proves a switch, even if resolv.conf was not read at that time.
- * Returns true if the memory has changed. */
+/* Updates the memory while the fallback is in use. A loop proves a switch, even if resolv.conf was not read at that
+ * time. Returns true if the memory has changed. */
 bool defaults_remember_loop(struct defaults_memory *memory);
 /* Chooses the upstreams, after defaults_remember has seen `host`. The lists may be empty. */
 void defaults_choose(const struct defaults_memory *memory, const struct defaults_host *host,

@@ -274,8 +274,8 @@ static void reroute_default_queries(struct forward *f, uint64_t now_ms)
     }
 }
 
-/* Evaluates the response to a loop probe. If the fallback thereby begins or ends, forgets the responses of the upstreams
- * that were in use, which may know other names. */
+/* Evaluates the response to a loop probe. If the fallback thereby begins or ends, forgets the responses of the
+ * upstreams that were in use, which may know other names. */
 static void complete_probe(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
                            size_t len, uint64_t now_ms)
 {

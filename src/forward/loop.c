@@ -24,8 +24,8 @@
 #define PROBE_MS        30000
 #define URGENT_PROBE_MS 1000 /* Clients are waiting, and a fallback could serve them. */
 
-/* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits, below the root or a search domain. The top-level
- * domain is unassigned; one from RFC 6761 would not work, because resolvers answer those locally. */
+/* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits, below the root or a search domain. The
+ * top-level domain is unassigned; one from RFC 6761 would not work, because resolvers answer those locally. */
 static const char marker[] = "\15rollcall-loop";
 #define MARKER_LEN (sizeof(marker) - 1)
 #define LABEL_LEN  17 /* Includes the length byte. */

@@ -20,8 +20,8 @@ static inline uint32_t forward_replaceable_servers(const struct forward *f)
     return atomic_load_explicit(&f->replaceable, memory_order_relaxed);
 }
 /* Returns the bit mask of the upstreams on `route` that may receive `q`, or 0 if `route` is NULL. The default route
- * omits public resolvers for special-use names, and avoids upstreams in a forwarding loop. If all of them are in one, it
- * uses its fallback. */
+ * omits public resolvers for special-use names, and avoids upstreams in a forwarding loop. If all of them are in one,
+ * it uses its fallback. */
 uint32_t forward_eligible_servers(const struct forward *f, const struct forward_query *q,
                                   const struct forward_route *route);
 /* Records that the upstream has returned a usable response to `q`, unless `q` is a loop probe. */

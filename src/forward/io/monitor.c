@@ -201,8 +201,8 @@ static enum upstream_verdict classify(const struct forwarding *f, size_t server)
     return UPSTREAM_UNKNOWN;
 }
 
-/* Logs new forwarding loops. Logs once when all default upstreams have been failing for POLLS polls, and once when one of them recovers.
- * f->is_failing is set in between. */
+/* Logs new forwarding loops. Logs once when all default upstreams have been failing for POLLS polls, and once when one
+ * of them recovers. f->is_failing is set in between. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;
