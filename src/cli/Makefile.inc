@@ -72,6 +72,8 @@ libcli_a_SOURCES = \
 	src/cli/keepalive.h \
 	src/cli/overrides.c \
 	src/cli/overrides.h \
+	src/cli/own_address.c \
+	src/cli/own_address.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/rankings.c \

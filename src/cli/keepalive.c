@@ -134,6 +134,17 @@ static void on_registered(struct keepalive *k, struct reply *r)
     k->retries_all_errors = true;
 }
 
+/* Deregisters k->id after the instance has received another ID, which is derived from its new address. If that fails,
+ * the lease is left to expire. */
+static void remove_predecessor(struct keepalive *k)
+{
+    struct reply r;
+    struct err e;
+    const char *const argv[] = {"DEREGISTER", k->registration->service, k->id};
+    if (client_call(&k->client, argv, 3, &r, &e) == 0)
+        reply_fini(&r);
+}
+
 /* Connects if necessary, and sends REGISTER. Returns CLI_OK after a success or when a retry is scheduled, and otherwise
  * the exit status of an error that has been printed. */
 static int call_register(struct keepalive *k)
@@ -145,8 +156,8 @@ static int call_register(struct keepalive *k)
         if (client_open(&k->client, &e) != 0)
             return handle_failure(k, &e);
     }
-    if (k->local_address != NULL && !k->was_registered)
-        client_local_address(&k->client, k->local_address);
+    if (k->own_address != NULL && own_address_update(k->own_address, &k->client, k->was_registered, &e) != 0)
+        return handle_failure(k, &e);
     if (client_call(&k->client, argv, registration_argv(k->registration, argv), &r, &e) != 0)
         return handle_failure(k, &e);
     if (r.type == REPLY_ERROR)
@@ -157,13 +168,27 @@ static int call_register(struct keepalive *k)
         (void)err_set(&e, ERR_FORMAT, "unexpected reply format; check that the client and server versions match");
         return handle_failure(k, &e);
     }
+    if (k->was_registered && strcmp(k->id, r.items[0].text) != 0)
+        remove_predecessor(k);
     on_registered(k, &r);
     reply_fini(&r);
     return CLI_OK;
 }
 
-/* Sends RENEW and schedules the next renewal. If that fails for any reason, registers again at once. Returns CLI_OK
- * unless that registration fails permanently. */
+/* Returns true if the registration's address is still right, and false if it has changed or the connection failed. */
+static bool is_address_current(struct keepalive *k)
+{
+    struct err e;
+    if (k->own_address == NULL)
+        return true;
+    const struct own_address before = *k->own_address;
+    if (own_address_update(k->own_address, &k->client, true, &e) != 0)
+        return false;
+    return strcmp(before.text, k->own_address->text) == 0;
+}
+
+/* Sends RENEW and schedules the next renewal. If that fails for any reason, or the address has changed, registers
+ * again at once. Returns CLI_OK unless that registration fails permanently. */
 static int call_renew(struct keepalive *k)
 {
     struct reply r;
@@ -175,7 +200,7 @@ static int call_renew(struct keepalive *k)
     }
     bool is_renewed = r.type == REPLY_NUMBER;
     reply_fini(&r);
-    if (!is_renewed) {
+    if (!is_renewed || !is_address_current(k)) {
         k->is_registered = false;
         return call_register(k);
     }

@@ -15,6 +15,7 @@
 
 #include "cli/backoff.h"
 #include "cli/client.h"
+#include "cli/own_address.h"
 #include "cli/registration.h"
 
 #define KEEPALIVE_ID_MAX 64
@@ -34,8 +35,8 @@ struct keepalive {
     char id[KEEPALIVE_ID_MAX];
     char reason[ERR_TEXT_MAX]; /* the last failure that was printed */
     /* The caller may set these after keepalive_init. */
-    bool retries_all_errors; /* retry even if the first registration is rejected, unless it is invalid */
-    char *local_address;     /* receives the connection's local address before the first registration */
+    bool retries_all_errors;         /* retry even if the first registration is rejected, unless it is invalid */
+    struct own_address *own_address; /* if the registration's address is its `text`: is kept up to date */
 };
 
 /* Prepares to register at the first keepalive_step. Borrows the arguments and does not connect yet. */

@@ -192,9 +192,11 @@ static const struct option registry_options[] = {
              "the directory and applies changes automatically. The directory does not have to exist."},
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
      .sample = "10.0.0.5",
-     .help = "Default address of the instances defined in service files: an IPv4 address, an IPv6 address, both "
-             "separated by a comma, or a host name. If empty, the default is this host's first address that is neither "
-             "loopback nor link-local."},
+     .help = "This host's default address, for instances in service files and for clients on this host that register "
+             "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
+             "empty, it is the address of this cluster node, else the one that reaches etcd, else the source of the "
+             "default route, ignoring tunnels, else the address of the only uplink. The server follows changes of the "
+             "network, and rollcall status shows its choice."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},

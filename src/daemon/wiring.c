@@ -6,6 +6,7 @@
 #include "cluster/io/module.h"
 #include "core/io/probes.h"
 #include "daemon/server.h"
+#include "etcd/options.h"
 #include "etcdsync/io/module.h"
 #include "forward/io/module.h"
 #include "http/io/module.h"
@@ -17,11 +18,52 @@
 #include "servicefile/io/module.h"
 #include "store/options.h"
 
+/* Returns the IP address in "ADDRESS:PORT", which is absent if that is a host name. */
+static struct hostnet_ip ip_of_endpoint(const char *endpoint)
+{
+    struct config_listen at;
+    if (config_listen_parse(endpoint, &at, NULL) != 0)
+        return (struct hostnet_ip){.len = 0};
+    return hostnet_ip(at.is_v6, at.address);
+}
+
+/* Returns the address at which other nodes reach this one. It is absent on a standalone server, and if it is 127.0.0.1
+ * or ::1, which only says that all nodes are on one host. */
+static struct hostnet_ip node_ip(const struct config *c)
+{
+    static const struct hostnet_ip absent, one_host_v4 = {4, {127, 0, 0, 1}}, one_host_v6 = {16, {[15] = 1}};
+    if (!config_is_cluster(c))
+        return absent;
+    const char *endpoint = etcd_config(c)->address;
+    if (endpoint == NULL)
+        endpoint = c->registry.listen[config_node_listener(c)].text;
+    struct hostnet_ip ip = ip_of_endpoint(endpoint);
+    if (hostnet_ip_equal(&ip, &one_host_v4) || hostnet_ip_equal(&ip, &one_host_v6))
+        return absent;
+    return ip;
+}
+
+/* Returns the first etcd member that is configured by a routable IP address, if the server uses etcd at all. */
+static struct hostnet_ip etcd_ip(const struct config *c)
+{
+    const struct config_etcd *etcd = etcd_config(c);
+    bool uses_etcd = config_is_cluster(c) || etcd->n_import + etcd->n_export > 0;
+    for (size_t i = 0; uses_etcd && i < etcd->n_endpoints; i++) {
+        struct hostnet_ip ip = ip_of_endpoint(etcd->endpoints[i]);
+        if (hostnet_ip_is_routable(&ip))
+            return ip;
+    }
+    return (struct hostnet_ip){.len = 0};
+}
+
 static int start_hostnet(struct server *s, void *self, const struct module_settings *settings, struct err *e)
 {
     const struct hostnet_module_deps deps = {
         .loop = s->loop,
         .daemon = server_callbacks(s),
+        .sockets = &s->sockets,
+        .node = node_ip(settings->config),
+        .peer = etcd_ip(settings->config),
     };
     s->network = self;
     return hostnet_module_start(self, &deps, settings, e);
@@ -115,6 +157,7 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
         .time = s->time,
         .core = s->core,
         .registry = s->registry,
+        .default_address = s->network->address.text,
     };
     return servicefile_module_start(self, &deps, settings, e);
 }
@@ -169,6 +212,7 @@ static int start_http(struct server *s, void *self, const struct module_settings
         .querylog = querylog_module_log(s->querylog),
         .reader = answer_db_reader(s->answer_db, s->n_workers),
         .node_name = s->node.name,
+        .node_address = s->network->address.for_local_clients,
         .nodes = s->node.nodes,
     };
     return http_module_start(self, &deps, settings, e);

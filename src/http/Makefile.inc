@@ -25,6 +25,8 @@ libhttp_a_SOURCES += \
 	src/http/consul/external.c \
 	src/http/consul/filter.c \
 	src/http/consul/filter.h \
+	src/http/consul/follow.c \
+	src/http/consul/follow.h \
 	src/http/consul/handlers.h \
 	src/http/consul/health.c \
 	src/http/consul/ids.c \

@@ -25,8 +25,12 @@ libnet_a_SOURCES = \
 	src/net/grpc_wire.c \
 	src/net/handshakes.c \
 	src/net/handshakes.h \
+	src/net/hostnet/choice.c \
+	src/net/hostnet/choice.h \
 	src/net/hostnet/clients.c \
 	src/net/hostnet/clients.h \
+	src/net/hostnet/default_address.c \
+	src/net/hostnet/default_address.h \
 	src/net/hostnet/hostnet.c \
 	src/net/hostnet/hostnet.h \
 	src/net/hostnet/ioctl.c \
@@ -40,8 +44,6 @@ libnet_a_SOURCES = \
 	src/net/listen.h \
 	src/net/name_servers.c \
 	src/net/name_servers.h \
-	src/net/netconf.c \
-	src/net/netconf.h \
 	src/net/sockets.c \
 	src/net/sockets.h \
 	src/net/sockopt.c \

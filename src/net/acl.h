@@ -9,7 +9,7 @@
 #include "config/config.h"
 #include "dns/cookie.h"
 
-#define ACL_MAX 128 /* networks per address family; a host with containers has many */
+#define ACL_MAX 256 /* networks per address family; a host with containers has many */
 
 struct acl_network {
     uint64_t address[2], mask[2]; /* in network byte order; IPv4 uses the first four bytes */

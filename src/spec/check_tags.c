@@ -87,20 +87,21 @@ bool spec_has_health_check(const struct instance_spec *d, const struct check_spe
     return false;
 }
 
-/* Builds a copy of `d` that has the check tags `tags`. `attributes` is the result of spec_text_write for `d`, and is
- * parsed in place. */
-static int copy_spec(const struct instance_spec *d, char *attributes, const char *tags, struct instance_spec **out)
+/* Builds a copy of `d` that has this address and the check tags `tags`, which may be NULL. `attributes` is the result of
+ * spec_text_write for `d`, and is parsed in place. */
+static int rebuild_spec(const struct instance_spec *d, char *attributes, const char *address, const char *tags,
+                        struct instance_spec **out)
 {
     static const struct spec_limits unlimited = {
         .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
-    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
+    char port[sizeof("65535")];
     struct attribute_item weight, priority;
     struct spec_text text = {0};
     *decimal_put(port, d->port) = '\0';
     attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
     attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);
     struct spec_input in = {.id = d->id,
-                            .address = spec_address(d, address),
+                            .address = address,
                             .port = port,
                             .weight = weight.value,
                             .priority = priority.value,
@@ -113,21 +114,32 @@ static int copy_spec(const struct instance_spec *d, char *attributes, const char
     return rc;
 }
 
-int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
+static int copy_spec(const struct instance_spec *d, const char *address, const char *tags, struct instance_spec **out)
 {
-    if (spec_check_tags_are(d, tags)) {
-        *out = spec_ref(d);
-        return 0;
-    }
     struct buf attributes;
     buf_init(&attributes, 0);
     spec_text_write(d, &attributes);
     buf_putc(&attributes, '\0');
     int rc = ERR_NOMEM;
     if (!attributes.failed)
-        rc = copy_spec(d, (char *)attributes.data, tags, out);
+        rc = rebuild_spec(d, (char *)attributes.data, address, tags, out);
     buf_fini(&attributes);
     return rc;
+}
+
+int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (spec_check_tags_are(d, tags)) {
+        *out = spec_ref(d);
+        return 0;
+    }
+    return copy_spec(d, spec_address(d, address), tags, out);
+}
+
+int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out)
+{
+    return copy_spec(d, address, NULL, out);
 }
 
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing)

@@ -37,6 +37,7 @@
 #define META_NODE           "consul-node"       /* metadata key for an external node, one without an agent */
 #define META_TAGGED         "consul-address-"   /* + name: a tagged address, as "PORT ADDRESS" */
 #define META_NO_ADDRESS     "consul-no-address" /* the registration had neither an address nor a port */
+#define META_AGENT          "consul-agent"      /* the server whose default address the instance has and follows */
 #define META_TAG_OVERRIDE   "consul-tag-override"
 #define META_WARNING_WEIGHT "consul-warning-weight" /* also marks the instance's weight as one of Consul's Weights */
 #define META_ZONE           "consul-zone"
@@ -147,6 +148,8 @@ extern const struct spec_limits spec_default_limits;
  * ERR_NOMEM. */
 int spec_new(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out,
              struct err *e) MUST_CHECK;
+/* Builds a copy of `d` with another address and no check tags. The caller owns it. Errors are those of spec_new. */
+int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out) MUST_CHECK;
 /* Adds a reference and returns `d`. */
 struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */

@@ -30,8 +30,9 @@ enum module_event {
     MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; twice a day and on reload. */
 
     /* The host's network has changed; see net/hostnet/module.h. */
-    MODULE_ADDRESSES_CHANGED,     /* An address has appeared, disappeared or become usable. */
-    MODULE_DEFAULT_ROUTE_CHANGED, /* The default route has changed, or a tunnel has taken it over or released it. */
+    MODULE_ADDRESSES_CHANGED,       /* An address has appeared, disappeared or become usable. */
+    MODULE_DEFAULT_ROUTE_CHANGED,   /* The default route has changed, or a tunnel has taken it over or released it. */
+    MODULE_DEFAULT_ADDRESS_CHANGED, /* The address for instances without one has changed. */
 
     /* Startup, graceful upgrade and shutdown. */
     MODULE_RESTORED, /* The stored instances and the service files are in the registry. */

@@ -37,7 +37,7 @@ const struct arg_row run_options[] = {
     {KEY_SERVICE, 0, "service", "SERVICE", "service name to register the program under"},
     {KEY_PORT, 'p', "port", "PORT", "port that the program listens on"},
     {KEY_ADDRESS, 'a', "address", "ADDRESS",
-     "address to register (default: the local address used to reach the server)"},
+     "address to register (default: the one that reaches a remote server, or this host's default address)"},
     {KEY_WAIT_PORT, 0, "wait-port", "DURATION",
      "timeout for the port to accept connections; 0 registers immediately (default: 30s)"},
     {KEY_DRAIN_WAIT, 0, "drain-wait", "DURATION",
@@ -48,7 +48,7 @@ const struct arg_row run_options[] = {
 struct run {
     struct cli *cli;
     struct registration registration;
-    char local_address[CLIENT_ADDRESS_MAX];
+    struct own_address own_address;
     uint64_t wait_port_ms, drain_wait_ms;
     struct child child;
     struct keepalive keepalive;
@@ -230,8 +230,8 @@ static int supervise(struct run *r)
     return CLI_OK;
 }
 
-/* Without --address, sets the address to register to the local address of a connection to the server, which needs no
- * credentials. The keepalive updates it again before the first registration. */
+/* Without --address, sets the address at which the port is awaited to the local address of a connection to the server,
+ * which needs no credentials. The keepalive then finds the address to register. */
 static void find_local_address(struct run *r)
 {
     struct client c;
@@ -244,10 +244,12 @@ static void find_local_address(struct run *r)
     client_init(&c, &bare);
     if (client_open_transport(&c, &e) != 0)
         client_close(&c); /* fall back to the loopback address until the server is reachable */
-    client_local_address(&c, r->local_address);
+    client_local_address(&c, r->own_address.text);
     client_close(&c);
-    r->registration.address = r->local_address;
-    r->keepalive.local_address = r->local_address;
+    r->registration.address = r->own_address.text;
+    if (r->wait_port_ms > 0)
+        r->own_address.port = r->registration.port;
+    r->keepalive.own_address = &r->own_address;
 }
 
 int cli_cmd_run(struct cli *cli, struct args *a)

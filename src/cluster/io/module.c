@@ -234,6 +234,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 {
     struct local_node *n = self;
     n->server_config = settings->config;
+    read_own_addresses(n);
 }
 
 /* ── events ── */

@@ -175,15 +175,19 @@ enum http_outcome consul_run_registration(struct http_call *call, enum consul_wr
 /* ── agent endpoints ── */
 
 /* Fills the draft from the body of agent/service/register. A registration without an address gets the remote client's
- * address, or this node's if the client is local. */
+ * address, or this node's if the client is local. The latter follows when this node's address changes. */
 static int prepare_service(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     int rc = consul_draft_read(d, body, "name");
     if (rc != 0)
         return rc;
     const char *address = call->request->peer;
-    if (address == NULL)
+    if (address == NULL && d->definition.address.text == NULL) {
         address = call->server->node_address;
+        rc = definition_add_meta(&d->decoder, &d->definition, META_AGENT, "", call->server->node);
+        if (rc != 0)
+            return rc;
+    }
     const char *replace = http_param(call, "replace-existing-checks");
     bool replaces_checks = replace != NULL && (replace[0] == '\0' || strcmp(replace, "true") == 0);
     return consul_draft_merge(d, call, address, replaces_checks);

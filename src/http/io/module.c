@@ -1,23 +1,21 @@
 /* The server starts after the stored instances and the service files are loaded, because it indexes the registry. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <arpa/inet.h>
-#include <stdio.h>
-#include <string.h>
-
+#include "http/consul/follow.h"
 #include "http/io/module.h"
 #include "http/io/server.h"
 #include "http/options.h"
-#include "net/netconf.h"
 #include "net/sockets.h"
 #include "net/tls.h"
 #include "notify/io/module.h"
+
+#define FOLLOW_RETRY_MS 2000
 
 struct http_state {
     struct http_module_deps deps;
     struct httpd *httpd;
     struct httpd_tls *tls; /* borrowed from httpd; NULL without HTTPS */
-    char address[ADDRESS_TEXT_MAX];
+    uint64_t follow_ms; /* when follow_address is due: 0 at startup, because the address may have changed meanwhile */
 };
 
 static bool is_enabled(const struct config *c)
@@ -53,39 +51,16 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
     return rc;
 }
 
-/* Sets the advertised address to the first specific listener that is not loopback. If there is none, a wildcard
- * listener yields the host's address, and otherwise the address is left unchanged. */
-static void advertise_listener(struct http_state *s)
+/* Moves the instances that have this host's default address to its current value, if that is due. */
+static void follow_address(struct http_state *s)
 {
-    const struct socket_list *lists[] = {&s->deps.sockets->http, &s->deps.sockets->http_tls,
-                                         &s->deps.sockets->registry};
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
-        for (size_t k = 0; k < lists[i]->n; k++) {
-            const struct config_listen *at = &lists[i]->at[k];
-            if (listen_is_wildcard(at)) {
-                (void)netconf_host_address(s->address);
-            } else if (!config_listen_is_local(at)) {
-                inet_ntop(at->is_v6 ? AF_INET6 : AF_INET, at->address, s->address, sizeof(s->address));
-                return;
-            }
-        }
-    }
-}
-
-/* Chooses the advertised address: services_address, else the cluster address, else that of a listener. A server that
- * listens only on loopback advertises 127.0.0.1. */
-static void set_address(struct http_state *s, const struct config *c)
-{
-    const char *configured = c->registry.services_address;
-    bool has_peers = s->deps.nodes != NULL && !s->deps.nodes->is_one_host;
-    if (configured != NULL) {
-        snprintf(s->address, sizeof(s->address), "%.*s", (int)strcspn(configured, ","), configured);
-    } else if (has_peers) {
-        snprintf(s->address, sizeof(s->address), "%s", s->deps.nodes->self->host);
-    } else {
-        strcpy(s->address, "127.0.0.1");
-        advertise_listener(s);
-    }
+    const struct http_module_deps *d = &s->deps;
+    if (d->time->mono_ms < s->follow_ms)
+        return;
+    s->follow_ms = d->time->mono_ms + FOLLOW_RETRY_MS;
+    bool can_write = d->lifecycle->upgrade == UPGRADE_NONE && !d->role->is_joining;
+    if (can_write && consul_follow_address(d->core, d->node_name, d->node_address, d->time) == 0)
+        s->follow_ms = UINT64_MAX;
 }
 
 /* Applies the configuration, the tokens and any TLS files to the server, at startup and after each reload. */
@@ -103,8 +78,7 @@ int http_module_start(struct http_state *s, const struct http_module_deps *deps,
                       struct err *e)
 {
     s->deps = *deps;
-    set_address(s, settings->config);
-    int rc = httpd_new(deps, s->address, &s->httpd, e);
+    int rc = httpd_new(deps, &s->httpd, e);
     if (rc != 0)
         return rc;
     reloaded(s, settings);
@@ -112,6 +86,12 @@ int http_module_start(struct http_state *s, const struct http_module_deps *deps,
     if (rc != 0)
         return rc;
     return listen_to(s, &deps->sockets->http_tls, true);
+}
+
+static void on_address_changed(struct http_state *s)
+{
+    s->follow_ms = 0;
+    httpd_nodes_changed(s->httpd);
 }
 
 /* Passes a daemon event on to the HTTP server. For the periodic certificate check, reports the certificate's expiry
@@ -125,6 +105,10 @@ static void on_event(void *self, enum module_event event)
         httpd_pause(s->httpd, event == MODULE_PAUSE);
     else if (event == MODULE_NODES_CHANGED)
         httpd_nodes_changed(s->httpd);
+    else if (event == MODULE_DEFAULT_ADDRESS_CHANGED)
+        on_address_changed(s);
+    else if (event == MODULE_BEFORE_CORE)
+        follow_address(s);
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
     else if (event == MODULE_CERTIFICATE_CHECK && s->tls != NULL)
@@ -141,11 +125,12 @@ static void on_change(void *self, const struct effect *change)
     httpd_change(((struct http_state *)self)->httpd, change);
 }
 
-/* Returns when the server next has work, converted from the lease clock to monotonic time. */
+/* Returns the monotonic time at which the module next has work. */
 static uint64_t next_ms(const void *self)
 {
     const struct http_state *s = self;
-    return clock_convert(httpd_next_ms(s->httpd), s->deps.time->now_ms, s->deps.time->mono_ms);
+    uint64_t server_ms = clock_convert(httpd_next_ms(s->httpd), s->deps.time->now_ms, s->deps.time->mono_ms);
+    return clock_earlier(server_ms, s->follow_ms);
 }
 
 /* During a graceful upgrade, reports what this process must wait for: requests in the core before the handover, and

@@ -23,6 +23,7 @@ struct http_module_deps {
     struct querylog *querylog;
     struct answer_reader *reader; /* the control thread's access to the published snapshot */
     const char *node_name;
+    const char *node_address;      /* changes with MODULE_DEFAULT_ADDRESS_CHANGED */
     const struct node_list *nodes; /* NULL on a standalone server */
 };
 

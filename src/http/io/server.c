@@ -208,7 +208,7 @@ static int start_parts(struct httpd *h, bool has_tls)
     return start_daemon(h, DAEMON_TLS);
 }
 
-int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e)
+int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct err *e)
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
@@ -226,7 +226,7 @@ int httpd_new(const struct http_module_deps *deps, const char *address, struct h
         .time = deps->time,
         .version = PACKAGE_VERSION,
         .node = deps->node_name,
-        .node_address = address,
+        .node_address = deps->node_address,
         .nodes = deps->nodes,
         .rng = {.state = random_u64()},
         .catalog_revision = revision,

@@ -37,10 +37,9 @@ void httpd_tls_unref(void *tls); /* accepts NULL */
 /* Takes a reference to `tls` and uses it for new connections, and to verify the clients of existing ones. */
 void httpd_set_tls(struct httpd *h, struct httpd_tls *tls);
 
-/* Creates the HTTP server without listeners. Borrows the objects in `deps`, and `address`, the IP address that is
- * reported for this node. Call httpd_configure, and for HTTPS httpd_set_tls, before httpd_listen. Returns 0 or
- * ERR_NOMEM. */
-int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e) MUST_CHECK;
+/* Creates the HTTP server without listeners. Borrows the objects in `deps`. Call httpd_configure, and for HTTPS
+ * httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
+int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct err *e) MUST_CHECK;
 /* Closes all connections. Call it before core_free. Accepts NULL. */
 void httpd_free(struct httpd *h);
 /* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. Returns 0 or ERR_NOMEM. */

@@ -19,12 +19,11 @@
 #define LOG_QUIET_S   10.0 /* between log messages about changed addresses */
 #define READ_ATTEMPTS 3
 
-/* Replaces `next`, which is empty except for its peer or holds a failed attempt, with what `read` finds. */
-static int read_with(int (*read)(struct hostnet *h), struct hostnet *next)
+/* Replaces `next`, which is zero or holds a failed attempt, with what `read` finds. */
+static int read_with(const struct hostnet_monitor *m, int (*read)(struct hostnet *h), struct hostnet *next)
 {
-    const struct hostnet_ip peer = next->peer;
     hostnet_fini(next);
-    next->peer = peer;
+    next->peer = m->deps.peer;
     return read(next);
 }
 
@@ -32,10 +31,10 @@ static int read_network(const struct hostnet_monitor *m, struct hostnet *next)
 {
     int rc = ERR_MORE;
     for (unsigned i = 0; rc == ERR_MORE && i < READ_ATTEMPTS; i++)
-        rc = read_with(hostnet_read_netlink, next);
+        rc = read_with(m, hostnet_read_netlink, next);
     bool is_netlink_refused = rc == ERR_IO && !ev_is_active(&m->events);
     if (is_netlink_refused)
-        return read_with(hostnet_read_ioctl, next);
+        return read_with(m, hostnet_read_ioctl, next);
     return rc;
 }
 
@@ -68,7 +67,7 @@ static void handle_failure(struct hostnet_monitor *m, int rc)
 /* Replaces m->current with the present state, or leaves it unchanged and schedules another attempt. */
 static void refresh(struct hostnet_monitor *m)
 {
-    struct hostnet next = {.peer = m->current.peer};
+    struct hostnet next = {.links = NULL};
     int rc = read_network(m, &next);
     if (rc != 0) {
         handle_failure(m, rc);
@@ -80,6 +79,43 @@ static void refresh(struct hostnet_monitor *m)
     m->is_failing = false;
     if (!ev_is_active(&m->events))
         schedule_read(m, POLL_S);
+}
+
+static bool are_all_local(const struct config_listen *listeners, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        if (!config_listen_is_local(&listeners[i]))
+            return false;
+    return true;
+}
+
+static bool is_loopback_only(const struct hostnet_monitor *m)
+{
+    const struct sockets *s = m->deps.sockets;
+    if (!are_all_local(s->dns, s->n_dns) || !are_all_local(s->registry.at, s->registry.n))
+        return false;
+    return are_all_local(s->http.at, s->http.n) && are_all_local(s->http_tls.at, s->http_tls.n);
+}
+
+/* Chooses the default address again. Logs a change, and returns true for it. */
+static bool update_address(struct hostnet_monitor *m)
+{
+    const struct default_address_options options = {
+        .services_address = m->config->registry.services_address,
+        .node = m->deps.node,
+        .is_loopback_only = is_loopback_only(m),
+    };
+    if (!default_address_update(&m->address, &m->current, &options))
+        return false;
+    enum log_level level = m->address.is_ambiguous ? LOG_LEVEL_WARN : LOG_LEVEL_INFO;
+    log_event(level, "default_address", "address", m->address.text, "reason", m->address.reason, NULL);
+    return true;
+}
+
+static void follow_address(struct hostnet_monitor *m)
+{
+    if (update_address(m))
+        m->deps.daemon.emit(m->deps.daemon.arg, MODULE_DEFAULT_ADDRESS_CHANGED);
 }
 
 static void announce_addresses(struct hostnet_monitor *m)
@@ -115,12 +151,13 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
         announce_addresses(m);
     if (hostnet_route_digest(&m->current) != route)
         announce_route(m);
+    follow_address(m);
 }
 
 static void on_events(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct hostnet_monitor *m = io->data;
-    if (hostnet_events_drain(io->fd, &m->current.peer))
+    if (hostnet_events_drain(io->fd, &m->deps.peer))
         schedule_read(m, SETTLE_S);
 }
 
@@ -142,11 +179,25 @@ int hostnet_module_start(struct hostnet_monitor *m, const struct hostnet_module_
                          const struct module_settings *settings, struct err *e)
 {
     m->deps = *deps;
+    m->config = settings->config;
     ev_init(&m->timer, on_timer);
     m->timer.data = m;
     subscribe(m); /* before the first read, so that no change is missed */
     refresh(m);
+    (void)update_address(m);
     return 0;
+}
+
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    struct hostnet_monitor *m = self;
+    m->config = settings->config;
+    follow_address(m);
+}
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    default_address_collect(&((const struct hostnet_monitor *)self)->address, sink);
 }
 
 static void stop(void *self)
@@ -166,6 +217,8 @@ static void fini(void *self)
 
 const struct module hostnet_module = {
     .size = sizeof(struct hostnet_monitor),
+    .reloaded = reloaded,
+    .collect = collect,
     .stop = stop,
     .fini = fini,
 };

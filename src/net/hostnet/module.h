@@ -1,8 +1,9 @@
 /* Keeps the server's one description of the host's network current. A module that depends on the network borrows
- * `current`, and subscribes by handling these events, which are emitted only for a real change:
+ * `current` or `address`, and subscribes by handling these events, which are emitted only for a real change:
  *
- *     MODULE_ADDRESSES_CHANGED      see hostnet_addresses_digest
- *     MODULE_DEFAULT_ROUTE_CHANGED  see hostnet_route_digest
+ *     MODULE_ADDRESSES_CHANGED        see hostnet_addresses_digest
+ *     MODULE_DEFAULT_ROUTE_CHANGED    see hostnet_route_digest
+ *     MODULE_DEFAULT_ADDRESS_CHANGED  see default_address_update
  *
  * `current` stays at its address, but its arrays are replaced between callbacks, so keep no pointer into them. */
 #ifndef NET_HOSTNET_MODULE_H
@@ -10,19 +11,26 @@
 
 #include <ev.h>
 
+#include "net/hostnet/default_address.h"
 #include "net/hostnet/hostnet.h"
+#include "net/sockets.h"
 #include "sys/module.h"
 
 struct hostnet_module_deps {
     struct ev_loop *loop;
     struct daemon_callbacks daemon;
+    const struct sockets *sockets;
+    struct hostnet_ip node; /* see struct default_address_options */
+    struct hostnet_ip peer; /* see struct hostnet */
 };
 
 struct hostnet_monitor {
     struct hostnet current;
+    struct default_address address;
 
     /* The remaining members are private to the module. */
     struct hostnet_module_deps deps;
+    const struct config *config;
     struct ev_io events;   /* inactive if the kernel refuses to send events */
     struct ev_timer timer; /* runs until the next read */
     bool is_failing;       /* The last read has failed, and that has been logged. */

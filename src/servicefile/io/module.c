@@ -17,7 +17,6 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "core/core.h"
-#include "net/netconf.h"
 #include "servicefile/io/watch.h"
 #include "store/options.h"
 #include "sys/thread.h"
@@ -25,7 +24,7 @@
 enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
 
 struct services {
-    struct servicefile_module_deps deps; /* for `rollcalld -t`, only time and registry are set */
+    struct servicefile_module_deps deps; /* for `rollcalld -t`, without loop, main_loop and core */
     const struct config *config;         /* NULL if the module is disabled */
     struct services_watch *watch;
     struct static_set *set;
@@ -38,7 +37,7 @@ struct services {
 
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
     enum scan_stage stage;
-    char *dir, address[ADDRESS_TEXT_MAX]; /* `address` is empty for the host's address */
+    char *dir, address[ADDRESS_TEXT_MAX];
     bool is_forced, is_large;
     int rc;
     pthread_t thread; /* While has_thread is set, it owns `set`, `rc`, `has_dir` and `n_errors`. */
@@ -91,19 +90,15 @@ static void log_warnings(struct buf *warnings)
 
 /* ── one file ── */
 
-/* Parses a service file on behalf of an administrator. An instance without an address gets the configured default, or
- * else this host's address. */
+/* Parses a service file on behalf of an administrator. An instance without an address gets this host's default
+ * address. */
 static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
                  struct buf *warnings, struct err *e)
 {
-    char host[ADDRESS_TEXT_MAX];
-    const char *address = v->address;
-    if (address[0] == '\0')
-        address = netconf_host_address(host);
     const struct service_file_options o = {
         .label = name,
         .limits = &spec_default_limits,
-        .address = address,
+        .address = v->address,
         .author = AUTHOR_ADMIN,
     };
     return service_file_parse(text, len, &o, out, warnings, e);
@@ -372,9 +367,7 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
         end_scan(v);
         return;
     }
-    v->address[0] = '\0';
-    if (c->registry.services_address != NULL)
-        snprintf(v->address, sizeof(v->address), "%s", c->registry.services_address);
+    snprintf(v->address, sizeof(v->address), "%s", v->deps.default_address);
     v->is_forced = is_forced;
     v->is_large = may_wait && is_large_scan(v);
     enter_stage(v, STAGE_PLAN);
@@ -385,6 +378,8 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
 static void on_event(void *self, enum module_event event)
 {
     struct services *v = self;
+    if (event == MODULE_DEFAULT_ADDRESS_CHANGED)
+        v->is_reload_due = true; /* Unchanged files must be parsed again too. */
     if (event != MODULE_BEFORE_CORE)
         return;
     continue_scan(v);
@@ -502,7 +497,9 @@ const struct module servicefile_module = {
 int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text))
 {
     const struct loop_time time = {.now_ms = 0};
-    struct services v = {.deps.time = &time, .config = c, .report = report};
+    struct services v = {.deps = {.time = &time, .default_address = "127.0.0.1"}, .config = c, .report = report};
+    if (c->registry.services_address != NULL)
+        v.deps.default_address = c->registry.services_address;
     effects_init(&v.effects);
     int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &v.deps.registry);
     if (rc == 0)

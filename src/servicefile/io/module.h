@@ -20,6 +20,7 @@ struct servicefile_module_deps {
     const struct loop_time *time;
     struct core *core;
     struct registry *registry;
+    const char *default_address; /* for instances without one; changes with MODULE_DEFAULT_ADDRESS_CHANGED */
 };
 
 extern const struct module servicefile_module;

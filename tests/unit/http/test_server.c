@@ -55,8 +55,9 @@ static void start_server(struct fixture *f)
         .core = f->http.core,
         .alerting = &alerting,
         .node_name = "n1",
+        .node_address = "127.0.0.1",
     };
-    assert_int_equal(httpd_new(&deps, "127.0.0.1", &f->httpd, NULL), 0);
+    assert_int_equal(httpd_new(&deps, &f->httpd, NULL), 0);
     httpd_configure(f->httpd, &(struct module_settings){.config = f->config, .limits.http_clients = 10});
 }
 

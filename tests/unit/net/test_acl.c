@@ -11,7 +11,6 @@
 
 #include "forward/io/acl.h"
 #include "net/acl.h"
-#include "net/netconf.h"
 
 static struct config_network network(const char *address, uint8_t prefix_len)
 {

@@ -1,0 +1,21 @@
+/* The address that `rollcall run` registers without --address. With a server on another host, it is the one that
+ * reaches that server. With a server on this host, it is that server's default address, so that the client and the
+ * server cannot disagree. */
+#ifndef CLI_OWN_ADDRESS_H
+#define CLI_OWN_ADDRESS_H
+
+#include "cli/client.h"
+#include "spec/spec.h"
+
+struct own_address {
+    char text[ADDRESS_TEXT_MAX];
+    const char *port; /* the program's TCP port, or NULL if it must not be probed */
+    bool has_warned;  /* The user knows that the program does not listen on the default address. */
+};
+
+/* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the
+ * server's default has changed, or if this host has lost the address. Returns 0, or an error of client_call, which has
+ * closed the connection. */
+int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e) MUST_CHECK;
+
+#endif
