@@ -34,6 +34,9 @@ packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound n
     postgresql patroni python3-etcd nats-server"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
+# make check-engines, on Debian 12. They are unpacked because installing Docker starts it.
+packages_engines="docker.io docker-compose containerd runc podman conmon netavark aardvark-dns slirp4netns iptables
+    golang-github-containers-common golang-github-containers-image busybox-static"
 
 # Prints the libraries, the Python modules and the PostgreSQL server that apt would install with the packages of the
 # list $1. Their names differ between releases.

@@ -48,6 +48,13 @@ EXTRA_DIST += tests/lib/peers tests/system/interop
 check-interop: rollcalld rollcall
 	$(srcdir)/tests/system/interop "$(PEERS)"
 
+# Tests with Docker and Podman, which are unpacked in ENGINES unless they are already there.
+ENGINES = $(abs_builddir)/engines
+EXTRA_DIST += tests/system/engines
+.PHONY: check-engines
+check-engines: rollcalld rollcall
+	$(srcdir)/tests/system/engines "$(ENGINES)"
+
 # Compile checks against other C libraries. The old glibc is installed in SYSROOT unless it is already there.
 SYSROOT = $(abs_builddir)/sysroot
 EXTRA_DIST += tests/variants/libc

@@ -37,10 +37,13 @@ libcli_a_SOURCES = \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
 	src/cli/doctor/balance.c \
+	src/cli/doctor/containers.c \
 	src/cli/doctor/dns_query.c \
 	src/cli/doctor/dns_query.h \
 	src/cli/doctor/doctor.c \
 	src/cli/doctor/doctor.h \
+	src/cli/doctor/engines.c \
+	src/cli/doctor/engines.h \
 	src/cli/doctor/host.c \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \

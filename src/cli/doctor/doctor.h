@@ -108,6 +108,9 @@ bool doctor_is_rollcalld(const struct doctor *d, const char *address);
 bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
 /* Returns true if a list of addresses in the server's INFO, such as dns_listen, has this one. */
 bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port);
+/* Returns true if `address` is that of a container engine's bridge which does not exist at present, and rollcalld will
+ * respond on its port 53 when it does. That is no fault, and a query to it would only time out. */
+bool doctor_awaits_bridge(struct doctor *d, const char *address);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */
@@ -135,6 +138,7 @@ void doctor_resolv(struct doctor *d);     /* checks that the host's name servers
 void doctor_nscd(struct doctor *d);       /* warns and sets uses_nscd if nscd caches host lookups */
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
 void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
+void doctor_containers(struct doctor *d); /* checks the name servers that Docker and Podman give to containers */
 void doctor_lookup(struct doctor *d);     /* compares getaddrinfo with the server's response; sets is_name_resolved */
 void doctor_ports(struct doctor *d);      /* warns if the name's instances have different ports */
 /* Compares the results of many lookups with the weights, and reports the cause of a skew. Runs only for a name that

@@ -237,6 +237,8 @@ void doctor_resolv(struct doctor *d)
     }
     for (; n_working < r->n_servers && n_working < RESOLV_SERVERS_USED; n_working++) {
         const char *server = r->servers[n_working];
+        if (n_working > 0 && doctor_awaits_bridge(d, server))
+            continue;
         if (doctor_resolves_domain(d, server, &cause))
             continue;
         advise_for(d, server, &cause);

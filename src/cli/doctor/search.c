@@ -85,7 +85,7 @@ static bool find_better(struct doctor *d, const char *domain, enum outcome ours,
         return true;
     for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
         strcpy(server, d->resolv.servers[i]);
-        if (doctor_is_loopback(server))
+        if (doctor_is_loopback(server) || doctor_awaits_bridge(d, server))
             continue;
         char reason[DOCTOR_NAME_MAX];
         if (probe(d, server, NULL, domain, reason) <= ours)

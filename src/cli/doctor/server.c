@@ -8,6 +8,7 @@
 
 #include "base/minmax.h"
 #include "cli/cluster_status.h"
+#include "cli/doctor/engines.h"
 #include "cli/server_info.h"
 
 /* ── server discovery through INFO ── */
@@ -68,6 +69,12 @@ bool doctor_info_lists(struct doctor *d, const char *field, const char *host, co
     return false;
 }
 
+/* Returns true for an address that many hosts have, and that therefore does not identify another host. */
+static bool is_host_internal(const char *address)
+{
+    return doctor_is_loopback(address) || strcmp(address, DOCKER_GATEWAY) == 0 || strcmp(address, PODMAN_GATEWAY) == 0;
+}
+
 /* Sets d->address and d->port to the first DNS listener in INFO that this host can reach, preferring port 53, which
  * resolv.conf requires. A wildcard address is replaced by the server's address on the connection `c`. Also sets
  * d->server and d->is_server_local. */
@@ -87,7 +94,8 @@ static void choose_address(struct doctor *d, const struct client *c)
             continue;
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
-        if (doctor_is_loopback(host) && !d->is_server_local)
+        bool is_on_servers_host = d->is_server_local || strcmp(host, d->server) == 0; /* or in one of its containers */
+        if (is_host_internal(host) && !is_on_servers_host)
             continue;
         bool has_better_port = strcmp(port, "53") == 0 && strcmp(d->port, "53") != 0;
         if (d->address[0] == '\0' || has_better_port) {
@@ -279,14 +287,16 @@ static void report_unreachable(struct doctor *d, const struct err *e)
     }
 }
 
-/* Warns about each listen address that the server's host does not have. */
+/* Warns about each listen address that the server's host does not have, except that of an idle container engine. */
 static void report_missing_listeners(struct doctor *d)
 {
-    char list[DOCTOR_LISTEN_MAX], path[PATH_MAX];
+    char list[DOCTOR_LISTEN_MAX], path[PATH_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
     char *rest = NULL;
     doctor_config_path(d, path);
     server_info_field(buf_cstr(&d->info), "missing_listen", list, sizeof(list));
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
+        if (doctor_split_address(item, strlen(item), host, port) && doctor_awaits_bridge(d, host))
+            continue;
         buf_printf(&d->advice, "Bring up its interface or, if it is mistyped, correct it in %s.\n", path);
         doctor_report(d, DOCTOR_WARNING, "rollcalld waits for the listen address %s, which its host does not have",
                       item);
@@ -424,9 +434,12 @@ void doctor_forwarding(struct doctor *d)
     const struct dns_query q = {.address = d->resolv.servers[0], .name = ".", .type = DNS_NS};
     struct dns_response r;
     struct err e = {.code = 0};
-    for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++)
+    for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
+        if (i > 0 && doctor_awaits_bridge(d, d->resolv.servers[i]))
+            continue;
         if (!doctor_is_rollcalld(d, d->resolv.servers[i]))
             return; /* another name server handles out-of-zone names */
+    }
     if (doctor_query(d, q, &r, &e) != 0) {
         report_root_failure(d, e.text);
         return;

@@ -25,6 +25,9 @@ ETC = {
               "systemd-resolve:x:64001:64001::/:/bin/false\n",
     "group": "root:x:0:\nnogroup:x:65534:\nsystemd-resolve:x:64001:\n",
 }
+# The machine's container engines are hidden, because `rollcall doctor` would check them.
+ENGINES = [f"/usr/{directory}/{name}" for directory in ("bin", "sbin", "local/bin", "local/sbin")
+           for name in ("dockerd", "podman")]
 
 
 class LoneHost(Namespace):
@@ -39,6 +42,7 @@ class LoneHost(Namespace):
             with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
                 f.write(text)
             mounts.append(f"mount --bind {directory}/{name} /etc/{name}")
+        mounts += [f"mount --bind /dev/null {program}" for program in ENGINES if os.path.exists(program)]
         # /etc/resolv.conf is often a symbolic link into /run, so its target must exist in the private /run.
         behind = directory + os.path.realpath("/etc/resolv.conf")
         os.makedirs(os.path.join(run, "nscd"))

@@ -213,3 +213,19 @@ def test_host_moves_to_a_network_whose_dhcp_client_keeps_no_record(laptop):
     laptop.list(THIS)
     wait_until(lambda: laptop.status("upstream_source") != "/etc/resolv.conf")
     assert laptop.lookup("www.example.com") == CAFE
+
+
+@pytest.mark.parametrize("is_listed_first", [False, True])
+def test_absent_bridge_in_resolv_conf_is_this_server(laptop, is_listed_first):
+    """The two halves of the fix for containers may be applied in either order."""
+    bridge = "172.17.0.1"
+    s = laptop.start_and_switch()
+    if is_listed_first:
+        laptop.list(THIS, bridge)
+        wait_until(lambda: bridge in s.redis_cli("INFO", "forward"))
+    s.command += ["--dns", f"{THIS}:53,{bridge}:53"]
+    s.restart()
+    laptop.list(THIS, bridge)
+    laptop.reload()
+    laptop.wait_for_upstream(HOME)
+    assert bridge not in s.redis_cli("INFO", "forward")

@@ -1,0 +1,145 @@
+"""Name resolution in real Docker and Podman containers, before and after the fix that `rollcall doctor` prints."""
+
+import contextlib
+import json
+import re
+
+import dns.message
+import dns.rcode
+import pytest
+
+from container_fix import apply_fix, assert_documented, container_findings
+from engine_host import IMAGE, EngineHost
+from resolver_host import SERVICE, SERVICE_ADDRESS, UPSTREAM, public_dns
+from upstream import ADDRESS, Upstream
+from waiting import wait_until
+
+pytestmark = [pytest.mark.engines, pytest.mark.seconds(300)]
+
+PUBLIC = ("8.8.8.8", "8.8.4.4")
+LOOKUPS = f"nslookup -type=a {SERVICE}; nslookup -type=a wiki.corp.example; busybox cat /etc/resolv.conf"
+NETWORKS = ("", "--network own", "--network host")
+
+
+def unknown(query):
+    response = dns.message.make_response(query, recursion_available=True)
+    response.set_rcode(dns.rcode.NXDOMAIN)
+    return response
+
+
+@pytest.fixture
+def make_host(server, tmp_path):
+    """Yields a function that returns a host after the README's switch. Its rollcalld has the default settings."""
+    with contextlib.ExitStack() as stack:
+        def make(*engines):
+            host = stack.enter_context(contextlib.closing(EngineHost(tmp_path, engines)))
+            stack.enter_context(host)
+            for address in (UPSTREAM, *PUBLIC):
+                host.run("ip", "address", "add", f"{address}/32", "dev", "lo")
+                stack.enter_context(Upstream(public_dns if address == UPSTREAM else unknown, address, 53))
+            host.path("/etc/resolv.conf").write_text(f"nameserver {UPSTREAM}\n")
+            host.server = server(config="", dev=False, dns=None, through=host.wrapper)
+            host.server.call("REGISTER", "web", SERVICE_ADDRESS, 80, "TTL", 0)
+            host.path("/etc/resolv.conf").write_text("nameserver 127.0.0.1\n")
+            return host
+
+        yield make
+
+
+def doctor(host, *args):
+    s = host.server
+    return host.shell(f"{s.client} -s {s.registry_host}:{s.registry_port} doctor {' '.join(args)}", check=False)
+
+
+def assert_no_findings(host):
+    findings = json.loads(doctor(host, "--json"))
+    assert container_findings(findings) and {f["state"] for f in findings} == {"ok"}, findings
+
+
+def fix(host, gateway):
+    assert_documented(doctor(host), host.server, gateway)
+    apply_fix(json.loads(doctor(host, "--json")), host.server, host.path("/etc/resolv.conf"))
+    assert_no_findings(host)
+
+
+def addresses(output):
+    return re.findall(r"^Name:.*\nAddress: (\S+)", output, re.M)
+
+
+def assert_fault(host, engine):
+    output = host.container(engine, LOOKUPS)
+    assert addresses(output) == [] and "nameserver 8.8.8.8" in output, output
+
+
+def assert_resolved(output):
+    assert addresses(output) == [SERVICE_ADDRESS, ADDRESS] and "8.8.8.8" not in output, output
+
+
+def assert_all_networks_resolve(host, engine):
+    host.shell(f"{engine} network create own")
+    for network in NETWORKS:
+        assert_resolved(host.container(engine, LOOKUPS, network))
+
+
+def test_docker(make_host):
+    host = make_host("docker")
+    host.start_docker()
+    assert_fault(host, "docker")
+    fix(host, "172.17.0.1")
+    assert_all_networks_resolve(host, "docker")
+
+    services = {"app": {"image": IMAGE, "command": ["sh", "-c", LOOKUPS]}}
+    host.path("/run/compose.yaml").write_text(json.dumps({"services": services}))
+    assert_resolved(host.shell("docker-compose -f /run/compose.yaml run -T app"))
+
+    host.stop_docker()  # As at boot, rollcalld starts before the bridge exists.
+    host.run("ip", "link", "delete", "docker0")
+    host.server.restart()
+    host.start_docker()
+    assert_resolved(host.container("docker", LOOKUPS))
+
+
+def test_podman(make_host):
+    host = make_host("podman")
+    host.prepare_podman()
+    assert_fault(host, "podman")
+    fix(host, "10.88.0.1")
+    assert_all_networks_resolve(host, "podman")
+    wait_until(lambda: "podman0" not in host.run("ip", "link"), what="the bridge is gone")
+    assert_resolved(host.container("podman", LOOKUPS))
+
+    host.run("ip", "address", "add", "10.88.0.1/32", "dev", "lo")  # as the guide's known limits suggest
+    assert_resolved(host.container("podman", LOOKUPS))
+    assert_no_findings(host)
+
+
+def test_rootless_podman(make_host):
+    host = make_host("podman")
+    podman = host.prepare_rootless_podman()
+    assert "nameserver 8.8.8.8" in host.container(podman, LOOKUPS)
+    fix(host, "10.88.0.1")
+    assert_all_networks_resolve(host, podman)
+
+
+def test_both_engines_use_the_bridge_of_docker(make_host):
+    host = make_host("docker", "podman")
+    host.start_docker()
+    host.prepare_podman()
+    fix(host, "172.17.0.1")
+    assert_resolved(host.container("docker", LOOKUPS))
+    assert_all_networks_resolve(host, "podman")
+
+
+def test_setting_of_docker(make_host):
+    host = make_host("docker")
+    host.path("/etc/docker/daemon.json").write_text('{"dns": ["8.8.8.8"]}')
+    host.start_docker()
+    assert_fault(host, "docker")
+    listen, setting = container_findings(json.loads(doctor(host, "--json")))
+    host.path(listen["file"]).write_text(listen["lines"])
+    host.server.restart()
+    host.path(setting["file"]).write_text(setting["lines"])
+    host.stop_docker()
+    host.start_docker()
+    assert_no_findings(host)
+    assert_all_networks_resolve(host, "docker")
