@@ -33,7 +33,7 @@ class Laptop:
         self.list(*listed)
         self.server = self.make_server(dev=False, config="", dns=f"{THIS}:53", registry=f"{THIS}:5380",
                                        http=f"{THIS}:8500", through=self.host.wrapper)
-        self.server.call("REGISTER", "web", WEB, 80)
+        self.server.call("REGISTER", "web", WEB, 80, "TTL", 0)
         return self.server
 
     def start_and_switch(self):

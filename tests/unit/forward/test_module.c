@@ -386,6 +386,41 @@ static void records_are_followed_only_for_the_system_file(void **state)
     expect_routes(".");
 }
 
+/* Moves the host from the network of server 1 to that of server 5, which is listed for a while. */
+static void visit_network(const char *interface, size_t n_defaults)
+{
+    struct hostnet_link link = {.index = 2};
+    struct hostnet_route route = {.link = 2};
+    strcpy(link.name, interface);
+    t.addresses[0] = (struct hostnet_address){.ip = {4, {192, 0, 2, 2}}, .prefix_len = 30, .link = 2};
+    t.hostnet = (struct hostnet){.addresses = t.addresses,
+                                 .n_addresses = 1,
+                                 .links = &link,
+                                 .n_links = 1,
+                                 .defaults = &route,
+                                 .n_defaults = n_defaults};
+    stop();
+    memset(&t.stored, 0, sizeof(t.stored));
+    strcpy(file("/etc/resolv.conf"), "1");
+    configure("");
+    write_resolv_conf("9");
+    write_resolv_conf("5");
+    t.addresses[0].ip.bytes[3] = 6;
+    forward_module.on_event(&t.module, MODULE_ADDRESSES_CHANGED);
+    write_resolv_conf("9");
+    memset(&t.hostnet, 0, sizeof(t.hostnet));
+}
+
+static void new_network_needs_a_default_route_that_is_not_a_tunnel(void **state)
+{
+    visit_network("eth0", 1);
+    expect_routes(". ordered 5 or 1");
+    visit_network("eth0", 0);
+    expect_routes(". ordered 1");
+    visit_network("tun0", 1);
+    expect_routes(". ordered 1");
+}
+
 static void memory_works_without_its_file(void **state)
 {
     t.write_error = ERR_IO;
@@ -624,6 +659,17 @@ static void fallback_is_reported_as_an_upstream_only_during_a_loop(void **state)
     }
 }
 
+static void loop_is_saved_as_a_switch(void **state)
+{
+    configure("");
+    write_resolv_conf("5");
+    monitor(1);
+    assert_false(t.stored.is_switched);
+    observe(0, 0, (struct forward_health){.is_loop = true});
+    monitor(1);
+    assert_true(t.stored.is_switched && t.stored.saved.n == 2);
+}
+
 static void nothing_fails_without_default_upstreams(void **state)
 {
     configure("upstreams = no");
@@ -645,6 +691,7 @@ int main(void)
         TEST(upstreams_return_after_a_vpn_and_a_restart),
         TEST(file_without_servers_counts_only_at_the_second_poll),
         TEST(records_are_followed_only_for_the_system_file),
+        TEST(new_network_needs_a_default_route_that_is_not_a_tunnel),
         TEST(memory_works_without_its_file),
         TEST(file_of_an_unknown_version_is_not_overwritten),
         TEST(copy_is_only_for_a_sole_default_file_of_a_running_server),
@@ -658,6 +705,7 @@ int main(void)
                                         teardown_workers),
         cmocka_unit_test_setup_teardown(fallback_is_reported_as_an_upstream_only_during_a_loop, setup_workers,
                                         teardown_workers),
+        cmocka_unit_test_setup_teardown(loop_is_saved_as_a_switch, setup_workers, teardown_workers),
         TEST(nothing_fails_without_default_upstreams),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
