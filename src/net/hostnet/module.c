@@ -27,7 +27,7 @@ static int read_with(const struct hostnet_monitor *m, int (*read)(struct hostnet
     return read(next);
 }
 
-static int read_network(const struct hostnet_monitor *m, struct hostnet *next)
+static int read_network(struct hostnet_monitor *m, struct hostnet *next)
 {
     int rc = ERR_MORE;
     for (unsigned i = 0; rc == ERR_MORE && i < READ_ATTEMPTS; i++)
