@@ -73,6 +73,8 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
         f->quota = atoll(value);
     else if (strcmp(name, "compact_seconds") == 0)
         f->compact_s = atoll(value);
+    else if (strcmp(name, "compaction_failing") == 0)
+        snprintf(f->compaction_error, sizeof(f->compaction_error), "%s", value);
     return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
 }
 
@@ -143,12 +145,28 @@ static void warn_member(const struct cluster_summary *f, const char *member,
     callback(arg, text);
 }
 
+static bool has_restricted_member(const struct cluster_summary *f)
+{
+    for (size_t i = 0; i < f->members.n; i++)
+        if (info_item_number(f->members.items[i], "restricted") != 0)
+            return true;
+    return false;
+}
+
 void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg)
 {
     if (f->compact_s == 0)
         callback(arg,
                  "etcd compaction is disabled ([etcd] compact = 0); the database will exceed its quota unless etcd "
                  "runs with --auto-compaction-retention");
+    if (f->compaction_error[0] != '\0') {
+        char text[sizeof(CLUSTER_COMPACTION_ADVICE) + sizeof(": ") + INFO_ITEM_TEXT_MAX];
+        snprintf(text, sizeof(text), "%s: %s", CLUSTER_COMPACTION_ADVICE, f->compaction_error);
+        callback(arg, text);
+    }
+    if (has_restricted_member(f))
+        callback(arg, "etcd hides its size from [etcd] user, so there will be no warning before it is full; give that "
+                      "user the role root");
     for (size_t i = 0; i < f->members.n; i++)
         warn_member(f, f->members.items[i], callback, arg);
 }
@@ -198,7 +216,26 @@ static const char *member_state(const char *member)
     char failing[INFO_ITEM_TEXT_MAX];
     if (info_item_text(member, "failing", failing)[0] != '\0')
         return "unreachable";
+    if (info_item_number(member, "restricted") != 0)
+        return "reachable";
     return info_item_number(member, "leader") != 0 ? "leader" : "follower";
+}
+
+/* Adds the cells SIZE, IN USE and QUOTA USED. */
+static void write_member_size(struct screen_table *t, const struct cluster_summary *f, const char *member)
+{
+    if (info_item_number(member, "restricted") != 0) {
+        screen_cell(t, "unknown");
+        screen_cell(t, "unknown");
+        screen_cell(t, "unknown");
+        return;
+    }
+    long long size = info_item_number(member, "db_bytes");
+    cell_megabytes(t, size);
+    cell_megabytes(t, info_item_number(member, "db_in_use_bytes"));
+    char text[32];
+    snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);
+    screen_cell(t, text);
 }
 
 static void write_members(const struct cluster_summary *f, struct buf *out)
@@ -209,14 +246,10 @@ static void write_members(const struct cluster_summary *f, struct buf *out)
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < f->members.n; i++) {
         const char *member = f->members.items[i];
-        long long size = info_item_number(member, "db_bytes");
         screen_cell(&t, info_item_text(member, "endpoint", text));
         screen_cell(&t, info_item_text(member, "version", text));
         screen_cell(&t, member_state(member));
-        cell_megabytes(&t, size);
-        cell_megabytes(&t, info_item_number(member, "db_in_use_bytes"));
-        snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);
-        screen_cell(&t, text);
+        write_member_size(&t, f, member);
     }
     buf_putc(out, '\n');
     screen_table_end(&t, out);

@@ -19,12 +19,13 @@ struct info_item_list {
 struct cluster_summary {
     struct info_item_list members;
     long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
-    bool failed;                /* out of memory, so the lists are incomplete */
+    char compaction_error[INFO_ITEM_TEXT_MAX];
+    bool failed; /* out of memory, so the lists are incomplete */
 };
 
 void cluster_summary_init(struct cluster_summary *f);
 void cluster_summary_fini(struct cluster_summary *f);
-/* Records one field of INFO cluster: a node, an etcd member, the quota or the compaction interval. Returns true if it
+/* Records one field of INFO cluster: a node, an etcd member, the quota or the state of compaction. Returns true if it
  * is an item or the length of the node or member list, which the caller then need not print. */
 bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value);
 /* Passes each "name:value" line of an INFO reply to cluster_summary_add. Modifies `text`. */

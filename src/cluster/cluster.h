@@ -136,9 +136,10 @@ struct cluster_status {
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
     uint64_t writes, transactions, conflicts, unknown_outcomes; /* Counters since startup. */
     uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
-    char partition[ERR_TEXT_MAX]; /* Names an instance that recently only other nodes could reach, or is "". */
-    const char *leader;           /* Name of the leader, or NULL if there is none. */
-    char error[ERR_TEXT_MAX];     /* Current etcd error, or "" if etcd is healthy. */
+    char partition[ERR_TEXT_MAX];        /* Names an instance that recently only other nodes could reach, or is "". */
+    const char *leader;                  /* Name of the leader, or NULL if there is none. */
+    char error[ERR_TEXT_MAX];            /* Current etcd error, or "" if etcd is healthy. */
+    char compaction_error[ERR_TEXT_MAX]; /* Why this node, as the leader, cannot compact etcd, or "". */
 };
 /* Fills in the current state and counters of this node. out->leader is borrowed from the node table. */
 void cluster_status(const struct cluster *c, struct cluster_status *out);
@@ -148,10 +149,15 @@ bool cluster_node_next(const struct cluster *c, const void **cursor, struct clus
 const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the lifetime of the cluster. */
 
 #define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */
+#define CLUSTER_COMPACTION_ADVICE                                                                                      \
+    "cannot compact etcd, which will fill up; give [etcd] user the role root, or run etcd with "                       \
+    "--auto-compaction-retention and set [etcd] compact = 0"
+
 /* Status of an etcd member, polled about every 10 s. */
 struct cluster_member {
     char endpoint[128], version[16], error[ERR_TEXT_MAX];
     bool is_leader, has_no_space;
+    bool is_restricted; /* It responds, but denies this etcd user its version, role and size. */
     int64_t db_bytes, db_in_use_bytes, revision;
 };
 /* Copies the latest polled status of the etcd member at `index` to `out`. Returns false past the last member. */

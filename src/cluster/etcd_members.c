@@ -12,7 +12,8 @@ static void record_status(struct etcd_members *m, const struct etcd_status *stat
 {
     struct cluster_member *member = &m->members[m->current];
     *member = (struct cluster_member){
-        .is_leader = status->leader == status->header.member,
+        .is_leader = !status->is_restricted && status->leader == status->header.member,
+        .is_restricted = status->is_restricted,
         .has_no_space = status->has_no_space,
         .db_bytes = status->db_bytes,
         .db_in_use_bytes = status->db_in_use_bytes,

@@ -142,6 +142,9 @@ struct etcd_status {
     uint64_t leader; /* Member ID of the etcd leader, or 0 if there is none. */
     uint64_t raft_term;
     bool has_no_space; /* The NOSPACE alarm is raised: the quota is exhausted and etcd rejects writes. */
+    /* The member has responded, but gives its status only to the role root, as etcd 3.5.30 does. Only
+     * `endpoint` and has_no_space are valid, and `version` is "". */
+    bool is_restricted;
 };
 /* If the member did not respond, `status` is NULL or has only `endpoint` set. */
 typedef void etcd_status_done(void *arg, int code, const char *reason, const struct etcd_status *status);

@@ -177,7 +177,9 @@ static const struct option options[] = {
      .help = "PEM file with the private key for the etcd client certificate in cert_file."},
     {"etcd", "user", &option_text, AT(user), .value = "", .max = 200, .sample = "rollcall", .is_fixed = true,
      .help = "User name for etcd, if etcd has authentication enabled. The user needs read and write access to the keys "
-             "under the configured prefix."},
+             "under the configured prefix. Recent versions of etcd, such as 3.5.30, also require the role root to "
+             "compact etcd and to read its size. Without that role, run etcd with --auto-compaction-retention and set "
+             "compact to 0."},
     {"etcd", "password_file", &option_text, AT(password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/etcd-password", .is_fixed = true,
      .help = "File whose first line is the password of the etcd user."},

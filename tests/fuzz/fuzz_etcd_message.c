@@ -68,6 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 4:
         if (etcd_decode_status(&s, in, &status) == 0)
             read_bytes(status.version, strlen(status.version));
+        sum ^= (uint8_t)etcd_decode_alarms(&s, in, &status.has_no_space);
         break;
     case 5:
         if (etcd_decode_login(&s, in, &token) == 0)

@@ -330,6 +330,7 @@ static void run_members(void)
         buf_printf(&text, " %s version=%s", m.endpoint, m.version);
         print_flag(&text, m.is_leader, "leader");
         print_flag(&text, m.has_no_space, "full");
+        print_flag(&text, m.is_restricted, "restricted");
         print_count(&text, (uint64_t)m.db_bytes, "bytes");
         print_flag(&text, m.error[0] != '\0', m.error);
         print_result(&text);
@@ -499,6 +500,7 @@ static void run_member(void)
                                                     .endpoint = format("etcd%zu", i),
                                                     .version = is_word(2, "down") ? NULL : "3.5",
                                                     .db_bytes = (int64_t)number_option("bytes", 0),
+                                                    .is_restricted = is_word(2, "restricted"),
                                                     .has_no_space = is_word(2, "full")};
 }
 
@@ -873,7 +875,7 @@ static const struct script_command {
     {"expire", run_expire, false},     /* expire LEASE */
     {"restore", run_restore, false},   /* restore SECONDS [cluster=ID]: from a backup of that time */
     {"compact", run_compact, false},
-    {"member", run_member, false}, /* member INDEX up | down | full [of=MEMBERS bytes= n=] */
+    {"member", run_member, false}, /* member INDEX up | down | full | restricted [of=MEMBERS bytes= n=] */
 
     /* Each takes PATH [n=COUNT] and members of struct store_op, such as actor=. kilobytes= pads the instance. */
     {"write", run_write, true},

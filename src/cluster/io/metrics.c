@@ -10,7 +10,7 @@ struct cluster_values {
     const struct cluster *cluster;
     struct cluster_status status;
     struct peers_counts peers;
-    const char *name, *error;
+    const char *name, *error, *compaction_error;
     uint64_t revision, lag, quota, compact_s, nodes, live_nodes, members;
     bool is_ready;
 };
@@ -32,9 +32,9 @@ static void emit_members(const void *values, struct metric_sink *sink)
     for (size_t i = 0; cluster_member_at(v->cluster, i, &m); i++)
         metric_field(sink, LOG_NUM(i),
                      "endpoint=%s,version=%s,leader=%d,revision=%" PRId64 ",db_bytes=%" PRId64
-                     ",db_in_use_bytes=%" PRId64 ",no_space=%d,failing=%s",
+                     ",db_in_use_bytes=%" PRId64 ",no_space=%d,restricted=%d,failing=%s",
                      m.endpoint, m.version, m.is_leader, m.revision, m.db_bytes, m.db_in_use_bytes, m.has_no_space,
-                     m.error);
+                     m.is_restricted, m.error);
 }
 
 #define AT(member) METRIC_MEMBER(struct cluster_values, member)
@@ -51,6 +51,7 @@ static const struct metric rows[] = {
     {"etcd_failing", NULL, "Current etcd error, or empty.", AT(error)},
     {"etcd_quota", NULL, "Value of [etcd] quota, in bytes.", AT(quota)},
     {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
+    {"compaction_failing", NULL, "On the leader, why the latest compaction failed, or empty.", AT(compaction_error)},
     {"node<n>", NULL, "One line per node: name, address, live, leader, self and instances.", .emit = emit_nodes},
     {"nodes", NULL, "Known cluster nodes.", AT(nodes)},
     {NULL, "rollcall_cluster_nodes", "Live cluster nodes.", AT(live_nodes)},
@@ -79,6 +80,7 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     cluster_status(n->cluster, &v.status);
     peers_counts(n->peers, &v.peers);
     v.error = v.status.error;
+    v.compaction_error = v.status.compaction_error;
     v.revision = (uint64_t)v.status.etcd_revision;
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;

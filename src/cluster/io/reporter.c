@@ -114,6 +114,18 @@ static void check_quota(struct local_node *n)
     alerting_report(n->late.alerting, &condition);
 }
 
+/* Raises an alert if this node leads and cannot compact etcd. Otherwise resolves it, by reporting no reason. */
+static void check_compaction(struct local_node *n, const struct cluster_status *status)
+{
+    struct condition condition = {.subject = "etcd compaction", .severity = SEVERITY_WARNING, .is_cluster_wide = true};
+    char reason[sizeof(CLUSTER_COMPACTION_ADVICE) + sizeof(": ") + ERR_TEXT_MAX];
+    if (status->compaction_error[0] != '\0') {
+        snprintf(reason, sizeof(reason), "%s: %s", CLUSTER_COMPACTION_ADVICE, status->compaction_error);
+        condition.reason = reason;
+    }
+    alerting_report(n->late.alerting, &condition);
+}
+
 /* Raises an alert if recently only other nodes could reach an instance. Otherwise resolves it, by reporting no
  * reason. */
 static void check_partition(struct local_node *n, const struct cluster_status *status)
@@ -161,4 +173,5 @@ void node_self_check(struct local_node *n)
     alerting_report(n->late.alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
     check_nodes(n);
     check_quota(n);
+    check_compaction(n, &status);
 }

@@ -3,31 +3,55 @@
  * revision. */
 #include "cluster/store/private.h"
 
+#include <stdio.h>
 #include <string.h>
 
 /* Interval between scans for expired re-registration blocks. Blocks also stay this much longer, for clock skew. */
 #define SWEEP_MS  60000
 #define SWEEP_MAX 100 /* Maximum deletes per scan. */
 
+#define COMPACT_RETRY_MS 60000 /* Short, so that the alert ends soon after the operator has repaired the cause. */
+
+/* Receives the result of a compaction. A failure is kept for the status, logged if it is new, and retried. */
 static void on_compacted(void *arg, int code, const char *reason)
 {
     struct cluster_store *s = arg;
-    if (code != 0 && code != ERR_NOTFOUND) /* ERR_NOTFOUND means that the revision is already compacted. */
+    if (code == 0 || code == ERR_NOTFOUND) { /* ERR_NOTFOUND means that the revision is already compacted. */
+        s->compaction_error[0] = '\0';
+        return;
+    }
+    if (s->compaction_error[0] == '\0')
         context_log(s->ctx, LOG_LEVEL_WARN, "compaction_failed", "etcd", reason);
+    (void)snprintf(s->compaction_error, sizeof(s->compaction_error), "%s", reason);
+    s->cleanup.retry_ms = context_schedule_in(s->ctx, COMPACT_RETRY_MS);
+}
+
+/* Compacts etcd's history before `revision`. */
+static void compact(struct cluster_store *s, int64_t revision)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    s->cleanup.compacted = revision;
+    s->cleanup.retry_ms = 0;
+    etcd->vtable->compact(etcd, revision, CALL_MS, on_compacted, s);
+}
+
+/* Repeats a compaction that has failed, unless a resync has made its revision unreliable. */
+static void retry_compaction_if_due(struct cluster_store *s)
+{
+    const struct cleanup *c = &s->cleanup;
+    if (c->retry_ms != 0 && c->compacted != 0 && context_due_or_schedule(s->ctx, c->retry_ms))
+        compact(s, c->compacted);
 }
 
 /* Compacts etcd up to the revision recorded compact_ms ago, and records the current revision for the next run. */
 static void compact_if_due(struct cluster_store *s)
 {
     struct cleanup *c = &s->cleanup;
-    struct etcd *etcd = s->ctx->deps.etcd;
     bool is_first_run = c->compact_to == 0;
     if (!is_first_run && !context_due_or_schedule(s->ctx, c->compact_at_ms))
         return;
-    if (c->compact_to > c->compacted) {
-        etcd->vtable->compact(etcd, c->compact_to, CALL_MS, on_compacted, s);
-        c->compacted = c->compact_to;
-    }
+    if (c->compact_to > c->compacted)
+        compact(s, c->compact_to);
     c->compact_to = s->replica.received;
     c->compact_at_ms = context_schedule_in(s->ctx, s->ctx->options.compact_ms);
 }
@@ -68,6 +92,7 @@ void cleanup_begin(struct cluster_store *s)
         return;
     if (s->ctx->options.compact_ms > 0)
         compact_if_due(s);
+    retry_compaction_if_due(s);
     if (context_due_or_schedule(s->ctx, s->cleanup.sweep_ms)) {
         s->cleanup.sweep_ms = context_schedule_in(s->ctx, SWEEP_MS);
         delete_expired_blocks(s);

@@ -58,6 +58,7 @@ struct cleanup {
     uint64_t compact_at_ms; /* Time of the next compaction, which discards the history before `compact_to`. */
     int64_t compact_to;     /* 0 until this node has begun to lead. */
     int64_t compacted;      /* `compact_to` of the previous compaction. */
+    uint64_t retry_ms;      /* When to repeat that compaction, or 0 unless it has failed. */
     uint64_t sweep_ms;
 };
 
@@ -105,6 +106,7 @@ struct cluster_store {
     struct list proxied; /* Requests (struct item) that await another node's reply. */
     struct adoption adoption;
     struct cleanup cleanup;
+    char compaction_error[ERR_TEXT_MAX]; /* Why the latest compaction failed, or "". It outlasts a resync. */
     struct audit audit;
     struct cluster_kv kv;
     struct store_counters counts;

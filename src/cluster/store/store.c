@@ -220,4 +220,6 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
     out->adopted = s->counts.adopted;
     out->resyncs = s->counts.resyncs;
     out->repaired = s->counts.repaired;
+    if (leader_node(s->membership) == membership_self(s->membership))
+        strcpy(out->compaction_error, s->compaction_error);
 }

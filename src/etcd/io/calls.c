@@ -13,6 +13,8 @@
 #include <string.h>
 
 #define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
+#define ALARM_TIMEOUT_MS 2000
+#define DENIED           "permission denied"
 #define MALFORMED        "malformed response from etcd"
 #define CANCELLED        "etcd canceled the watch"
 
@@ -165,19 +167,44 @@ static const char *without_endpoint(const char *reason, const char *endpoint)
     return reason + len + strlen(": ");
 }
 
+/* Completes the status call of a member that has denied its status. That member has responded, so the call succeeds
+ * even if it denies its alarms too, or lacks the quorum that they need. */
+static void finish_alarms(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
+{
+    struct etcd_status s = {.endpoint = k->endpoint->text, .version = "", .is_restricted = true};
+    if (code == 0)
+        (void)!etcd_decode_alarms(&k->client->in, response, &s.has_no_space);
+    ((etcd_status_done *)k->done)(k->arg, 0, "", &s);
+}
+
+/* Continues a status call that was denied with a request for the alarms, which any user may read. */
+static void request_alarms(const struct etcd_caller *status_call)
+{
+    static const struct etcd_method method = {.path = "/etcdserverpb.Maintenance/Alarm", .finish = finish_alarms};
+    struct etcd_caller k = *status_call;
+    k.method = &method;
+    const struct etcd_rpc_options o = {.timeout_ms = ALARM_TIMEOUT_MS, .endpoint = k.endpoint};
+    start_call(&k, 0, (struct etcd_bytes){0}, &o);
+}
+
 /* Completes a status call. The callback receives the member's status, only its endpoint after an error, or NULL if
  * there is no such member. */
 static void finish_status(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
+    etcd_status_done *done = (etcd_status_done *)k->done;
+    if (k->endpoint == NULL) { /* There is no such member. */
+        done(k->arg, code, reason, NULL);
+        return;
+    }
+    if (code == ERR_NOAUTH && strstr(reason, DENIED) != NULL) {
+        request_alarms(k);
+        return;
+    }
     struct etcd_status s = {.endpoint = NULL};
     if (code == 0)
         code = check_decoded(etcd_decode_status(&k->client->in, response, &s), &reason);
-    etcd_status_done *done = (etcd_status_done *)k->done;
-    s.endpoint = k->endpoint;
-    if (s.endpoint == NULL) /* There is no such member. */
-        done(k->arg, code, reason, NULL);
-    else
-        done(k->arg, code, without_endpoint(reason, s.endpoint), &s);
+    s.endpoint = k->endpoint->text;
+    done(k->arg, code, without_endpoint(reason, s.endpoint), &s);
 }
 
 /* Requests the status of the member at index `endpoint`, and connects to it if necessary. The call never fails over to
@@ -192,7 +219,7 @@ static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, et
         return;
     }
     struct etcd_endpoint *p = &c->endpoints[endpoint];
-    k.endpoint = p->text;
+    k.endpoint = p;
     int code = etcd_endpoint_connect(p);
     start_call(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
 }
@@ -226,7 +253,7 @@ static void on_watch_cancelled(const struct etcd_caller *k, const struct etcd_wa
 {
     struct etcd_watcher *w = k->arg;
     char reason[ERR_TEXT_MAX] = CANCELLED;
-    bool is_denied = strstr(update->reason, "permission denied") != NULL || etcd_is_auth_error(GRPC_OK, update->reason);
+    bool is_denied = strstr(update->reason, DENIED) != NULL || etcd_is_auth_error(GRPC_OK, update->reason);
     if (is_denied && k->client->user != NULL) {
         if (etcd_rpc_reauthenticate(w->rpc))
             return;

@@ -29,8 +29,8 @@ struct etcd_caller { /* The completion callback of a call, with its context. */
     const struct etcd_method *method;
     void (*done)(void); /* method->finish casts this pointer to the actual callback type. */
     void *arg;
-    int64_t lease;        /* Lease ID, for keepalive calls only. */
-    const char *endpoint; /* The member's "host:port", for status calls only. */
+    int64_t lease;                  /* Lease ID, for keepalive calls only. */
+    struct etcd_endpoint *endpoint; /* The member, for status calls only. */
 };
 
 struct etcd_method {

@@ -420,6 +420,19 @@ int etcd_decode_status(struct arena *arena, struct etcd_bytes in, struct etcd_st
     return 0;
 }
 
+int etcd_decode_alarms(struct arena *arena, struct etcd_bytes in, bool *has_no_space)
+{
+    enum { ALARM_NOSPACE = 1 };
+    const Pb__AlarmResponse *m = unpack(arena, &pb__alarm_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *has_no_space = false;
+    for (size_t i = 0; i < m->n_alarms; i++)
+        if (m->alarms[i]->type == ALARM_NOSPACE)
+            *has_no_space = true;
+    return 0;
+}
+
 int etcd_decode_login(struct arena *arena, struct etcd_bytes in, const char **token)
 {
     const Pb__AuthenticateResponse *m = unpack(arena, &pb__authenticate_response__descriptor, in);

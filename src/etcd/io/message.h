@@ -63,6 +63,9 @@ int etcd_decode_lease(struct arena *arena, struct etcd_bytes in, struct etcd_lea
 /* Decodes a member's status, except for out->endpoint. Resets `arena`, which then holds the result. Returns 0, or
  * ERR_FORMAT if the message is malformed or needs too much memory. */
 int etcd_decode_status(struct arena *arena, struct etcd_bytes in, struct etcd_status *out) MUST_CHECK;
+/* Decodes a list of alarms, and sets `*has_no_space` if NOSPACE is among them. Resets `arena`. Returns 0, or ERR_FORMAT
+ * if the message is malformed or needs too much memory. */
+int etcd_decode_alarms(struct arena *arena, struct etcd_bytes in, bool *has_no_space) MUST_CHECK;
 /* Decodes the authentication token in the response to a login. Resets `arena`, which then holds the result. Returns 0,
  * or ERR_FORMAT if the message is malformed or needs too much memory. */
 int etcd_decode_login(struct arena *arena, struct etcd_bytes in, const char **token) MUST_CHECK;

@@ -32,12 +32,13 @@ struct grpc_target {
     unsigned connections, pings, cancelled;
     struct buf canned; /* Messages from grpc_target_add_message, with gRPC framing. */
     bool is_stopped;
+    const char *denied; /* The path that grpc_target_deny has set, or NULL. */
 };
 
 struct request { /* State of one HTTP/2 stream. */
     struct list link;
     struct client *client;
-    char path[32];
+    char path[64];
     struct buf in, out;
     size_t sent;
     const char *status, *message; /* The grpc-status and grpc-message trailers; none are sent if `status` is NULL. */
@@ -91,11 +92,20 @@ void grpc_target_add_message(struct grpc_target *t, const void *message, size_t 
     add_message(&t->canned, 0, message, len);
 }
 
+void grpc_target_deny(struct grpc_target *t, const char *path)
+{
+    t->denied = path;
+}
+
 static void respond(nghttp2_session *h2, int32_t stream, struct request *r)
 {
     const char *http = "200", *p = r->path;
     r->status = "0";
-    if (strcmp(p, "/echo") == 0) {
+    const char *denied = r->client->target->denied;
+    if (denied != NULL && strncmp(p, denied, strlen(denied)) == 0) {
+        r->status = "7";
+        r->message = "etcdserver: permission denied";
+    } else if (strcmp(p, "/echo") == 0) {
         buf_append(&r->out, r->in.data, r->in.len);
     } else if (strcmp(p, "/error") == 0) {
         r->status = "14";
@@ -130,7 +140,7 @@ static void respond(nghttp2_session *h2, int32_t stream, struct request *r)
         r->stays_open = true;
     } else if (r->client->target->canned.len > 0) {
         buf_append(&r->out, r->client->target->canned.data, r->client->target->canned.len);
-        r->stays_open = true;
+        r->stays_open = strcmp(p, "/etcdserverpb.Maintenance/Alarm") != 0; /* That call is unary. */
     }
     nghttp2_nv headers[] = {NV(":status", http), NV("content-type", "application/grpc")};
     nghttp2_submit_response(h2, stream, headers, 2,

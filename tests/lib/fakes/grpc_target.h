@@ -25,6 +25,8 @@ unsigned grpc_target_pings(const struct grpc_target *t);
 unsigned grpc_target_cancelled(const struct grpc_target *t); /* Number of streams that the client has reset. */
 /* Appends a message to the canned response that future streams receive. */
 void grpc_target_add_message(struct grpc_target *t, const void *message, size_t len);
+/* Fails the calls whose path starts with `path`, which it borrows, as etcd does for a user without the right. */
+void grpc_target_deny(struct grpc_target *t, const char *path);
 /* Suspends or resumes all of the server's I/O, to simulate a stopped process. */
 void grpc_target_stop(struct grpc_target *t, bool is_stopped);
 

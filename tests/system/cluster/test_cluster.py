@@ -324,7 +324,8 @@ def test_nodes_with_different_passwords_cooperate(cluster):
         c[1].redis().execute_command("RENEW", "web", "10-0-0-1-80")
 
 
-def test_etcd_authentication(cluster):
+def cluster_with_etcd_user(cluster):
+    """Returns a cluster without nodes, whose etcd lets the user rollcall read and write the prefix."""
     c = cluster(nodes=0, args=["--bcrypt-cost=4"])
     c.etcd.ctl("user", "add", "root:secret")
     c.etcd.ctl("user", "add", "rollcall:tell me")
@@ -333,6 +334,30 @@ def test_etcd_authentication(cluster):
     c.etcd.ctl("user", "grant-role", "rollcall", "rollcall")
     c.etcd.ctl("user", "grant-role", "root", "root")
     c.etcd.ctl("auth", "enable")
+    return c
+
+
+def test_etcd_user_without_root_role_compacts_or_warns(cluster):
+    """The outcome depends on etcd's version: 3.4.23 allows the compaction and the status call, and 3.5.30 does not."""
+    c = cluster_with_etcd_user(cluster)
+    node = c.add("n0", files={"password": "tell me\n"}, start=False,
+                 options={"etcd.user": "rollcall", "etcd.password_file": "{directory}/password", "etcd.compact": "1s"})
+    os.chmod(node.path("password"), 0o600)
+    node.start()
+    node.call("REGISTER", "web", "10.0.0.1", 80)
+    wait_until(lambda: members(node), what="the etcd members are listed")
+    assert "unreachable" not in node.cli("status", "cluster").stdout
+
+    def is_compacted():
+        return c.etcd.ctl_at(0, "--user=root:secret", "get", "--rev=1", "x") is None
+
+    assert c.etcd.ctl_at(0, "--user=root:secret", "get", "x") is not None
+    wait_until(lambda: is_compacted() or "warning: cannot compact etcd" in node.cli("status", "cluster").stdout,
+               what="etcd is compacted, or the status warns")
+
+
+def test_etcd_authentication(cluster):
+    c = cluster_with_etcd_user(cluster)
     options = {"etcd.user": "rollcall", "etcd.password_file": "{directory}/password"}
     wrong = c.add("wrong", files={"password": "guess\n"}, options=options, start=False)
     right = c.add("right", files={"password": "tell me\n"}, options=options, start=False)

@@ -84,6 +84,17 @@ static void etcd_problems_produce_warnings(void **state)
     assert_non_null(strstr(render(info, as_text), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
 }
 
+static void missing_etcd_rights_produce_warnings(void **state)
+{
+    static const char info[] = "compaction_failing:permission denied\r\n" MEMBER("1", "restricted=1,failing=");
+    const char *text = render(info, as_text);
+    assert_non_null(strstr(text, " reachable  unknown  unknown  unknown\n"));
+    assert_non_null(strstr(text, "\nwarning: cannot compact etcd, "));
+    assert_non_null(strstr(text, "compact = 0: permission denied\n"));
+    assert_non_null(strstr(text, "\nwarning: etcd hides its size "));
+    assert_null(strstr(render("compaction_failing:\r\n" MEMBER("1", "restricted=0,failing="), as_text), "warning"));
+}
+
 static void standalone_server_has_no_cluster_status(void **state)
 {
     assert_string_equal(render("store:sqlite\r\nno colon\r\n", as_text), "");
@@ -94,6 +105,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nodes_are_sorted_by_name),
         cmocka_unit_test(etcd_problems_produce_warnings),
+        cmocka_unit_test(missing_etcd_rights_produce_warnings),
         cmocka_unit_test(standalone_server_has_no_cluster_status),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

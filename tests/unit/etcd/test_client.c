@@ -237,12 +237,57 @@ static void watch_skips_duplicate_revisions(void **state)
     grpc_target_free(t);
 }
 
+/* ── a user without the role root ── */
+
+struct status_result {
+    struct call_result call;
+    struct etcd_status status;
+};
+
+static void on_restricted_status(void *arg, int code, const char *reason, const struct etcd_status *s)
+{
+    struct status_result *result = arg;
+    result->status = *s;
+    on_range(&result->call, code, reason, NULL);
+}
+
+/* Returns has_no_space of a member that denies the calls below `denied`, and has one alarm of the type `alarm`. */
+static bool is_restricted_member_full(const char *denied, uint8_t alarm)
+{
+    const uint8_t alarms[] = {2 << 3 | 2, 2, 2 << 3, alarm};
+    struct grpc_target *t = grpc_target_new(loop);
+    struct etcd *client;
+    struct status_result result = {.call.n = 0};
+    char endpoint[32];
+    snprintf(endpoint, sizeof(endpoint), "127.0.0.1:%u", grpc_target_port(t));
+    grpc_target_deny(t, denied);
+    grpc_target_add_message(t, alarms, sizeof(alarms));
+    assert_int_equal(open_client(endpoint, NULL, &client, NULL), 0);
+    client->vtable->status(client, 0, 20000, on_restricted_status, &result);
+    await(&result.call);
+    assert_int_equal(result.call.code, 0);
+    assert_true(result.status.is_restricted);
+    assert_string_equal(result.status.endpoint, endpoint);
+    etcd_client_free(client);
+    grpc_target_free(t);
+    return result.status.has_no_space;
+}
+
+static void denied_status_falls_back_to_alarms(void **state)
+{
+    enum { NOSPACE = 1, CORRUPT = 2 };
+    assert_true(is_restricted_member_full("/etcdserverpb.Maintenance/Status", NOSPACE));
+    assert_false(is_restricted_member_full("/etcdserverpb.Maintenance/Status", CORRUPT));
+    assert_false(is_restricted_member_full("/etcdserverpb.Maintenance/", NOSPACE));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(endpoint_syntax_is_validated),    cmocka_unit_test(timeout_reports_connection_error),
-        cmocka_unit_test(status_names_unreachable_member), cmocka_unit_test(free_does_not_run_callbacks),
-        cmocka_unit_test(allocation_failure_is_reported),  cmocka_unit_test(watch_skips_duplicate_revisions),
+        cmocka_unit_test(endpoint_syntax_is_validated),       cmocka_unit_test(timeout_reports_connection_error),
+        cmocka_unit_test(status_names_unreachable_member),    cmocka_unit_test(free_does_not_run_callbacks),
+        cmocka_unit_test(allocation_failure_is_reported),     cmocka_unit_test(watch_skips_duplicate_revisions),
+        cmocka_unit_test(denied_status_falls_back_to_alarms),
     };
     loop = ev_loop_new(0);
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
