@@ -431,6 +431,15 @@ static void memory_works_without_its_file(void **state)
     expect_routes(". ordered 1 2");
 }
 
+static void unreadable_file_is_not_overwritten(void **state)
+{
+    t.read_error = ERR_IO;
+    t.logs_reasons = true;
+    configure("");
+    expect_log("upstreams_not_saved (/state/upstreams)\n");
+    assert_int_equal(t.n_writes, 0);
+}
+
 static void file_of_an_unknown_version_is_not_overwritten(void **state)
 {
     t.read_error = ERR_BADARG;
@@ -693,6 +702,7 @@ int main(void)
         TEST(records_are_followed_only_for_the_system_file),
         TEST(new_network_needs_a_default_route_that_is_not_a_tunnel),
         TEST(memory_works_without_its_file),
+        TEST(unreadable_file_is_not_overwritten),
         TEST(file_of_an_unknown_version_is_not_overwritten),
         TEST(copy_is_only_for_a_sole_default_file_of_a_running_server),
         TEST(named_upstream_is_not_used_to_resolve_names),
