@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
+#include "forward/forward.h"
 #include "health/options.h"
 #include "http/options.h"
 #include "net/admission.h"
@@ -15,8 +16,8 @@
 #define RESERVED_FDS    512   /* descriptors reserved for uses other than connections and probes */
 #define SHARE_STEPS     256   /* Each attempt to fit the limits lowers them by this fraction. */
 
-/* Returns the configured limits, with each kind of connection reduced to about `share` descriptors. The DNS TCP limit
- * applies per worker. Adding 1 keeps it and the probe limit from being rounded down to 0. */
+/* Returns the configured limits, with each kind of connection reduced to about `share` descriptors. Those of DNS over
+ * TCP and of upstream sockets apply per worker. Adding 1 keeps a limit from being rounded down to 0. */
 static struct connection_limits limits_within(const struct config *c, unsigned n_workers, uint64_t share)
 {
     uint32_t http_clients = http_config(c)->clients;
@@ -26,6 +27,7 @@ static struct connection_limits limits_within(const struct config *c, unsigned n
         .http_clients = (uint32_t)MIN(http_clients, share),
         .tcp_clients = (uint32_t)MIN(c->dns.tcp_clients, share / n_workers + 1),
         .max_probes = (uint32_t)MIN(max_probes, share / FDS_PER_PROBE + 1),
+        .upstream_sockets = (uint32_t)MIN(FORWARD_UDP_SOCKETS_MAX, share / n_workers + 1),
     };
 }
 
@@ -33,8 +35,8 @@ static struct connection_limits limits_within(const struct config *c, unsigned n
 static uint64_t descriptors_needed(const struct connection_limits *limits, unsigned n_workers)
 {
     uint64_t clients = limits->registry_clients + limits->http_clients;
-    return clients + ADMISSION_RESERVE(clients) + (uint64_t)n_workers * limits->tcp_clients +
-           FDS_PER_PROBE * (uint64_t)limits->max_probes;
+    uint64_t per_worker = (uint64_t)limits->tcp_clients + limits->upstream_sockets;
+    return clients + ADMISSION_RESERVE(clients) + n_workers * per_worker + FDS_PER_PROBE * (uint64_t)limits->max_probes;
 }
 
 static void warn_reduced(const struct connection_limits *limits, uint64_t file_limit, uint64_t required)

@@ -3,7 +3,8 @@
  *     entry │ key: flags, type, lower-case name │ packet │ TTL offsets │
  *
  * A response expires with its lowest TTL. Truncated, malformed and error responses are not cached. Neither are those
- * with a TTL of 0, nor negative responses without an SOA (RFC 2308 section 5), even at the end of a CNAME chain.
+ * with a TTL of 0, nor negative responses without an SOA (RFC 2308 section 5), even at the end of a CNAME chain,
+ * unless another source is responsible for its target.
  *
  * A failure is cached for one second, so a flood of queries for a failing name causes one upstream query per second.
  * Failures have a separate table and never evict responses. They are recorded per transport, because UDP may work where
@@ -20,8 +21,6 @@
 #include "base/map.h"
 #include "base/minmax.h"
 
-#define TTL_MAX_S        86400 /* RFC 8767 section 4 recommends at most one week. */
-#define NEGATIVE_MAX_S   3600  /* RFC 2308 section 5 recommends at most three hours. */
 #define STALE_TTL_S      30    /* TTL in stale responses (RFC 8767 section 4). */
 #define STALE_RETRY_MS   30000 /* Failure recheck timer (RFC 8767 section 5). */
 #define FAILED_MS        1000  /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
@@ -33,7 +32,6 @@
 #define KEY_FIXED        8     /* Bytes of a key before the name. */
 #define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
 #define ENTRY_DIVISOR    8     /* One entry may take at most an eighth of the cache. */
-#define SOA_RDATA_MIN    22    /* Two root names and five numbers. */
 #define FLUSH_STEP_BYTES 65536 /* Size of the entries that one step of a flush examines. */
 
 struct cache_entry {
@@ -133,26 +131,16 @@ static void evict_for(struct forward_cache *c, size_t bytes)
 /* ── storing a response ── */
 
 struct ttl_scan {
-    uint32_t ttl_s;      /* Lowest TTL of the records. */
-    uint32_t soa_ttl_s;  /* Negative caching TTL from the SOA (RFC 2308 section 5). */
-    uint16_t soa_ttl_at; /* Offset of the SOA's TTL field, or 0 if the authority section has no SOA. */
+    uint32_t ttl_s; /* Lowest TTL of the records. */
+    bool has_soa;   /* The authority section has an SOA. */
     uint16_t n_ttls;
     uint16_t opt_at;            /* Offset of the OPT record if it was read last, otherwise 0. */
     uint16_t type;              /* Type of the record that was read last. */
     uint16_t ttls[RECORDS_MAX]; /* Offsets of the TTL fields. */
 };
 
-/* Returns the MINIMUM field, which ends the RDATA of an SOA, or 0 if the RDATA is too short. */
-static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
-{
-    if (len < SOA_RDATA_MIN)
-        return 0;
-    return wire_get32(rdata + len - sizeof(uint32_t));
-}
-
-/* Reads the next record, and adds its TTL and the offset of that field to the scan. An SOA in the authority section
- * counts with its negative caching TTL. Of an OPT record, only the offset is noted. Returns false if the record is
- * malformed. */
+/* Reads the next record, and adds its TTL and the offset of that field to the scan. Of an OPT record, only the offset
+ * is noted. Returns false if the record is malformed. */
 static bool scan_record(struct ttl_scan *scan, const uint8_t *packet, struct wire_reader *r, bool is_authority)
 {
     uint16_t record_at = (uint16_t)(r->at - packet);
@@ -168,30 +156,25 @@ static bool scan_record(struct ttl_scan *scan, const uint8_t *packet, struct wir
     scan->opt_at = 0;
     uint16_t field_at = (uint16_t)(fixed + DNS_RR_TTL_AT - packet);
     uint32_t ttl_s = wire_get32(packet + field_at);
-    if (ttl_s > INT32_MAX) /* RFC 2181 section 8 */
-        ttl_s = 0;
-    if (is_authority && scan->type == DNS_SOA) {
-        uint32_t minimum_s = soa_minimum(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
-        ttl_s = MIN(ttl_s, minimum_s);
-        ttl_s = MIN(ttl_s, NEGATIVE_MAX_S);
-        scan->soa_ttl_s = ttl_s;
-        scan->soa_ttl_at = field_at;
-    }
+    if (is_authority && scan->type == DNS_SOA)
+        scan->has_soa = true;
     scan->ttl_s = MIN(scan->ttl_s, ttl_s);
     scan->ttls[scan->n_ttls++] = field_at;
     return true;
 }
 
 /* Collects the TTLs of a response. Returns false if the response must not be cached. */
-static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, const uint8_t *packet, size_t len)
+static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, const uint8_t *packet, size_t len,
+                          bool is_partial)
 {
     uint32_t n_records = dns_record_count(packet);
     if (forward_is_truncated(packet) || !forward_is_conclusive(packet))
         return false;
     if (len > UINT16_MAX || n_records > RECORDS_MAX)
         return false;
-    scan->ttl_s = TTL_MAX_S;
-    scan->n_ttls = scan->opt_at = scan->soa_ttl_at = 0;
+    scan->ttl_s = UINT32_MAX;
+    scan->n_ttls = scan->opt_at = 0;
+    scan->has_soa = false;
     uint32_t answer_end = dns_answer_count(packet);
     uint32_t authority_end = answer_end + dns_authority_count(packet);
     uint16_t query_type = forward_query_type(q);
@@ -206,7 +189,7 @@ static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, 
             has_data = true;
     }
     bool is_negative = !has_data || dns_rcode(packet) == DNS_NXDOMAIN;
-    if (is_negative && scan->soa_ttl_at == 0)
+    if (is_negative && !scan->has_soa && !is_partial)
         return false;
     return r.at == r.end && scan->ttl_s > 0;
 }
@@ -234,13 +217,13 @@ static void find_addresses(struct cache_entry *entry, const struct forward_query
 }
 
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
-                       uint64_t now_ms)
+                       bool is_partial, uint64_t now_ms)
 {
     struct ttl_scan scan;
     struct cache_key key;
     if (c->bytes_max == 0 || c->flush_next != NULL)
         return;
-    if (!scan_response(&scan, q, packet, len))
+    if (!scan_response(&scan, q, packet, len, is_partial))
         return;
     struct cache_entry *old = entry_find(c, q, &key);
     if (old != NULL)
@@ -263,8 +246,6 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     memcpy(entry->bytes, key.bytes, key.len);
     memcpy(entry->bytes + key.len, packet, len);
     memcpy(entry->bytes + key.len + len, scan.ttls, scan.n_ttls * sizeof(uint16_t));
-    if (scan.soa_ttl_at != 0) /* Clients must not cache the denial for longer than this server does. */
-        wire_put32(entry->bytes + key.len + scan.soa_ttl_at, scan.soa_ttl_s);
     c->bytes += bytes;
     list_push(&c->lru, &entry->link);
     map_insert(&c->entries, &entry->node, key.hash);

@@ -32,9 +32,10 @@ void forward_cache_flush_begin(struct forward_cache *c, const struct dns_name *d
 bool forward_cache_flush_step(struct forward_cache *c, uint64_t *n_removed);
 
 /* Stores a copy of the response in place of any earlier one, and evicts old entries to make room. Stores nothing if the
- * response is not cacheable or too large, or if memory is exhausted. The records in `packet` may be malformed. */
+ * response is not cacheable or too large, or if memory is exhausted. The records in `packet` may be malformed, but
+ * forward_cap_ttls must have seen them. `is_partial` says that it ends at a CNAME to another source. */
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
-                       uint64_t now_ms);
+                       bool is_partial, uint64_t now_ms);
 /* Makes the cached response to `q`, if any, expire no later than `at_ms`. */
 void forward_cache_expire(struct forward_cache *c, const struct forward_query *q, uint64_t at_ms);
 /* Copies the cached response to `out`, with ID 0 and the name in arbitrary case, and always fills in `cached`. `cap`

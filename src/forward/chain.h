@@ -22,7 +22,9 @@ bool forward_chain_is_partial(const struct forward *f, const struct forward_quer
 /* Turns NXDOMAIN into NODATA if the query name is an ancestor of a local domain. Leaves the response unchanged if it
  * has answer records, or if it has a DNSSEC proof and the query has CD. */
 void forward_protect_ancestor(const struct forward *f, const struct forward_query *q, uint8_t *packet);
-/* Removes the additional records, except OPT, if any has a local name. Returns the new length. */
-size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t question_end);
+/* Removes the records for this server's names from an upstream's response, in all sections. Returns `packet`, or
+ * f->scratch if it has removed any, and updates `*len`. That becomes 0 if a record cannot be read, because a client
+ * might read it differently. `packet` may be f->scratch. Overwrites f->copy. */
+uint8_t *forward_filter_local(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len);
 
 #endif

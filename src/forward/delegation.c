@@ -80,14 +80,19 @@ static bool is_lame_referral(const uint8_t *packet, size_t len, size_t at, const
     return is_lame;
 }
 
-/* Returns true if all records are in the zone `cut` and nothing follows them. A truncated response may end anywhere. */
+static bool is_outside_zone(const void *cut, const struct dns_records *r)
+{
+    return !dns_records_is_in(r, cut);
+}
+
+/* Returns true if all records are in the zone `cut` and nothing follows them. */
 static bool is_within_zone(const uint8_t *packet, size_t len, size_t at, const struct dns_name *cut)
 {
     struct dns_records r = {.packet = packet, .len = len, .at = at};
     while (dns_records_next(&r))
         if (!dns_records_is_in(&r, cut))
             return false;
-    return r.at == len || forward_is_truncated(packet);
+    return r.at == len;
 }
 
 uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len)
@@ -101,8 +106,10 @@ uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *i
     }
     if (is_within_zone(packet, *len, q->end, &cut))
         return packet;
-    const struct forward_renaming filter = {
-        .zone = &cut, .ttl_max_s = UINT32_MAX, .is_tcp = forward_inflight_uses_tcp(inflight)};
+    const struct forward_renaming filter = {.is_unwanted = is_outside_zone,
+                                            .arg = &cut,
+                                            .ttl_max_s = UINT32_MAX,
+                                            .is_tcp = forward_inflight_uses_tcp(inflight)};
     *len = forward_rename(&filter, packet, *len, f->scratch, forward_inflight_limit(inflight));
     return f->scratch;
 }

@@ -5,8 +5,8 @@
  *                    └─► in-flight query, shared by all waiters (client queries) with the same question
  *                           └─► attempts, each with its own ID, on a socket to one upstream
  *
- * Each upstream has several sockets with random source ports, which are replaced periodically. A response is accepted
- * only if its socket, ID and question match an open attempt. */
+ * Each attempt has its own socket with a random source port, unless too many are open. A response is accepted only if
+ * its socket, ID and question match an open attempt. */
 #ifndef FORWARD_FORWARD_H
 #define FORWARD_FORWARD_H
 
@@ -20,8 +20,9 @@
 #include "dns/cookie.h"
 #include "dns/upstream.h"
 
-#define FORWARD_TRIES_MAX   8
-#define FORWARD_SOCKETS_MAX 512
+#define FORWARD_TRIES_MAX       8
+#define FORWARD_SOCKETS_MAX     512
+#define FORWARD_UDP_SOCKETS_MAX 128 /* The largest value of forward_options.udp_sockets. */
 
 #define FORWARD_PROBE_SLOTS 256
 
@@ -35,8 +36,9 @@ struct forward_options {
     uint32_t timeout_ms; /* Total timeout of a query, including retries. */
     uint32_t tries;      /* Attempts per query, at most FORWARD_TRIES_MAX. */
     bool has_random_case;
-    size_t cache_bytes; /* Size of the response cache; 0 disables it. */
-    uint64_t stale_ms;  /* How long after expiry a cached response may be served if the upstreams fail. */
+    uint32_t udp_sockets; /* UDP sockets, beyond a few per upstream, that may be open before queries share them. */
+    size_t cache_bytes;   /* Size of the response cache; 0 disables it. */
+    uint64_t stale_ms;    /* How long after expiry a cached response may be served if the upstreams fail. */
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t loop_token;
     struct forward_returned_probes *returned_probes; /* Outlives the forwarder. May be NULL. */

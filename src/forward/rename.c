@@ -199,29 +199,29 @@ static bool rewrite_record(struct rename_context *ctx)
     return true;
 }
 
-/* Skips the next record if it is outside rule->zone. Returns true if it has done so. */
-static bool skip_out_of_zone(struct rename_context *ctx)
+/* Skips the next record if the rule does not want it. Returns true if it has done so. */
+static bool skip_unwanted(struct rename_context *ctx)
 {
     struct dns_records r = {.packet = ctx->packet, .len = ctx->len, .at = ctx->at};
-    if (ctx->rule->zone == NULL)
+    if (ctx->rule->is_unwanted == NULL)
         return false;
     if (!dns_records_next(&r))
         return false;
-    if (dns_records_is_in(&r, ctx->rule->zone))
+    if (!ctx->rule->is_unwanted(ctx->rule->arg, &r))
         return false;
     ctx->at = r.at;
     return true;
 }
 
 /* Rewrites the section whose record count is at offset `count_at` of the header, and sets that count in `out`. Returns
- * false if a record was omitted for a reason other than its zone. */
+ * false if a record was omitted that the rule wants. */
 static bool rewrite_section(struct rename_context *ctx, size_t count_at, uint8_t *out)
 {
     uint16_t n_records = wire_get16(ctx->packet + count_at);
     uint16_t n_written = 0;
     bool is_complete = true;
     for (uint16_t i = 0; i < n_records && !ctx->is_malformed; i++) {
-        if (skip_out_of_zone(ctx))
+        if (skip_unwanted(ctx))
             continue;
         if (rewrite_record(ctx))
             n_written++;

@@ -9,16 +9,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "dns/name.h"
+#include "dns/records.h"
 
 struct forward_renaming {
     const struct dns_name *from; /* In lower case (dns_name_fold_exact), or NULL to rename nothing. */
     const struct dns_name *to;
-    const struct dns_name *zone; /* If not NULL, omit the records outside this lower-case domain. */
-    bool is_exact;               /* Rename only `from` itself, not the names below it. */
-    uint32_t ttl_max_s;          /* Higher TTLs are reduced to this value. */
-    bool is_tcp;                 /* Never set TC, because the response already uses TCP. */
-    bool has_no_opt;             /* Omit the OPT record. */
+    /* If not NULL, returns true for each record that is omitted. It must not use `r->section`. */
+    bool (*is_unwanted)(const void *arg, const struct dns_records *r);
+    const void *arg;
+    bool is_exact;      /* Rename only `from` itself, not the names below it. */
+    uint32_t ttl_max_s; /* Higher TTLs are reduced to this value. */
+    bool is_tcp;        /* Never set TC, because the response already uses TCP. */
+    bool has_no_opt;    /* Omit the OPT record. */
 };
 
 /* Writes the response to `out`, renaming the question, the owner names and the target names in RDATA. Records that do

@@ -52,8 +52,8 @@ static void attempt_remove(struct forward *f, struct forward_attempt *attempt)
 }
 
 /* Ends an attempt, so that no response matches it. Its socket then tolerates duplicates of the response if
- * `is_answered`, and otherwise one late response. Closes the socket if it takes no new queries and has no other
- * attempt. */
+ * `is_answered`, and otherwise one late response. Closes the socket if it has no other attempt, unless it is active and
+ * may receive a late response, which would show that the upstream is alive. */
 static void attempt_close(struct forward *f, struct forward_attempt *attempt, bool is_answered)
 {
     struct forward_socket *socket = &f->sockets[attempt->sock];
@@ -64,7 +64,8 @@ static void attempt_close(struct forward *f, struct forward_attempt *attempt, bo
     } else {
         socket->n_late++;
     }
-    if (!socket->is_active && list_is_empty(&socket->attempts))
+    bool awaits_late_response = socket->is_active && socket->n_late > 0;
+    if (list_is_empty(&socket->attempts) && !awaits_late_response)
         forward_socket_retire(f, attempt->sock);
 }
 
@@ -147,7 +148,6 @@ static void count_attempt(struct forward *f, const struct forward_attempt *attem
     struct forward_socket *socket = &f->sockets[attempt->sock];
     struct forward_upstream *upstream = &f->upstreams[attempt->server];
     counter_add(&f->counters.sent, 1);
-    socket->sent++;
     if (upstream->waiting_since_ms[socket->is_tcp] == 0)
         upstream->waiting_since_ms[socket->is_tcp] = attempt->sent_ms;
     if (socket->is_tcp) {
@@ -293,7 +293,8 @@ static void cache_response(struct forward *f, const struct forward_inflight *inf
 {
     if (forward_inflight_is_flushed(f, inflight))
         return;
-    forward_cache_put(f->cache, &inflight->query, packet, len, now_ms);
+    bool is_partial = forward_chain_is_partial(f, &inflight->query, packet, len);
+    forward_cache_put(f->cache, &inflight->query, packet, len, is_partial, now_ms);
     if (is_spare)
         forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
 }
@@ -417,26 +418,49 @@ static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *pa
         handle_spoofing(f, sock, now_ms);
 }
 
-/* Removes records that the server may not send, or translates names from the route's remote_domain. A response that
- * cannot be used becomes SERVFAIL. Returns `packet` or f->scratch, and updates `*len`. */
+/* Translates the names of a response from the route's remote_domain. Returns the length, or 0 if the response is
+ * malformed. The result is in f->scratch. */
+static size_t rename_response(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
+                              size_t len)
+{
+    const struct forward_renaming rule = {.from = &inflight->route->remote_domain,
+                                          .to = &inflight->route->domain,
+                                          .ttl_max_s = UINT32_MAX,
+                                          .is_tcp = forward_inflight_uses_tcp(inflight)};
+    return forward_rename(&rule, packet, len, f->scratch, forward_inflight_limit(inflight));
+}
+
+/* Prepares a response for the cache and the clients: translates its names if the route has a remote_domain, limits its
+ * TTLs, and removes the records that the server may not send. Returns `packet` or f->scratch, and updates `*len`, which
+ * becomes 0 if the response is unusable. */
+static uint8_t *sanitize_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
+                                  size_t *len)
+{
+    if (inflight->route->remote_domain.len != 0) {
+        *len = rename_response(f, inflight, packet, *len);
+        if (*len == 0)
+            return packet;
+        packet = f->scratch;
+    }
+    forward_cap_ttls(packet, *len, inflight->query.end);
+    if (inflight->route == &f->zone_route)
+        return forward_zone_filter(f, inflight, packet, len);
+    return forward_filter_local(f, inflight, packet, len);
+}
+
+/* Returns the sanitized response, in `packet` or f->scratch, and updates `*len`. An unusable one becomes SERVFAIL. If
+ * it is truncated, and so may end anywhere, it only loses its records. */
 static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
                                  size_t *len)
 {
-    if (inflight->route == &f->zone_route) {
-        packet = forward_zone_filter(f, inflight, packet, len);
-    } else if (inflight->route->remote_domain.len != 0) {
-        const struct forward_renaming r = {.from = &inflight->route->remote_domain,
-                                           .to = &inflight->route->domain,
-                                           .ttl_max_s = UINT32_MAX,
-                                           .is_tcp = forward_inflight_uses_tcp(inflight)};
-        *len = forward_rename(&r, packet, *len, f->scratch, forward_inflight_limit(inflight));
-        packet = f->scratch;
-    } else {
-        *len = forward_strip_additional(f, packet, *len, inflight->query.end);
-    }
+    bool is_truncated = forward_is_truncated(packet);
+    packet = sanitize_response(f, inflight, packet, len);
     if (*len > 0)
         return packet;
-    *len = forward_write_error(&inflight->query, DNS_SERVFAIL, FORWARD_NO_EDE, f->scratch);
+    if (is_truncated)
+        *len = forward_write_truncated(&inflight->query, f->scratch);
+    else
+        *len = forward_write_error(&inflight->query, DNS_SERVFAIL, FORWARD_NO_EDE, f->scratch);
     return f->scratch;
 }
 

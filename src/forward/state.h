@@ -24,7 +24,7 @@
 
 #define FORWARD_BACKGROUND_MAX 64   /* Maximum concurrent background queries, for which no client waits. */
 #define FORWARD_BUCKETS        4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
-#define FORWARD_UDP_SOCKETS    8    /* Active UDP sockets per upstream. */
+#define FORWARD_UDP_SOCKETS    8    /* Active UDP sockets per upstream: recent ones, which are shared under load. */
 #define FORWARD_RECENT_IDS     32
 #define FORWARD_OPEN_MAX       (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
 #define FORWARD_CHAIN_MAX      2048                    /* Bytes for the question and the CNAME chain of a chase. */
@@ -142,7 +142,6 @@ struct forward_inflight {
 struct forward_socket {
     struct list attempts;
     uint64_t opened_ms;
-    uint32_t sent;
     uint32_t n_late;      /* Late responses that may still arrive for closed attempts. */
     uint32_t n_unmatched; /* Unmatched packets beyond the expected late responses. */
     uint32_t n_answered;
@@ -150,7 +149,7 @@ struct forward_socket {
     uint16_t bucket;                         /* Quota bucket that a TCP socket is charged to. */
     uint8_t server;
     bool is_open, is_tcp;
-    bool is_active; /* New queries may be sent on this socket. */
+    bool is_active; /* The socket is in forward_upstream.sockets, so further queries may share it. */
 };
 
 struct forward_upstream { /* Health and sockets of one upstream server. */
@@ -199,6 +198,7 @@ struct forward {
     struct forward_inflight *pool;          /* Has n_waiters + FORWARD_BACKGROUND_MAX entries. */
     struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
     uint32_t n_pool_used, n_background;
+    uint32_t n_inactive_udp; /* UDP sockets that are open only for their remaining attempts. */
     struct forward_cache *cache;
     uint32_t generation;          /* Counts the completed flushes of the cache. */
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */

@@ -22,10 +22,6 @@
 #define RTO_MAX_MS      1000
 #define RTT_MAX_MS      60000 /* Longer round trips count as this, so that the estimates fit in 32 bits. */
 
-/* Limits on the queries and lifetime of a UDP socket, so that a guessed port is soon useless (RFC 5452 section 4.5). */
-#define SOCKET_QUERIES_MAX 500
-#define SOCKET_LIFETIME_MS 10000
-
 static uint32_t load_rtt(const struct forward_upstream *upstream)
 {
     return atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed);
@@ -278,6 +274,7 @@ void forward_socket_deactivate(struct forward *f, uint32_t sock)
         if (upstream->sockets[i] == sock)
             upstream->sockets[i] = FORWARD_NO_SOCKET;
     socket->is_active = false;
+    f->n_inactive_udp++;
 }
 
 void forward_socket_retire(struct forward *f, uint32_t sock)
@@ -288,21 +285,33 @@ void forward_socket_retire(struct forward *f, uint32_t sock)
         socket->is_open = false;
         if (socket->is_tcp)
             f->tcp_usage[socket->bucket]--;
+        else
+            f->n_inactive_udp--;
         f->callbacks.close(f->callbacks.arg, sock);
     }
 }
 
+/* Returns true if the next query must use this active socket, because replacing it would keep too many open. */
+static bool must_share(const struct forward *f, uint16_t sock)
+{
+    bool awaits_response = !list_is_empty(&f->sockets[sock].attempts);
+    return awaits_response && f->n_inactive_udp >= f->options.udp_sockets;
+}
+
+/* Only the active sockets are shared. The others therefore drain, and each one that closes allows a new port. */
 uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
 {
     if (is_tcp)
         return socket_open(f, server, true, now_ms);
     uint16_t *slot = &f->upstreams[server].sockets[forward_random(f) % FORWARD_UDP_SOCKETS];
-    if (*slot != FORWARD_NO_SOCKET) {
-        const struct forward_socket *socket = &f->sockets[*slot];
-        if (socket->sent < SOCKET_QUERIES_MAX && now_ms - socket->opened_ms < SOCKET_LIFETIME_MS)
-            return *slot;
-        forward_socket_retire(f, *slot);
-    }
-    *slot = socket_open(f, server, false, now_ms);
-    return *slot;
+    uint16_t old = *slot;
+    if (old != FORWARD_NO_SOCKET && must_share(f, old))
+        return old;
+    uint16_t sock = socket_open(f, server, false, now_ms);
+    if (sock == FORWARD_NO_SOCKET) /* The process may be out of descriptors. */
+        return old;
+    if (old != FORWARD_NO_SOCKET)
+        forward_socket_retire(f, old);
+    *slot = sock;
+    return sock;
 }

@@ -1,13 +1,18 @@
-/* Reads and writes the forwarder's packets. Only the header and question of a response are validated. The records are
- * relayed unchanged, for the client to validate. */
+/* Reads and writes the forwarder's packets. The RDATA of a response is relayed for the client to validate. */
 #include "forward/wire.h"
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/rng.h"
 
 #define CASE_BIT  0x20 /* Distinguishes the cases of an ASCII letter. */
 #define WORD_BITS 64
+
+/* The limits on TTLs are Unbound's defaults. */
+#define TTL_MAX_S      86400 /* RFC 8767 section 4 recommends at most one week. */
+#define NEGATIVE_MAX_S 3600  /* RFC 2308 section 5 recommends at most three hours. */
+#define SOA_RDATA_MIN  22    /* Two root names and five numbers. */
 
 void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp)
 {
@@ -232,6 +237,42 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
     wire_put16(rdlength, (uint16_t)(wire_get16(rdlength) + option_len));
     memcpy(packet + len, option, option_len);
     return len + option_len;
+}
+
+/* Returns how long the denial with this SOA may be cached at most (RFC 2308 section 5), or 0 if the RDATA is too short.
+ * The MINIMUM field ends the RDATA. */
+static uint32_t negative_max_s(const uint8_t *rdata, uint16_t len)
+{
+    if (len < SOA_RDATA_MIN)
+        return 0;
+    uint32_t minimum_s = wire_get32(rdata + len - sizeof(uint32_t));
+    return MIN(minimum_s, NEGATIVE_MAX_S);
+}
+
+void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end)
+{
+    uint32_t answer_end = dns_answer_count(packet);
+    uint32_t authority_end = answer_end + dns_authority_count(packet);
+    uint32_t n_records = dns_record_count(packet);
+    struct wire_reader r = wire_reader(packet + question_end, len - question_end);
+    for (uint32_t i = 0; i < n_records; i++) {
+        const uint8_t *rdata;
+        const uint8_t *fixed = wire_take_record(&r, &rdata);
+        if (fixed == NULL)
+            return;
+        uint16_t type = wire_get16(fixed);
+        if (type == DNS_OPT) /* Its TTL field holds flags. That of TSIG is 0, and so stays as it is. */
+            continue;
+        uint32_t max_s = TTL_MAX_S;
+        bool is_authority = i >= answer_end && i < authority_end;
+        if (is_authority && type == DNS_SOA)
+            max_s = negative_max_s(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
+        uint8_t *field = packet + (fixed - packet) + DNS_RR_TTL_AT;
+        uint32_t ttl_s = wire_get32(field);
+        if (ttl_s > INT32_MAX)
+            ttl_s = 0;
+        wire_put32(field, MIN(ttl_s, max_s));
+    }
 }
 
 /* ── locally generated responses ── */

@@ -102,6 +102,10 @@ int forward_ede(const uint8_t *packet, size_t len, int wanted);
 /* Appends an EDNS option to the response's trailing OPT record and returns the new length. Leaves the response
  * unchanged if there is no such record or the option does not fit. */
 size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len);
+/* Limits the TTLs of an untrusted response, whose question ends at `question_end`, to a day. That of an SOA in the
+ * authority section, which is how long a denial is cached, is limited to its MINIMUM and to an hour. A TTL with the top
+ * bit set becomes 0 (RFC 2181 section 8). Stops at a malformed record. */
+void forward_cap_ttls(uint8_t *packet, size_t len, size_t question_end);
 
 /* ── generated responses: `out` must hold DNS_UDP_MIN bytes, and the result is the length ── */
 

@@ -34,12 +34,13 @@ static void fill_options(const struct nameserver *n, struct worker_options *out)
         must(acl_add(&out->acl, &c->dns.allow[i])); /* An ACL has room for more networks than the option allows. */
     /* memcpy also copies the padding, because these options are compared with memcmp. */
     memcpy(&out->forward, &n->deps.forwarding->options, sizeof(out->forward));
+    out->forward.udp_sockets = n->limits.upstream_sockets;
     out->out_of_zone = n->deps.forwarding->acl;
     out->rate = c->dns.rate_limit;
     hostnet_build_acl(n->deps.hostnet, &c->dns.rate_limit_except, &out->rrl_exempt);
     out->rrl_exempt.allows_all = out->rate == 0;
     out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
-    out->tcp.clients = n->tcp_clients;
+    out->tcp.clients = n->limits.tcp_clients;
     out->tcp.clients_per_address = c->dns.tcp_clients_per_address;
 }
 
@@ -234,7 +235,7 @@ static int start_workers(struct nameserver *n, struct err *e)
 static void set_settings(struct nameserver *n, const struct module_settings *settings)
 {
     n->config = settings->config;
-    n->tcp_clients = settings->limits.tcp_clients;
+    n->limits = settings->limits;
     n->loaded = settings->files;
 }
 

@@ -38,7 +38,7 @@ struct nameserver {
     /* The remaining members are private to module.c. */
     struct nameserver_module_deps deps;
     const struct config *config;
-    uint32_t tcp_clients; /* Connection limit of each worker. */
+    struct connection_limits limits;
     struct ev_timer rrl_review, secret_rotation;
     struct rrl_networks limited;         /* Networks that are being rate limited. Written by the workers. */
     struct cookie_secrets generated;     /* Random secrets, used if [dns] cookie_secret_file is not set. */

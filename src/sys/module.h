@@ -84,6 +84,7 @@ struct daemon_callbacks {
 /* The options that limit connections, reduced to fit the open file limit. */
 struct connection_limits {
     uint32_t registry_clients, http_clients, tcp_clients, max_probes;
+    uint32_t upstream_sockets; /* for each worker; see forward_options.udp_sockets */
 };
 
 /* Everything that a reload replaces. The objects that a module receives at startup stay valid until the process exits.

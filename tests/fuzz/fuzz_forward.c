@@ -10,7 +10,7 @@
  *     bit 6   the name is a local alias of ftp.example, so the response is appended to a CNAME
  *
  * Each waiting client must get exactly one response that contains its original question. So must later clients, whether
- * or not the response was cached. */
+ * or not the response was cached. No response may have a TTL above a day, or a record for the local name x.example. */
 #include "tests/fuzz/harness.h"
 
 #include <stdlib.h>
@@ -18,6 +18,8 @@
 
 #include "answer/db/failover.h"
 #include "base/must.h"
+#include "dns/header.h"
+#include "dns/records.h"
 #include "dns/wire.h"
 #include "forward/forward.h"
 
@@ -50,11 +52,23 @@ static void on_send(void *arg, uint32_t socket_id, const uint8_t *query, size_t 
     w->ids[w->is_tcp] = wire_get16(query);
 }
 
+static void check_response(const uint8_t *packet, size_t len)
+{
+    static const struct dns_name local = {.len = 11, .wire = "\1x\7example"};
+    must(len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0);
+    struct dns_records r = {.packet = packet, .len = len, .at = 29};
+    while (dns_records_next(&r)) {
+        uint32_t ttl_s = wire_get32(dns_records_rdata(&r) - DNS_RR_FIXED + DNS_RR_TTL_AT);
+        must(r.type == DNS_OPT || ttl_s <= 86400);
+        must(!dns_name_is_equal(&r.owner, &local));
+    }
+}
+
 static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
     struct fixture *w = arg;
     w->replies++;
-    must(len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0);
+    check_response(packet, len);
 }
 
 static bool is_client_name(const uint8_t *name)
@@ -123,8 +137,8 @@ static bool send_query(struct forward *f, const struct fixture *w, bool is_tcp, 
                                 .failover = w->is_cluster ? &failover : NULL,
                                 .address = {is_tcp ? NULL : &cookies, address, sizeof(address)}};
     size_t len = forward_submit(f, &q, now_ms, &waiter);
-    must(len == 0 ||
-         (len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0));
+    if (len > 0)
+        check_response(packet, len);
     return len == 0;
 }
 
@@ -134,6 +148,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                 .table.n_routes = 1,
                                 .timeout_ms = 4000,
                                 .tries = 2,
+                                .udp_sockets = FORWARD_UDP_SOCKETS_MAX,
                                 .cache_bytes = 1 << 20,
                                 .stale_ms = 1000000000,
                                 .table.routes = {{.domain = {.len = 1}, .servers = 1}}};

@@ -287,7 +287,8 @@ def test_upstream_cannot_add_records_for_local_names(lab, query):
     with Upstream(upstream, COMPANY, 53):
         for _ in range(2):  # The second pass uses the cache.
             response = lab.query("a.example", "NS", **query)
-            assert response.answer and not response.additional and response.edns == query["use_edns"]
+            assert response.answer and response.edns == query["use_edns"]
+            assert [rrset.name.to_text() for rrset in response.additional] == ["ns.example."]
             assert lab.query("b.example", "NS", **query).additional
 
 

@@ -8,14 +8,12 @@ import dns.message
 import dns.rrset
 import pytest
 
-import hosts
-from lone_host import LoneHost
+from forwarding_host import UPSTREAM, host_with_upstream
 from processes import threads
 from stopped_thread import StoppedThread
 from upstream import Upstream, failed, found
 from waiting import TIMEOUT_S, wait_until
 
-UPSTREAM = "10.77.0.53"
 OLD, NEW = "203.0.113.1", "203.0.113.2"
 CLIENTS = 16  # Each query has its own source port, so these reach several workers.
 
@@ -45,13 +43,8 @@ class Network:
 
 @pytest.fixture
 def host(tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    lone = LoneHost(str(tmp_path))
-    (tmp_path / "resolv.conf").write_text(f"nameserver {UPSTREAM}\n")
-    with lone:
+    with host_with_upstream(tmp_path) as lone:
         yield lone
-    lone.close()
 
 
 @pytest.fixture

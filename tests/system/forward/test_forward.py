@@ -274,15 +274,6 @@ def test_names_in_random_case(server):
         assert u.names()[0] != "a-rather-long-name.example.org." and answer.answer
 
 
-def test_source_ports_and_ids_vary(server):
-    with Upstream() as u:
-        s = forwarding(server, u)
-        for i in range(100):
-            s.query_records(f"n{i}.example")
-        assert len({port for _, _, port in u.queries}) == 8
-        assert len({query.id for query, _, _ in u.queries}) > 90
-
-
 @pytest.mark.invariant
 def test_denied_client_is_refused(server):
     with Upstream() as u:

@@ -41,7 +41,7 @@ def test_nxdomain_is_cached(server):
 
     with Upstream(nxdomain) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
-        assert s.query(NAME).authority[0].ttl == 300  # the first response is relayed unchanged
+        assert s.query(NAME).authority[0].ttl == 60  # the SOA's MINIMUM
         for _ in range(10):
             answer = s.query(NAME)
             assert answer.rcode() == dns.rcode.NXDOMAIN and 50 <= answer.authority[0].ttl <= 60

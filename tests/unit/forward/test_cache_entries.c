@@ -32,7 +32,9 @@ static int teardown(void **state)
 static void put_packet(const char *query, const struct packet *p)
 {
     const struct forward_query q = packet_upstream_query(query);
-    forward_cache_put(cache, &q, packet_guarded(p->bytes, p->len), p->len, START_MS);
+    uint8_t *bytes = packet_guarded(p->bytes, p->len);
+    forward_cap_ttls(bytes, p->len, q.end);
+    forward_cache_put(cache, &q, bytes, p->len, false, START_MS);
 }
 
 static void put(const char *query, const char *response)

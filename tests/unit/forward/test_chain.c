@@ -107,16 +107,68 @@ static void expect_relayed(const char *query, const char *from_upstream, const c
     upstreams_expect_response(&u, to_client);
 }
 
-static void upstream_cannot_supply_the_address_of_a_local_name(void **state)
+static void upstream_cannot_supply_records_of_a_local_name(void **state)
 {
     setup();
     expect_relayed("x MX", "NOERROR | x MX 1 m.service.lan | x NS ns | m.service.lan A 6.6.6.6, ns A 10.0.0.1",
-                   "NOERROR rd ra | x MX 1 m.service.lan | x NS ns");
+                   "NOERROR rd ra | x MX 1 m.service.lan | x NS ns | ns A 10.0.0.1");
     expect_relayed("x MX do", "NOERROR do ede=1 | x MX 1 m | | m A 10.0.0.1, M.Service.lan A 6.6.6.6",
-                   "NOERROR rd ra do ede=1 | x MX 1 m");
+                   "NOERROR rd ra do ede=1 | x MX 1 m | | m A 10.0.0.1");
     expect_relayed("x MX", "NOERROR | | | m.service.lan A 6.6.6.6", "NOERROR rd ra");
     expect_relayed("x MX opt", "NOERROR opt | x MX 1 m | | m A 10.0.0.1",
                    "NOERROR rd ra opt | x MX 1 m | | m A 10.0.0.1");
+    expect_relayed("x A", "NOERROR | x A 10.0.0.1, m.service.lan A 6.6.6.6", "NOERROR rd ra | x A 10.0.0.1");
+    expect_relayed("x A", "NXDOMAIN | | service.lan NS ns, . SOA", "NXDOMAIN rd ra | | . SOA");
+    expect_relayed("x A nord", "NOERROR | m.service.lan A 6.6.6.6, x CNAME m.service.lan",
+                   "NOERROR ra | x CNAME m.service.lan");
+    assert_true(upstreams_resolve(&u, "x A nord", 0)); /* The CNAME is cached, although no SOA follows it. */
+    upstreams_expect_response(&u, "NOERROR ra | x CNAME m.service.lan");
+}
+
+static void upstream_cannot_supply_records_of_a_remote_cluster(void **state)
+{
+    setup();
+    upstreams_route(&u, "dc2.service.lan", "b")->is_cluster = true;
+    expect_relayed("x A", "NOERROR | x CNAME m.dc2.service.lan, m.dc2.service.lan A 6.6.6.6",
+                   "NOERROR rd ra | x CNAME m.dc2.service.lan");
+}
+
+static void cnames_are_followed_in_any_order(void **state)
+{
+    setup();
+    const struct forward_route *route = &u.forward->options.table.routes[0];
+    assert_string_equal(chain_of(route, NULL, "a A", "NOERROR | c CNAME m.service.lan, b CNAME c, a CNAME b"),
+                        "m.service.lan. 3 partial");
+    assert_string_equal(chain_of(route, NULL, "a A", "NOERROR | b CNAME a, a CNAME b"), "b. 2");
+}
+
+/* The owner of the last record becomes a forward pointer, which some clients follow. */
+static void expect_unreadable_record(const char *query, const char *from_upstream, const char *to_client)
+{
+    u.servers[0].is_unresponsive = true;
+    upstreams_resolve(&u, query, 0);
+    const struct upstream_query *sent = &u.queries[u.n_queries - 1];
+    struct packet *p = packet_respond(sent->bytes, from_upstream);
+    wire_put16(p->bytes + p->question_end, (uint16_t)(DNS_POINTER_FLAG | (p->len - 4)));
+    upstreams_inject(&u, sent, p->bytes, p->len);
+    upstreams_expect_response(&u, to_client);
+}
+
+static void unreadable_records_are_not_relayed(void **state)
+{
+    setup();
+    expect_unreadable_record("x A", "NOERROR | x A 1.120.0.0", "SERVFAIL rd ra");
+    expect_unreadable_record("y A", "NOERROR tc | y A 1.120.0.0", "NOERROR tc rd ra");
+}
+
+static void relayed_ttls_are_limited(void **state)
+{
+    setup();
+    expect_relayed("x A do", "NOERROR do | x 86401 A 10.0.0.1, x 86399 A 10.0.0.2 | x 2147483647 NS ns",
+                   "NOERROR rd ra do | x 86400 A 10.0.0.1, x 86399 A 10.0.0.2 | x 86400 NS ns");
+    expect_relayed("x A", "NOERROR | x 2147483648 A 10.0.0.1", "NOERROR rd ra | x 0 A 10.0.0.1");
+    expect_relayed("x A", "NXDOMAIN | | . 9999 SOA", "NXDOMAIN rd ra | | . SOA");
+    expect_relayed("x SOA", "NOERROR | x 9999 SOA", "NOERROR rd ra | x 9999 SOA");
 }
 
 static void ancestor_of_a_local_domain_is_never_denied(void **state)
@@ -146,7 +198,11 @@ int main(void)
         TEST(upstream_is_trusted_for_all_but_local_and_routed_names),
         TEST(local_data_is_trusted_for_local_names),
         TEST(delegated_server_is_trusted_for_its_zone),
-        TEST(upstream_cannot_supply_the_address_of_a_local_name),
+        TEST(upstream_cannot_supply_records_of_a_local_name),
+        TEST(upstream_cannot_supply_records_of_a_remote_cluster),
+        TEST(cnames_are_followed_in_any_order),
+        TEST(unreadable_records_are_not_relayed),
+        TEST(relayed_ttls_are_limited),
         TEST(ancestor_of_a_local_domain_is_never_denied),
         TEST(validating_client_receives_a_signed_denial_unchanged),
     };

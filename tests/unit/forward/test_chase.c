@@ -208,6 +208,8 @@ static void local_step_gets_the_whole_limit_if_the_chain_is_short_or_fills_it(vo
     sprintf(query, "n0.example A size=%d", CHAIN_END + DNS_OPT_LEN);
     upstreams_resolve(&u, query, 100);
     assert_int_equal(u.local_query.cap, OWN_QUERY);
+    u.o.timeout_ms++; /* Flushes the cache. */
+    upstreams_configure(&u);
     sprintf(query, "n0.example A size=%d", CHAIN_END + DNS_OPT_LEN - 1);
     upstreams_resolve(&u, query, 100);
     assert_int_equal(u.local_query.cap, CHAIN_END + DNS_OPT_LEN - 1);

@@ -132,7 +132,7 @@ static void data_outside_the_zone_is_removed(void **state)
                         "NOERROR opt | www.sub.lan A 10.0.0.1");
     assert_string_equal(filtered("NOERROR | www.sub.lan A 10.0.0.1", 3), "NOERROR | www.sub.lan A 10.0.0.1");
     assert_string_equal(filtered("NOERROR | www.sub.lan A 10.0.0.1", -1), "unusable");
-    assert_string_equal(filtered("NOERROR tc | www.sub.lan A 10.0.0.1", -1), "unchanged");
+    assert_string_equal(filtered("NOERROR tc | www.sub.lan A 10.0.0.1", -1), "unusable");
 }
 
 /* Returns the slots of a zone with the servers 192.0.2.first to 192.0.2.last. */

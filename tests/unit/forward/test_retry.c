@@ -369,11 +369,25 @@ static void each_abandoned_attempt_excuses_one_late_packet(void **state)
     assert_int_equal(upstreams_counter(&u, spoofing_suspected), 1);
 }
 
+/* Makes all further queries share the upstream's active sockets, by keeping an attempt open on each. */
+static void share_sockets(void)
+{
+    char query[32];
+    setup(1, 256);
+    u.o.udp_sockets = 0;
+    set_tries(1);
+    u.is_quiet = u.servers[0].is_unresponsive = true;
+    for (int i = 0; u.n_open < FORWARD_UDP_SOCKETS; i++) {
+        snprintf(query, sizeof(query), "slow%d A", i);
+        upstreams_resolve(&u, query, 0);
+    }
+    u.servers[0].is_unresponsive = false;
+}
+
 static void duplicates_of_the_last_32_responses_are_ignored(void **state)
 {
     char query[32];
-    setup(1, 8);
-    u.is_quiet = true;
+    share_sockets();
     u.servers[0].delay_ms = 1;
     for (int i = 0; i < 400; i++) {
         snprintf(query, sizeof(query), "n%d A", i);
@@ -398,13 +412,22 @@ static void duplicates_of_the_last_32_responses_are_ignored(void **state)
 
 static void open_attempts_on_a_socket_have_different_ids(void **state)
 {
-    setup(1, 8);
+    share_sockets();
+    const struct upstream_query *sent = &u.queries[u.n_queries];
     const struct rng start = u.rng;
     upstreams_resolve(&u, "one A", 0);
     u.rng = start; /* The same socket and the same ID are drawn again. */
     upstreams_resolve(&u, "two A", 0);
-    assert_int_equal(u.queries[0].sock, u.queries[1].sock);
-    assert_memory_not_equal(u.queries[0].bytes, u.queries[1].bytes, 2);
+    assert_int_equal(sent[0].sock, sent[1].sock);
+    assert_memory_not_equal(sent[0].bytes, sent[1].bytes, 2);
+}
+
+static bool ends_between_records(const struct packet *p, size_t len)
+{
+    struct dns_records r = {.packet = p->bytes, .len = p->len, .at = p->question_end};
+    while (r.at < len)
+        assert_true(dns_records_next(&r));
+    return r.at == len;
 }
 
 static void every_prefix_of_a_response_is_handled(void **state)
@@ -420,7 +443,12 @@ static void every_prefix_of_a_response_is_handled(void **state)
         const struct upstream_query *q = &u.queries[u.n_queries - 1];
         const struct packet *p = packet_respond(q->bytes, response);
         upstreams_inject(&u, q, p->bytes, len);
-        assert_int_equal(u.response_len, len >= p->question_end ? len : 0);
+        if (len < p->question_end)
+            assert_int_equal(u.response_len, 0);
+        else if (ends_between_records(p, len))
+            assert_int_equal(u.response_len, len);
+        else
+            upstreams_expect_response(&u, "SERVFAIL rd ra opt");
         if (!forward_is_idle(u.forward))
             forward_cancel(u.forward, 0);
     }

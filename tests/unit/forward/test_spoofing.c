@@ -174,8 +174,7 @@ static void ids_are_uniform_and_ports_rotate(void **state)
     }
     for (int i = 0; i < 16; i++)
         assert_in_range(id_buckets[i], 400, 600);
-    assert_true(u.n_opened >= 8 * 168 / 11); /* The test runs 168 s; each of 8 sockets lasts about 10 s. */
-    assert_in_range(u.n_open, 2, 8);
+    assert_int_equal(u.n_opened, 8000);
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)

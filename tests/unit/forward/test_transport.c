@@ -137,6 +137,7 @@ static void setup(int upstream_type)
     t.options.table.servers[0] =
         (struct forward_server){.address = {127, 0, 0, 3}, .port = ntohs(((struct sockaddr_in *)&address)->sin_port)};
     t.options.table.routes[0] = (struct forward_route){.domain.len = 1, .servers = 1};
+    t.options.udp_sockets = FORWARD_UDP_SOCKETS_MAX;
     forwarder_configure(t.forwarder, &t.options);
     memset(&t.tcp_client, 0xff, sizeof(t.tcp_client));
     forwarder_client_init(t.forwarder, &t.tcp_client, (const uint8_t *)"\177\0\0\1", false);

@@ -233,26 +233,63 @@ static void reassigned_slot_forgets_its_server(void **state)
     assert_true(u.n_open == 1 && u.sockets[other].is_open);
 }
 
-/* Uses all UDP sockets of upstream a. */
-static void use_sockets(uint64_t now_ms)
+static void submit_distinct(int first, int n)
 {
-    for (int i = 0; i < 200; i++)
-        assert_int_not_equal(forward_socket_get(f, A, false, now_ms), FORWARD_NO_SOCKET);
+    char query[32];
+    for (int i = first; i < first + n; i++) {
+        snprintf(query, sizeof(query), "n%d A", i);
+        upstreams_resolve(&u, query, 0);
+    }
 }
 
-static void udp_socket_is_replaced_after_ten_seconds_or_500_queries(void **state)
+static void each_query_has_a_socket_until_it_is_answered(void **state)
 {
-    setup();
-    use_sockets(u.now_ms);
-    f->sockets[0].sent = 499;
-    use_sockets(u.now_ms + 9999);
-    assert_int_equal(u.n_opened, 8);
-    f->sockets[0].sent = 500;
-    use_sockets(u.now_ms + 9999);
-    assert_int_equal(u.n_opened, 9);
-    use_sockets(u.now_ms + 10000);
-    assert_int_equal(u.n_opened, 16);
-    assert_int_equal(u.n_open, 8);
+    upstreams_init(&u, 1, 1024);
+    submit_distinct(0, FORWARD_UDP_SOCKETS_MAX);
+    assert_int_equal(u.n_opened, FORWARD_UDP_SOCKETS_MAX);
+    assert_int_equal(u.n_open, FORWARD_UDP_SOCKETS_MAX);
+    upstreams_run(&u, 20);
+    assert_int_equal(u.n_open, 0);
+    submit_distinct(0, FORWARD_UDP_SOCKETS_MAX);
+    assert_int_equal(u.n_opened, 2 * FORWARD_UDP_SOCKETS_MAX);
+}
+
+static void sockets_are_shared_under_load_and_still_replaced(void **state)
+{
+    enum { OPEN_MAX = FORWARD_UDP_SOCKETS_MAX + FORWARD_UDP_SOCKETS, ROUNDS = 200, PER_MS = 20 };
+    upstreams_init(&u, 1, 1024);
+    for (int i = 0; i < ROUNDS; i++) { /* 400 queries are in flight. */
+        submit_distinct(i * PER_MS, PER_MS);
+        assert_in_range(u.n_open, 1, OPEN_MAX);
+        upstreams_run(&u, 1);
+    }
+    assert_in_range(u.n_opened, 5 * OPEN_MAX, ROUNDS * PER_MS / 2);
+    upstreams_run(&u, 20);
+    assert_int_equal(u.n_responses, ROUNDS * PER_MS);
+    assert_int_equal(upstreams_counter(&u, sent), ROUNDS * PER_MS);
+    assert_int_equal(u.n_open, 0);
+}
+
+static void socket_is_shared_if_no_other_can_be_opened(void **state)
+{
+    upstreams_init(&u, 1, 1024);
+    submit_distinct(0, 100);
+    u.cannot_open = true;
+    submit_distinct(100, 100);
+    assert_int_equal(upstreams_counter(&u, sent), 200);
+}
+
+static void socket_that_awaits_a_late_response_is_not_reused(void **state)
+{
+    upstreams_init(&u, 1, 8);
+    u.o.udp_sockets = 0;
+    u.o.tries = 1;
+    upstreams_configure(&u);
+    u.servers[0].is_unresponsive = true;
+    for (int i = 0; i < 100; i++)
+        upstreams_resolve(&u, "www A", 6000);
+    assert_int_equal(u.n_opened, 100);
+    assert_int_equal(u.n_open, FORWARD_UDP_SOCKETS);
 }
 
 static void socket_may_be_unavailable(void **state)
@@ -285,7 +322,10 @@ int main(void)
         TEST(lost_race_only_raises_a_known_udp_estimate),
         TEST(unreachable_upstream_is_skipped_for_100_ms_after_four_failures),
         TEST(reassigned_slot_forgets_its_server),
-        TEST(udp_socket_is_replaced_after_ten_seconds_or_500_queries),
+        TEST(each_query_has_a_socket_until_it_is_answered),
+        TEST(sockets_are_shared_under_load_and_still_replaced),
+        TEST(socket_is_shared_if_no_other_can_be_opened),
+        TEST(socket_that_awaits_a_late_response_is_not_reused),
         TEST(socket_may_be_unavailable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

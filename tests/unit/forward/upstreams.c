@@ -174,6 +174,7 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
     for (size_t i = 0; i < UPSTREAMS; i++)
         u->servers[i].delay_ms = 20;
     u->o = (struct forward_options){.table.n_servers = n, .table.n_routes = 1, .timeout_ms = 4000, .tries = 4};
+    u->o.udp_sockets = FORWARD_UDP_SOCKETS_MAX;
     for (size_t i = 0; i < n; i++)
         u->o.table.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
     u->o.table.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
