@@ -62,13 +62,15 @@ static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
     free(text);
 }
 
-/* Appends the Extended DNS Errors from the OPT record, each as its code and, in parentheses, any text. */
+/* Appends the Extended DNS Errors from the OPT record, each as its code and, in parentheses, any text. Commas
+ * separate them. */
 static void write_reason(const ldns_pkt *p, struct buf *out)
 {
     const ldns_rdf *options = ldns_pkt_edns_data(p);
     if (options == NULL || ldns_rdf_size(options) == 0)
         return;
     struct wire_reader r = wire_reader(ldns_rdf_data(options), ldns_rdf_size(options));
+    const char *separator = "";
     while (r.at < r.end) {
         uint16_t code = wire_u16(&r);
         uint16_t len = wire_u16(&r);
@@ -77,7 +79,8 @@ static void write_reason(const ldns_pkt *p, struct buf *out)
             return;
         if (code != DNS_OPTION_EDE || len < 2)
             continue;
-        buf_printf(out, "%u", wire_get16(option));
+        buf_printf(out, "%s%u", separator, wire_get16(option));
+        separator = ", ";
         if (len > 2)
             buf_printf(out, " (%.*s)", len - 2, (const char *)option + 2);
     }
