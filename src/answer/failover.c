@@ -45,7 +45,8 @@ static bool mark_name_failover(struct response *resp, const struct answer_node *
     const struct member_list *list = name_list(node_members(node));
     if (list->owner != NULL)
         return false;
-    struct failover_list targets = {.ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose};
+    struct failover_list targets = {
+        .ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose, .is_remote_only = list->n == 0};
     memcpy(targets.clusters, list->failover, sizeof(targets.clusters));
     return mark_failover(resp, &targets);
 }
@@ -57,19 +58,28 @@ bool response_try_failover(struct response *resp, const struct selection *sel)
     return mark_name_failover(resp, sel->node);
 }
 
-/* Returns true if the query name starts with '_', or is NAME or all.NAME directly below the apex. For an unknown
- * service only these forms fail over, because resolver search lists produce names such as
- * www.example.com.service.local. */
+/* Returns the offset after the leading labels of the query name that start with '_', as in _http._tcp. */
+static size_t skip_underscore_labels(const struct parsed_query *q, size_t apex_at)
+{
+    size_t at = 0;
+    while (at < apex_at && q->exact[at + 1] == '_')
+        at += 1U + q->exact[at];
+    return at;
+}
+
+/* Returns true for NAME and all.NAME directly below the apex, and for their SRV forms such as _web._tcp and
+ * _http._tcp.web. For an unknown service only these fail over, because resolver search lists produce names such as
+ * www.example.com.service.local and _ldap._tcp.example.com.service.local. */
 static bool is_service_name(const struct parsed_query *q, const struct snapshot_domain *d)
 {
     static const uint8_t all[] = "\3" LABEL_ALL;
     size_t all_len = sizeof(all) - 1;
-    if (q->exact[1] == '_') /* As in _web._tcp. */
-        return true;
-    size_t apex_at = q->name_len - d->apex.len;
-    if (apex_at == 1U + q->exact[0])
-        return true;
-    return memcmp(q->exact, all, all_len) == 0 && apex_at == all_len + 1 + q->exact[all_len];
+    size_t apex_at = (size_t)q->name_len - d->apex.len;
+    size_t at = skip_underscore_labels(q, apex_at);
+    if (at + all_len < apex_at && memcmp(q->exact + at, all, all_len) == 0)
+        at += all_len;
+    at += 1U + q->exact[at];
+    return at >= apex_at;
 }
 
 /* Returns true for peers.NAME, peers.TAG.NAME and _PORT._tcp.peers.NAME. */
@@ -78,9 +88,7 @@ static bool is_peers_name(const struct parsed_query *q, const struct snapshot_do
     static const uint8_t label[] = "\5" LABEL_PEERS;
     size_t label_len = sizeof(label) - 1;
     size_t apex_at = (size_t)q->name_len - d->apex.len;
-    size_t at = 0;
-    while (at < apex_at && q->exact[at + 1] == '_')
-        at += 1U + q->exact[at];
+    size_t at = skip_underscore_labels(q, apex_at);
     return at + label_len < apex_at && memcmp(q->exact + at, label, label_len) == 0;
 }
 

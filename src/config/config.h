@@ -135,8 +135,9 @@ struct config {
         uint32_t history; /* number of changes retained for WATCH ... FROM */
         uint32_t clients; /* maximum number of client connections */
     } registry;
-    const struct dns_name *clusters[CONFIG_SECTIONS_MAX]; /* the subdomains that are forwarded to other clusters */
+    const struct dns_name *clusters[CONFIG_SECTIONS_MAX]; /* the subdomains that stand for clusters */
     size_t n_clusters;
+    struct dns_name own_subdomain; /* what other clusters call this one, also listed in `clusters`; or of length 0 */
     struct config_service *services;
     size_t n_services;
     struct config_region *regions;

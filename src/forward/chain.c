@@ -8,7 +8,7 @@
 
 static bool is_local(const struct forward *f, const struct dns_name *name)
 {
-    return forward_locate(f, name->wire, name->len) == PLACE_LOCAL;
+    return forward_locate(f, name->wire, name->len) == PLACE_LOCAL || forward_is_in_own_subdomain(f, name);
 }
 
 /* Returns true if `name` is in the subdomain of a cluster to which `route` does not lead. */
@@ -108,7 +108,8 @@ struct forward_chain forward_chain_read(const struct forward *f, const struct fo
     if (is_nodata_for(&r, &chain.end) || forward_is_truncated(packet))
         return chain;
     /* The source has stopped at a CNAME. A delegated server does so if the target is in another of its zones. */
-    chain.is_partial = cut != NULL || has_other_route(f, route, &chain.end);
+    chain.is_partial =
+        cut != NULL || has_other_route(f, route, &chain.end) || forward_is_in_own_subdomain(f, &chain.end);
     return chain;
 }
 

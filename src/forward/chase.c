@@ -315,6 +315,33 @@ static size_t run_local_step(struct forward *f, struct forward_waiter *w, uint64
     return forward_special_respond(&chase->step, zone, apex_at, f->copy);
 }
 
+/* Answers the current step, whose name is in this cluster's own subdomain, as a remote cluster would: from local data,
+ * without failover, and with the names translated. Returns the length of the response in f->copy. */
+static size_t run_own_subdomain_step(struct forward *f, struct forward_waiter *w)
+{
+    const struct forward_chase *chase = chase_of(f, w);
+    const struct dns_name *subdomain = &f->options.own_subdomain;
+    size_t label_len = 1U + subdomain->wire[0];
+    struct dns_name domain = {.len = (uint8_t)(subdomain->len - label_len)};
+    memcpy(domain.wire, subdomain->wire + label_len, domain.len);
+
+    struct forward_query q;
+    (void)forward_query_rename(&chase->step, subdomain->len, &domain, &q); /* The name becomes shorter. */
+    struct forward_local local = forward_local_query(f, w, &q);
+    local.cap = local_limit(chase, w, local.len);
+    size_t len = f->callbacks.answer_locally(f->callbacks.arg, &local);
+    if (len == 0) /* The name is in a cluster's subdomain again. */
+        return forward_write_error(&chase->step, DNS_NXDOMAIN, FORWARD_NO_EDE, f->copy);
+
+    const struct forward_renaming rule = {
+        .from = &domain, .to = subdomain, .ttl_max_s = UINT32_MAX, .is_tcp = q.is_tcp};
+    len = forward_rename(&rule, f->copy, len, f->scratch, w->limit);
+    if (len == 0)
+        return fail_step(f, chase);
+    memcpy(f->copy, f->scratch, len);
+    return len;
+}
+
 /* Answers the current step without an upstream if possible, as from the cache, and returns the length of the response
  * in f->copy. That is SERVFAIL without a route or after the deadline. Otherwise forwards the step and returns 0. */
 static size_t run_remote_step(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
@@ -340,8 +367,11 @@ static size_t run_step(struct forward *f, struct forward_waiter *w, const struct
     struct forward_chase *chase = chase_of(f, w);
     dns_clear_flags(chase->step.bytes, DNS_RD);
     dns_set_flags(chase->step.bytes, w->flags & DNS_RD);
+    const struct dns_name name = forward_query_copy_name(&chase->step);
     if (is_delegated(chase))
         *route = forward_zone_route(f, &chase->zone);
+    else if (forward_is_in_own_subdomain(f, &name))
+        return run_own_subdomain_step(f, w);
     else if (chase->fallback == FALLBACK_ACTIVE || forward_locate_query(f, &chase->step) == PLACE_LOCAL)
         return run_local_step(f, w, now_ms);
     else

@@ -9,7 +9,8 @@
  * subdomain, because this server resolves them too.
  *
  * An unresponsive cluster delays clients once, by one second. It is then skipped, and background queries detect its
- * recovery. If no cluster has an instance, the client gets the local response with an EDE that lists the clusters. */
+ * recovery. If no cluster has an instance, the client gets the local response with an EDE that lists the clusters.
+ * It gets SERVFAIL instead of a denial if the service may run in a cluster that has not responded. */
 #include "forward/failover.h"
 
 #include <stdio.h>
@@ -28,13 +29,16 @@ static struct forward_failover *failover_of(const struct forward *f, const struc
     return &f->failovers[forward_waiter_index(f, w)];
 }
 
-/* Returns the route of target number `i`, or NULL if the configuration has none. */
+/* Returns the route of target number `i`, or NULL if the configuration has none or it leads to this cluster. */
 static const struct forward_route *cluster_route(const struct forward *f, const struct forward_failover *failover,
                                                  size_t i)
 {
-    for (size_t k = 0; k < f->options.table.n_routes; k++)
-        if (f->options.table.routes[k].number == failover->targets.clusters[i] && f->options.table.routes[k].is_cluster)
-            return &f->options.table.routes[k];
+    for (size_t k = 0; k < f->options.table.n_routes; k++) {
+        const struct forward_route *route = &f->options.table.routes[k];
+        bool is_remote = route->is_cluster && !dns_name_is_equal(&route->domain, &f->options.own_subdomain);
+        if (route->number == failover->targets.clusters[i] && is_remote)
+            return route;
+    }
     return NULL;
 }
 
@@ -108,13 +112,14 @@ static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w
     return local_len == 0 || forward_ede(f->copy, local_len, EDE_SYNTHESIZED) == FORWARD_NO_EDE;
 }
 
-/* Writes the local response to f->copy, or one that causes a retry if a reload has made the name remote, and returns
- * its length. Adds the EDE `reason` unless an instance has registered meanwhile. NXDOMAIN becomes NOERROR if another
- * cluster knows the name, because resolvers would apply NXDOMAIN to all record types. */
-static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
+/* Completes the local response in f->copy, which has `len` bytes, and returns its new length. If `len` is 0, because a
+ * reload has made the name remote, writes one that causes a retry. Adds the EDE `reason` unless an instance has
+ * registered meanwhile. NXDOMAIN becomes NOERROR if another cluster knows the name, because resolvers would apply
+ * NXDOMAIN to all record types. */
+static size_t finish_local(struct forward *f, const struct forward_waiter *w, size_t len,
+                           const struct failover_ede *reason)
 {
     const struct forward_failover *failover = failover_of(f, w);
-    size_t len = respond_without_failover(f, w, &failover->query);
     if (len == 0)
         return respond_retry(f, failover);
     if (failover->name_exists && dns_rcode(f->copy) == DNS_NXDOMAIN)
@@ -125,7 +130,18 @@ static size_t respond_locally(struct forward *f, const struct forward_waiter *w,
     return forward_add_option(f->copy, len, w->limit, reason->bytes, reason->len);
 }
 
-/* Responds from local data, with an EDE that lists the clusters that were tried. */
+/* Returns true if the local response denies a service that may run in a cluster that has not responded. The empty
+ * response of a service with unhealthy local instances is no such denial: it reports what this cluster has observed. */
+static bool is_unfounded_denial(const struct forward_failover *failover, const uint8_t *packet, size_t len)
+{
+    if (failover->unanswered == 0)
+        return false;
+    if (dns_rcode(packet) == DNS_NXDOMAIN)
+        return true;
+    return failover->targets.is_remote_only && !forward_has_records(packet, len);
+}
+
+/* Responds from local data or with SERVFAIL, with an EDE that lists the clusters that were tried. */
 static size_t respond_no_instances(struct forward *f, const struct forward_waiter *w)
 {
     const struct forward_failover *failover = failover_of(f, w);
@@ -138,14 +154,10 @@ static size_t respond_no_instances(struct forward *f, const struct forward_waite
         if (route != NULL)
             reason_add(&reason, " ", domain_text(route, name), is_unanswered ? " (no response)" : "");
     }
-    return respond_locally(f, w, &reason);
-}
-
-static struct dns_name name_of(const struct forward_query *q)
-{
-    struct dns_name name = {.len = forward_query_name_len(q)};
-    memcpy(name.wire, forward_query_name(q), name.len);
-    return name;
+    size_t len = respond_without_failover(f, w, &failover->query);
+    if (len > 0 && is_unfounded_denial(failover, f->copy, len))
+        len = forward_write_error(&failover->query, DNS_SERVFAIL, EDE_NO_REACHABLE_AUTHORITY, f->copy);
+    return finish_local(f, w, len, &reason);
 }
 
 /* Rewrites a remote cluster's response for the original query name, into f->copy. Returns the length, or 0 if the
@@ -158,8 +170,8 @@ static size_t respond_remote(struct forward *f, const struct forward_waiter *w, 
     struct forward_query remote;
     if (!forward_query_rename(&failover->query, failover->targets.apex_len, &route->domain, &remote))
         return 0;
-    const struct dns_name from = name_of(&remote);
-    const struct dns_name to = name_of(&failover->query);
+    const struct dns_name from = forward_query_copy_name(&remote);
+    const struct dns_name to = forward_query_copy_name(&failover->query);
     bool has_opt = forward_query_has_opt(&failover->query);
     const struct forward_renaming renaming = {.from = &from,
                                               .to = &to,
@@ -207,10 +219,12 @@ size_t forward_failover_result(struct forward *f, const struct forward_waiter *w
     reason_begin(&reason, "no local instance: failover to ");
     reason_add(&reason, "", domain_text(route, name), "");
     size_t response_len;
-    if (has_answers)
+    if (has_answers) {
         response_len = respond_remote(f, w, route, &reason, packet, len);
-    else /* The cluster has an instance, but no record of this type. */
-        response_len = respond_locally(f, w, &reason);
+    } else { /* The cluster has an instance, but no record of this type. */
+        size_t local_len = respond_without_failover(f, w, &failover->query);
+        response_len = finish_local(f, w, local_len, &reason);
+    }
     if (response_len > 0)
         counter_add(&f->counters.failover_succeeded, 1);
     return response_len;
@@ -266,7 +280,8 @@ size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64
         return respond_retry(f, failover);
     while (has_next(failover)) {
         const struct forward_route *route = cluster_route(f, failover, failover->n_tried);
-        failover->unanswered |= (uint8_t)(1U << failover->n_tried);
+        if (route != NULL)
+            failover->unanswered |= (uint8_t)(1U << failover->n_tried);
         failover->n_tried++;
         if (route == NULL || route->servers == 0)
             continue;

@@ -33,6 +33,8 @@ struct forward_returned_probes {
 
 struct forward_options {
     struct forward_table table;
+    /* The lower-case subdomain under which other clusters see this one, one label below a local domain; or empty. */
+    struct dns_name own_subdomain;
     uint32_t timeout_ms; /* Total timeout of a query, including retries. */
     uint32_t tries;      /* Attempts per query, at most FORWARD_TRIES_MAX. */
     bool has_random_case;

@@ -253,6 +253,12 @@ static inline enum forward_place forward_locate_query(const struct forward *f, c
     return forward_locate(f, forward_query_name(q), forward_query_name_len(q));
 }
 
+/* Returns true if a lower-case name is in this cluster's own subdomain, such as dc2.service.local in dc2. */
+static inline bool forward_is_in_own_subdomain(const struct forward *f, const struct dns_name *name)
+{
+    return f->options.own_subdomain.len != 0 && dns_name_is_under(name, &f->options.own_subdomain);
+}
+
 static inline uint64_t forward_random(const struct forward *f)
 {
     return f->callbacks.random(f->callbacks.arg);

@@ -19,6 +19,7 @@ struct submission {
     struct parsed_query q;      /* The client's query. */
     struct forward_query query; /* The same, as it is sent upstream. */
     enum forward_fallback fallback;
+    bool is_own_subdomain; /* The name is in this cluster's own subdomain. */
     uint64_t now_ms;
 };
 
@@ -49,9 +50,42 @@ static uint16_t response_flags(const struct submission *s)
 
 /* ── immediate responses ── */
 
+static bool is_same_label(const uint8_t *a, const uint8_t *b)
+{
+    return a[0] == b[0] && memcmp(a + 1, b + 1, a[0]) == 0;
+}
+
+/* Returns true for a label that may precede a tag: "all", "peers", or one that starts with '_', as in _http._tcp. */
+static bool is_selector(const uint8_t *label)
+{
+    static const uint8_t all[] = "\3" LABEL_ALL;
+    static const uint8_t peers[] = "\5" LABEL_PEERS;
+    return label[1] == '_' || is_same_label(label, all) || is_same_label(label, peers);
+}
+
+/* Returns true if the name selects the route's cluster twice, as web.dc1.dc2.dc1.service.local does. Each cluster
+ * removes one label and forwards the rest, so such a query would bounce between them. The label of a cluster follows
+ * that of a service; in dc1.web.dc1.service.local, the first is a tag. */
+static bool revisits_cluster(const struct forward_query *q, const struct forward_route *route)
+{
+    if (route == NULL || !route->is_cluster || route->remote_domain.len == 0)
+        return false;
+    const uint8_t *name = forward_query_name(q);
+    const uint8_t *cluster = route->domain.wire;
+    size_t domain_at = (size_t)forward_query_name_len(q) - route->domain.len;
+    bool follows_service = false;
+    for (size_t at = 0; at < domain_at; at += 1U + name[at]) {
+        const uint8_t *label = name + at;
+        if (follows_service && is_same_label(label, cluster))
+            return true;
+        follows_service |= !is_selector(label);
+    }
+    return false;
+}
+
 /* On the default route, answers localhost locally, and other special-use names if no upstream may receive them; also
- * probes known forwarding loops again. Refuses any other query that has no upstream. Returns the length of the response
- * in `out`, or 0 if the query should be forwarded. */
+ * probes known forwarding loops again. Denies a name that would bounce between clusters, and refuses any other query
+ * that has no upstream. Returns the length of the response in `out`, or 0 if the query should be forwarded. */
 static size_t respond_unforwarded(struct forward *f, const struct forward_query *q, const struct forward_route *route,
                                   uint8_t *out, uint64_t now_ms)
 {
@@ -66,6 +100,10 @@ static size_t respond_unforwarded(struct forward *f, const struct forward_query 
             counter_add(&f->counters.answered_locally, 1);
             return forward_special_respond(q, zone, apex_at, out);
         }
+    }
+    if (revisits_cluster(q, route)) {
+        counter_add(&f->counters.answered_locally, 1);
+        return forward_write_error(q, DNS_NXDOMAIN, FORWARD_NO_EDE, out);
     }
     if (has_servers)
         return 0;
@@ -178,11 +216,17 @@ static enum forward_fallback fallback_of(const struct forward *f, const struct s
     return FALLBACK_NONE;
 }
 
+__attribute__((noinline)) static bool is_for_own_subdomain(const struct forward *f, const struct forward_query *q)
+{
+    const struct dns_name name = forward_query_copy_name(q);
+    return forward_is_in_own_subdomain(f, &name);
+}
+
 /* Returns true if the response must combine local data with other sources, so that the cache alone cannot supply it:
- * the local response is incomplete, or local data is the fallback for a reverse name. */
+ * the local response is incomplete or must be renamed, or local data is the fallback for a reverse name. */
 static bool begins_as_chase(const struct submission *s)
 {
-    return s->req->is_partial || s->fallback != FALLBACK_NONE;
+    return s->req->is_partial || s->fallback != FALLBACK_NONE || s->is_own_subdomain;
 }
 
 /* Starts the work of a new waiter: a failover, a CNAME chase or an upstream query. `len` is the length of a partial
@@ -294,6 +338,7 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
     s.fallback = FALLBACK_NONE;
     if (reverse_is_arpa(s.q.exact, s.q.name_len))
         s.fallback = fallback_of(f, &s);
+    s.is_own_subdomain = f->has_clusters && is_for_own_subdomain(f, &s.query);
 
     size_t len = 0;
     if (req->failover == NULL && !begins_as_chase(&s))

@@ -30,6 +30,13 @@ void forward_query_make(struct forward_query *out, const struct parsed_query *q,
     wire_put16(out->bytes + out->end + FORWARD_OPT_FLAGS_AT, q->is_do ? DNS_EDNS_DO : 0);
 }
 
+struct dns_name forward_query_copy_name(const struct forward_query *q)
+{
+    struct dns_name name = {.len = forward_query_name_len(q)};
+    memcpy(name.wire, forward_query_name(q), name.len);
+    return name;
+}
+
 void forward_query_add_opt(struct forward_query *q)
 {
     if (forward_query_has_opt(q))

@@ -40,6 +40,7 @@ static inline uint16_t forward_query_type(const struct forward_query *q)
 {
     return wire_get16(q->bytes + q->end - DNS_QUESTION_FIXED);
 }
+struct dns_name forward_query_copy_name(const struct forward_query *q);
 /* Builds the upstream query from the client's `packet` and its parsed form `q`. */
 void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp);
 /* Copies the query, clears RD and replaces the last `suffix_len` bytes of the name with `to`. Returns false if the

@@ -7,6 +7,27 @@
 #define AT(field)      .offset = offsetof(struct config_http, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_http, n_##field)
 
+/* Derives this cluster's subdomain from the datacenter name and the served domain of the first remote cluster.
+ * The default name does not count, because every cluster that sets none has it. */
+static int set_own_subdomain(const struct ini_section *s, struct config *c, struct err *e)
+{
+    const struct config_http *http = s->values;
+    if (c->n_clusters == 0 || ini_value(s, "datacenter") == NULL)
+        return 0;
+    struct dns_name name = {.len = 1};
+    for (size_t i = 0; i < c->dns.n_domains; i++) {
+        name = c->dns.domains[i];
+        dns_name_fold_exact(&name);
+        if (dns_name_is_under(c->clusters[0], &name))
+            break;
+    }
+    if (dns_name_prepend(&name, http->datacenter, strlen(http->datacenter)) != 0)
+        return ini_error(s, "datacenter", e, "too long for a subdomain of the [dns] domain");
+    c->own_subdomain = name;
+    c->clusters[c->n_clusters++] = &c->own_subdomain;
+    return 0;
+}
+
 /* Validates [http]: a listener that other machines can reach needs authentication or insecure = yes, and HTTPS needs a
  * certificate and a key. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
@@ -28,7 +49,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
         return ini_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");
-    return 0;
+    return set_own_subdomain(s, c, e);
 }
 
 static int datacenter_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -70,7 +91,8 @@ static const struct option options[] = {
          "prevent DNS rebinding attacks, requests for other hosts are rejected unless they carry a token or use TLS."},
     {"http", "datacenter", &option_datacenter, AT(datacenter), .value = "dc1", .max = 63,
      .help = "Datacenter name that the Consul API reports. Requests for any other datacenter fail. Use the same name "
-             "on all nodes of a cluster."},
+             "on all nodes of a cluster. If it is set, and a [forward DOMAIN] section leads to another cluster, it "
+             "also names this cluster's subdomain: with dc2, web.dc2.service.local returns the local instances."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
              "unauthenticated connections first, then those of the token that has the most."},

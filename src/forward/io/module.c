@@ -239,6 +239,8 @@ static void update_options(struct forwarding *f)
     for (size_t i = 0; i < c->n_domains; i++)
         add_route(&builder, &c->domains[i], (uint32_t)i + 1);
     build_resolver_routes(&builder, c, &resolver);
+    f->options.own_subdomain.len = f->config->own_subdomain.len; /* The unused bytes must stay zero. */
+    memcpy(f->options.own_subdomain.wire, f->config->own_subdomain.wire, f->options.own_subdomain.len);
     f->options.timeout_ms = c->timeout_ms;
     f->options.tries = c->tries;
     f->options.has_random_case = c->has_random_case;

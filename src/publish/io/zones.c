@@ -105,7 +105,7 @@ static int cluster_conflict(const struct dns_name *cluster, const struct dns_nam
         separator = "";
         file = "";
     }
-    return err_set(e, ERR_BADARG, "[forward %.100s]: the forwarded domain contains the local name %.100s%s%.100s",
+    return err_set(e, ERR_BADARG, "%.100s is the subdomain of a cluster, but contains the local name %.100s%s%.100s",
                    dns_name_text(cluster->wire, domain), dns_name_text(owner->wire, name), separator, file);
 }
 

@@ -10,6 +10,7 @@ from dns_client import extended_error, flags, records
 from http_client import http_request
 from ports import free_ports
 from rollcall_server import Server
+from upstream import Upstream, drop
 from waiting import wait_until
 
 DOMAIN = "service.local"
@@ -27,6 +28,7 @@ class Clusters:
     def start(self, i):
         others = [n for n in range(3) if n != i]
         options = {"forward.allow": "192.0.2.1", "dns.failover": ",".join(f"dc{n + 1}.{DOMAIN}" for n in others)}
+        options["http.datacenter"] = f"dc{i + 1}"
         for n in others:
             options[f"forward dc{n + 1}.{DOMAIN}.upstreams"] = f"127.0.0.1:{self.ports[n]}"
             options[f"forward dc{n + 1}.{DOMAIN}.remote_domain"] = DOMAIN
@@ -141,6 +143,71 @@ def test_unreachable_clusters_yield_the_local_response(clusters):
         "failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)")
     clusters.start(1).call("REGISTER", "web", "10.2.0.1", 80)
     wait_until(lambda: dc1.query_records("web.service.local") == ["10.2.0.1"])
+
+
+def test_remote_service_is_not_denied_while_its_cluster_is_cut_off(server):
+    with Upstream(drop) as wan:
+        dc1 = server(config=f"[dns]\nfailover = dc2.{DOMAIN}\n[service known]\nttl = 2\n"
+                            f"[forward dc2.{DOMAIN}]\nupstreams = {wan.address}\nremote_domain = {DOMAIN}\n")
+        for name, rdtype in (("web", "A"), ("web", "HTTPS"), ("_web._tcp", "SRV"), ("known", "A"), ("web.dc2", "A")):
+            answer = dc1.query(dc1.name(name), rdtype, use_edns=0)
+            assert answer.rcode() == dns.rcode.SERVFAIL and "aa" not in flags(answer), name
+        # A resolver must be able to continue with its search list.
+        assert dc1.dns.rcode(dc1.name("www.example.com")) == "NXDOMAIN"
+        assert dc1.dns.rcode(dc1.name("_ldap._tcp.example.com"), "SRV") == "NXDOMAIN"
+
+
+def test_one_unreachable_cluster_prevents_a_denial(clusters):
+    dc1, _, dc3 = clusters.servers
+    dc3.stop()
+    answer = dc1.query("web.service.local", use_edns=0)
+    assert answer.rcode() == dns.rcode.SERVFAIL
+    assert reason(answer) == "failover found no instance in: dc2.service.local dc3.service.local (no response)"
+
+
+def queries_sent(servers):
+    return sum(int(s.call("INFO", "forward")["sent"]) for s in servers)
+
+
+def test_own_subdomain_returns_the_local_instances(clusters):
+    dc1, dc2, _ = clusters.servers
+    dc1.call("REGISTER", "db", "10.1.0.1", 80)
+    dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
+    for query in ({}, {"tcp": True}, {"flags": 0}):
+        answer = dc2.query("Web.DC2.service.local", **query)
+        assert [str(r) for r in answer.answer] == ["Web.DC2.service.local. 1 IN A 10.2.0.1"] and "aa" in flags(answer)
+    assert dc2.query_records("_web._tcp.dc2.service.local", "SRV") == ["0 1 80 a2.web.dc2.service.local."]
+    assert dc2.query_records("a2.web.dc2.service.local") == ["10.2.0.1"]
+    for name in ("db.dc2", "db.dc1.dc2", "web.dc2.dc2"):  # The subdomain never leads to another cluster.
+        assert dc2.dns.rcode(dc2.name(name)) == "NXDOMAIN"
+    dc2.call("DRAIN", "web", "a2")
+    assert dc2.query_records("web.dc2.service.local") == []
+    assert queries_sent(clusters.servers) == 0
+
+
+def test_clusters_can_share_their_sections(server):
+    port, other = free_ports(2)
+    sections = "".join(f"[forward dc{n}.{DOMAIN}]\nupstreams = 127.0.0.1:{p}\nremote_domain = {DOMAIN}\n"
+                       for n, p in ((1, port), (2, other)))
+    dc1, _ = (server(dns=f"127.0.0.1:{p}", config=f"[dns]\nfailover = dc1.{DOMAIN}, dc2.{DOMAIN}\n{sections}",
+                     options={"http.datacenter": name}) for name, p in (("dc1", port), ("dc2", other)))
+    dc1.call("REGISTER", "web", "10.1.0.1", 80)
+    assert dc1.query_records("web.dc1.service.local") == ["10.1.0.1"]
+    assert dc1.dns.rcode("db.service.local") == "NXDOMAIN"
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_nested_subdomains_do_not_bounce(server, is_named):
+    def make(dns, options):
+        return server(dns=dns, options=options if is_named else {**options, "http.datacenter": None})
+
+    servers = Clusters(make).servers
+    servers[0].call("REGISTER", "web", "10.1.0.1", 80, "TAG", "dc1")
+    for s in servers:
+        for name in ("web.dc1.dc2.dc1", "web" + ".dc1.dc2" * 20, "web" + ".dc3.dc2.dc1" * 10):
+            assert s.dns.rcode(s.name(name)) == "NXDOMAIN"
+    assert queries_sent(servers) == 0
+    assert servers[1].query_records("dc1.web.dc1.service.local") == ["10.1.0.1"]  # a tag
 
 
 def test_static_name_in_a_cluster_subdomain_is_rejected():

@@ -99,6 +99,9 @@ static void unknown_service_uses_default_failover(void **state)
     assert_int_equal(route_of("db.service.local", DNS_A, true), 0);
     /* Names produced by a resolver's search list do not fail over. */
     assert_int_equal(route_of("www.example.service.local", DNS_A, false), 0);
+    assert_int_equal(route_of("_ldap._tcp.example.com.service.local", DNS_SRV, false), 0);
+    assert_int_equal(route_of("_http._tcp.db.service.local", DNS_SRV, false), DC3);
+    assert_int_equal(route_of("all.db.service.local", DNS_A, false), DC3);
     assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){0}), 0);
     assert_int_equal(route_of("db.service.local", DNS_A, false), 0);
 }

@@ -3,6 +3,7 @@ unit_tests += \
 	tests/unit/forward/test_cache_entries \
 	tests/unit/forward/test_chain \
 	tests/unit/forward/test_chase \
+	tests/unit/forward/test_clusters \
 	tests/unit/forward/test_defaults \
 	tests/unit/forward/test_defaults_file \
 	tests/unit/forward/test_delegation \
@@ -30,6 +31,7 @@ tests_unit_forward_test_cache_entries_SOURCES = tests/unit/forward/test_cache_en
 tests_unit_forward_test_cache_entries_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_chain_SOURCES = tests/unit/forward/test_chain.c $(upstreams)
 tests_unit_forward_test_chase_SOURCES = tests/unit/forward/test_chase.c $(upstreams)
+tests_unit_forward_test_clusters_SOURCES = tests/unit/forward/test_clusters.c $(upstreams)
 tests_unit_forward_test_defaults_file_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_forward_test_delegation_SOURCES = tests/unit/forward/test_delegation.c $(upstreams)
 tests_unit_forward_test_failover_SOURCES = tests/unit/forward/test_failover.c $(upstreams)

@@ -260,14 +260,15 @@ static void stale_data_is_not_used_for_failover(void **state)
     expect_response("EDE: 3"); /* A query that names dc2 explicitly does get the Stale Answer. */
 }
 
-static void local_response_is_used_if_all_clusters_fail(void **state)
+static void unknown_service_fails_if_all_clusters_fail(void **state)
 {
     setup();
     u.servers[0].is_closed = u.servers[1].is_unresponsive = true;
     assert_int_equal(send_query("web.service.local"), 0);
     upstreams_run(&u, 3000);
-    expect_response("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
-    assert_int_equal(wire_get16(u.response + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
+    expect_response(
+        "22, 0 (failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
+    assert_int_equal(wire_get16(u.response + 2), DNS_QR | DNS_RD | DNS_RA | DNS_SERVFAIL);
     assert_int_equal(u.n_responses, 1);
     buf_reset(&u.log);
     /* The response is immediate; the clusters are retried in the background. */
@@ -634,10 +635,11 @@ static void unusable_targets_are_skipped(void **state)
     struct forward_route *empty = upstreams_route(&u, "dc4.service.local", "");
     empty->is_cluster = true;
     u.failover = &(struct failover_list){.clusters = {7, (uint8_t)empty->number, 9, 2}, .ttl_s = 5, .apex_len = 15};
-    assert_string_equal(result_of(WEB " A opt", "NXDOMAIN opt"),
-                        "NXDOMAIN aa rd ra opt ede=0 (failover found no instance in: dc4.service.local (no response) "
-                        "dc2.service.local)");
-    upstreams_expect(&u, "0 a\n20 own\n20 " WEB " NXDOMAIN\n");
+    assert_string_equal(
+        result_of(WEB " A opt", "NXDOMAIN opt"),
+        "SERVFAIL rd ra opt ede=22 ede=0 (failover found no instance in: dc4.service.local (no response) "
+        "dc2.service.local)");
+    upstreams_expect(&u, "0 a\n20 own\n20 " WEB " SERVFAIL\n");
 }
 
 static void long_names_are_left_out_of_queries_and_of_the_ede(void **state)
@@ -650,7 +652,7 @@ static void long_names_are_left_out_of_queries_and_of_the_ede(void **state)
     upstreams_configure(&u);
     assert_true(upstreams_resolve(&u, WEB " A opt", 0));
     upstreams_expect(&u, "0 own\n");
-    upstreams_expect_response(&u, "NXDOMAIN aa rd ra opt ede=0 (failover found no instance in:)");
+    upstreams_expect_response(&u, "SERVFAIL rd ra opt ede=22 ede=0 (failover found no instance in:)");
 }
 
 static void popular_remote_response_is_prefetched(void **state)
@@ -708,7 +710,7 @@ int main(void)
         TEST(recovery_is_detected_in_background),
         TEST(old_failure_does_not_exclude_cluster),
         TEST(stale_data_is_not_used_for_failover),
-        TEST(local_response_is_used_if_all_clusters_fail),
+        TEST(unknown_service_fails_if_all_clusters_fail),
         TEST(tcp_failure_does_not_disable_cluster),
         TEST(remote_records_are_rotated),
         TEST(cancel_ends_the_upstream_query),
