@@ -138,23 +138,23 @@ void forward_protect_ancestor(const struct forward *f, const struct forward_quer
 
 /* ── records for local names ── */
 
-struct record_source {
+struct upstream_source {
     const struct forward *f;
     const struct forward_route *route;
 };
 
-/* Returns true if the record_source `arg` may not send the latest record. A DNAME also speaks for the names below its
+/* Returns true if the upstream_source `arg` may not send the latest record. A DNAME also speaks for the names below its
  * owner. Clients do without it, because the CNAME that it implies follows (RFC 6672 section 3.1). */
 static bool is_untrusted(const void *arg, const struct dns_records *r)
 {
-    const struct record_source *source = arg;
+    const struct upstream_source *source = arg;
     if (r->type == DNS_DNAME && forward_locate(source->f, r->owner.wire, r->owner.len) == PLACE_ANCESTOR)
         return true;
     return !is_trusted_for(source->f, source->route, NULL, &r->owner);
 }
 
 /* Returns true if all records of the response can be read, and the source may send them. */
-static bool is_all_trusted(const struct record_source *source, const uint8_t *packet, size_t len, size_t question_end)
+static bool is_all_trusted(const struct upstream_source *source, const uint8_t *packet, size_t len, size_t question_end)
 {
     struct dns_records r = {.packet = packet, .len = len, .at = question_end};
     /* Some servers count a record that they do not send, which hides nothing. */
@@ -166,7 +166,7 @@ static bool is_all_trusted(const struct record_source *source, const uint8_t *pa
 
 uint8_t *forward_filter_local(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len)
 {
-    const struct record_source source = {.f = f, .route = inflight->route};
+    const struct upstream_source source = {.f = f, .route = inflight->route};
     if (is_all_trusted(&source, packet, *len, inflight->query.end))
         return packet;
     const struct forward_renaming filter = {.is_unwanted = is_untrusted,

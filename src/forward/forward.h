@@ -5,7 +5,7 @@
  *                    └─► in-flight query, shared by all waiters (client queries) with the same question
  *                           └─► attempts, each with its own ID, on a socket to one upstream
  *
- * Each attempt has its own socket with a random source port, unless too many are open. A response is accepted only if
+ * Each attempt has its own socket with a random source port, except under heavy load. A response is accepted only if
  * its socket, ID and question match an open attempt. */
 #ifndef FORWARD_FORWARD_H
 #define FORWARD_FORWARD_H

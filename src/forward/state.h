@@ -198,7 +198,8 @@ struct forward {
     struct forward_inflight *pool;          /* Has n_waiters + FORWARD_BACKGROUND_MAX entries. */
     struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
     uint32_t n_pool_used, n_background;
-    uint32_t n_inactive_udp; /* UDP sockets that are open only for their remaining attempts. */
+    uint32_t n_inactive_udp;    /* UDP sockets that are open only for their remaining attempts. */
+    uint64_t sockets_earned_ms; /* When the UDP sockets opened so far will have been earned, at their limited rate. */
     struct forward_cache *cache;
     uint32_t generation;          /* Counts the completed flushes of the cache. */
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */

@@ -22,6 +22,9 @@
 #define RTO_MAX_MS      1000
 #define RTT_MAX_MS      60000 /* Longer round trips count as this, so that the estimates fit in 32 bits. */
 
+/* A new socket doubles the cost of a query. A worker earns one per millisecond, and can save up this many. */
+#define SOCKET_BURST 1000
+
 static uint32_t load_rtt(const struct forward_upstream *upstream)
 {
     return atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed);
@@ -291,11 +294,20 @@ void forward_socket_retire(struct forward *f, uint32_t sock)
     }
 }
 
-/* Returns true if the next query must use this active socket, because replacing it would keep too many open. */
-static bool must_share(const struct forward *f, uint16_t sock)
+/* Returns true if the next query must use this active socket, because replacing it would keep too many open, or exceed
+ * the rate of new ones. */
+static bool must_share(const struct forward *f, uint16_t sock, uint64_t now_ms)
 {
-    bool awaits_response = !list_is_empty(&f->sockets[sock].attempts);
-    return awaits_response && f->n_inactive_udp >= f->options.udp_sockets;
+    if (list_is_empty(&f->sockets[sock].attempts))
+        return false;
+    return f->n_inactive_udp >= f->options.udp_sockets || f->sockets_earned_ms >= now_ms + SOCKET_BURST;
+}
+
+/* Charges a new UDP socket to their rate. One that could not be avoided leaves no debt beyond the burst. */
+static void charge_socket(struct forward *f, uint64_t now_ms)
+{
+    uint64_t earned_ms = MAX(f->sockets_earned_ms, now_ms) + 1;
+    f->sockets_earned_ms = MIN(earned_ms, now_ms + SOCKET_BURST);
 }
 
 /* Only the active sockets are shared. The others therefore drain, and each one that closes allows a new port. */
@@ -305,11 +317,12 @@ uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint
         return socket_open(f, server, true, now_ms);
     uint16_t *slot = &f->upstreams[server].sockets[forward_random(f) % FORWARD_UDP_SOCKETS];
     uint16_t old = *slot;
-    if (old != FORWARD_NO_SOCKET && must_share(f, old))
+    if (old != FORWARD_NO_SOCKET && must_share(f, old, now_ms))
         return old;
     uint16_t sock = socket_open(f, server, false, now_ms);
     if (sock == FORWARD_NO_SOCKET) /* The process may be out of descriptors. */
         return old;
+    charge_socket(f, now_ms);
     if (old != FORWARD_NO_SOCKET)
         forward_socket_retire(f, old);
     *slot = sock;

@@ -41,7 +41,7 @@ void forward_server_late_response(struct forward *f, uint8_t server, uint64_t no
  * attempt's upstream to at least the time waited. Does nothing for TCP, or if that upstream has no estimate yet. */
 void forward_server_lost_race(struct forward *f, const struct forward_attempt *attempt, uint64_t now_ms);
 /* Returns a socket for one attempt, or FORWARD_NO_SOCKET on failure. A TCP socket is always new. So is a UDP socket,
- * and thus its source port (RFC 5452 section 9.2), unless too many are open: it is then a recent one. */
+ * and thus its source port (RFC 5452 section 9.2), except under load: it is then a recent one. */
 uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Stops using the socket for new queries. */
 void forward_socket_deactivate(struct forward *f, uint32_t sock);

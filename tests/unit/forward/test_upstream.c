@@ -270,6 +270,20 @@ static void sockets_are_shared_under_load_and_still_replaced(void **state)
     assert_int_equal(u.n_open, 0);
 }
 
+static void busy_sockets_are_replaced_at_a_limited_rate(void **state)
+{
+    enum { BURST = 1000, PER_MS = 5, ROUNDS = 400 };
+    upstreams_init(&u, 1, 1024);
+    submit_distinct(0, 1);
+    upstreams_run(&u, 5000); /* Idle time earns no more than the burst. */
+    u.n_opened = 0;
+    for (int i = 0; i < ROUNDS; i++) { /* 100 queries are in flight. */
+        submit_distinct(i * PER_MS, PER_MS);
+        upstreams_run(&u, 1);
+    }
+    assert_in_range(u.n_opened, BURST + ROUNDS - 1, BURST + ROUNDS + FORWARD_UDP_SOCKETS);
+}
+
 static void socket_is_shared_if_no_other_can_be_opened(void **state)
 {
     upstreams_init(&u, 1, 1024);
@@ -324,6 +338,7 @@ int main(void)
         TEST(reassigned_slot_forgets_its_server),
         TEST(each_query_has_a_socket_until_it_is_answered),
         TEST(sockets_are_shared_under_load_and_still_replaced),
+        TEST(busy_sockets_are_replaced_at_a_limited_rate),
         TEST(socket_is_shared_if_no_other_can_be_opened),
         TEST(socket_that_awaits_a_late_response_is_not_reused),
         TEST(socket_may_be_unavailable),
