@@ -221,20 +221,10 @@ static uint64_t hash_route(const struct hostnet_route *r)
     return hash_bytes(&r->source, sizeof(r->source), hash);
 }
 
-/* Returns true if no default route of the same family has a lower metric. */
-static bool is_best_default(const struct hostnet *h, const struct hostnet_route *r)
-{
-    for (size_t i = 0; i < h->n_defaults; i++)
-        if (h->defaults[i].is_v6 == r->is_v6 && h->defaults[i].metric < r->metric)
-            return false;
-    return true;
-}
-
 uint64_t hostnet_route_digest(const struct hostnet *h)
 {
     uint64_t digest = hash_route(&h->internet_v4) + hash_route(&h->internet_v6);
     for (size_t i = 0; i < h->n_defaults; i++)
-        if (is_best_default(h, &h->defaults[i]))
-            digest += hash_route(&h->defaults[i]);
+        digest += hash_route(&h->defaults[i]);
     return digest;
 }

@@ -101,8 +101,8 @@ enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_lin
 /* Returns a hash that changes when an address appears, disappears, moves to another interface or stops being tentative.
  * It ignores the link-local addresses of HOSTNET_GUEST interfaces, because every container adds one. */
 uint64_t hostnet_addresses_digest(const struct hostnet *h);
-/* Returns a hash that changes when traffic to the Internet takes another path: the best default route changes, or a
- * tunnel takes over from it or releases it. */
+/* Returns a hash that changes when traffic to the Internet takes another path, or any default route changes. The
+ * uplink's route counts even while a tunnel outranks it, because the upstreams may be outside the tunnel. */
 uint64_t hostnet_route_digest(const struct hostnet *h);
 
 #endif

@@ -314,9 +314,10 @@ static void route_digest_follows_the_path_to_the_internet(void **state)
     h.internet_v4 = *add_default(eth0, "10.0.0.1", 100);
     h.internet_v6 = *add_default(eth0, "fe80::1", 1024);
     (void)changes(hostnet_route_digest);
-    add_default(DOCKER0, "10.1.0.1", 600);
     h.internet_v6.source = ip("2001:db8::4");
     assert_false(changes(hostnet_route_digest));
+    add_default(DOCKER0, "10.1.0.1", 600);
+    assert_true(changes(hostnet_route_digest));
     h.internet_v4.source = ip("10.0.0.5");
     assert_true(changes(hostnet_route_digest));
     h.internet_v6.link = add_link("wg0", "wireguard");
