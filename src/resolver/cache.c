@@ -332,6 +332,8 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
         host->timer.deadline_ms = now_ms + host->backoff_ms;
         snprintf(host->reason, sizeof(host->reason), "%s", a->reason);
     }
+    if (a->is_from_cluster)
+        host->timer.deadline_ms = now_ms + HOST_CACHE_CLUSTER_MS;
     host->addresses = a->addresses;
     bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms);
     bool keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);

@@ -58,6 +58,7 @@ struct lookup {
     struct list link; /* In resolver->lookups while running, then in resolver->completed. */
     struct resolver *owner;
     struct host *host;
+    bool is_for_cluster;
     unsigned n_pending; /* Number of queries still in flight. */
     struct address_query v4, v6;
     struct host_addresses in_file; /* Addresses from the hosts file. If there are any, no query is sent. */
@@ -144,8 +145,8 @@ static int set_servers(const struct forward_table *table, uint32_t servers, ares
     return ares_set_servers_ports(ares, first);
 }
 
-/* Creates c->ares with the upstreams in the bit mask `servers`. Returns a c-ares status; on failure c->ares is NULL. */
-static int open_channel(struct channel *c, uint32_t servers)
+/* Creates c->ares with the route's upstreams. Returns a c-ares status; on failure c->ares is NULL. */
+static int open_channel(struct channel *c, const struct forward_route *route)
 {
     struct ares_options o = {
         .timeout = TIMEOUT_MS,
@@ -156,12 +157,16 @@ static int open_channel(struct channel *c, uint32_t servers)
         .sock_state_cb_data = c,
     };
     int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_DOMAINS | ARES_OPT_SOCK_STATE_CB;
+    if (route->is_cluster) { /* Clusters query each other without RD, which prevents failover loops. */
+        o.flags = ARES_FLAG_NORECURSE;
+        mask |= ARES_OPT_FLAGS;
+    }
     int status = ares_init_options(&c->ares, &o, mask);
     if (status != ARES_SUCCESS) {
         c->ares = NULL;
         return status;
     }
-    status = set_servers(&c->owner->table, servers, c->ares);
+    status = set_servers(&c->owner->table, route->servers, c->ares);
     if (status != ARES_SUCCESS) {
         ares_destroy(c->ares);
         c->ares = NULL;
@@ -169,20 +174,34 @@ static int open_channel(struct channel *c, uint32_t servers)
     return status;
 }
 
-/* Gets the channel of the name's forwarding route, opening it if necessary. Returns a c-ares status. */
-static int channel_get(struct resolver *r, const char *name, ares_channel *out)
+/* Returns the forwarding route of a lower-case host name, or NULL. Sets `remote` to the name that its upstreams use. */
+static const struct forward_route *find_route(const struct resolver *r, const char *name,
+                                              char remote[DNS_NAME_TEXT_MAX])
 {
     struct dns_name wire;
     if (dns_name_parse(name, &wire, NULL) != 0)
-        return ARES_EBADNAME;
-    dns_name_fold_exact(&wire);
+        return NULL;
     const struct forward_route *route = forward_route_find(&r->table, wire.wire, wire.len);
+    strcpy(remote, name);
+    if (route == NULL || route->remote_domain.len == 0)
+        return route;
+    size_t labels_len = (size_t)wire.len - route->domain.len;
+    if (labels_len + route->remote_domain.len > DNS_NAME_MAX)
+        return NULL;
+    memcpy(wire.wire + labels_len, route->remote_domain.wire, route->remote_domain.len);
+    dns_name_text(wire.wire, remote);
+    return route;
+}
+
+/* Gets the channel of a route, which may be NULL, and opens it if necessary. Returns a c-ares status. */
+static int channel_get(struct resolver *r, const struct forward_route *route, ares_channel *out)
+{
     if (route == NULL)
         return ARES_ESERVFAIL;
     struct channel *c = &r->channels[route - r->table.routes];
     int status = ARES_SUCCESS;
     if (c->ares == NULL)
-        status = open_channel(c, route->servers);
+        status = open_channel(c, route);
     *out = c->ares;
     return status;
 }
@@ -253,6 +272,11 @@ static void read_result(const struct lookup *lookup, struct host_answer *out)
     out->is_v4_unknown = read_query_result(&lookup->v4, out);
     out->is_v6_unknown = read_query_result(&lookup->v6, out);
     out->reason = status_text(out->is_v6_unknown ? lookup->v6.status : lookup->v4.status);
+    if (lookup->is_for_cluster) { /* Its instances may have failed with it, so the last addresses are not kept. */
+        out->is_from_cluster = true;
+        out->is_v4_unknown = false;
+        out->is_v6_unknown = false;
+    }
 }
 
 /* Logs that a host name has started or stopped failing, unless more than LOGGED_MAX names are failing. */
@@ -332,11 +356,11 @@ static void skip_queries(struct lookup *lookup, int status)
     on_response(&lookup->v6, status, 0, NULL);
 }
 
-static void send_query(ares_channel ares, struct address_query *q, int family)
+static void send_query(ares_channel ares, const char *name, struct address_query *q, int family)
 {
     const struct ares_addrinfo_hints hints = {
         .ai_flags = ARES_AI_NOSORT, .ai_family = family, .ai_socktype = SOCK_STREAM};
-    ares_getaddrinfo(ares, host_cache_name(q->lookup->host), NULL, &hints, on_response, q);
+    ares_getaddrinfo(ares, name, NULL, &hints, on_response, q);
 }
 
 /* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file lists the name or no
@@ -353,8 +377,11 @@ static void start_lookup(struct resolver *r, struct host *host)
     lookup->n_pending = 2;
     lookup->v4.lookup = lookup->v6.lookup = lookup;
     list_push(&r->lookups, &lookup->link);
+    char name[DNS_NAME_TEXT_MAX];
+    const struct forward_route *route = find_route(r, host_cache_name(host), name);
+    lookup->is_for_cluster = route != NULL && route->is_cluster;
     ares_channel ares = NULL;
-    int status = channel_get(r, host_cache_name(host), &ares);
+    int status = channel_get(r, route, &ares);
     if (status != ARES_SUCCESS) {
         skip_queries(lookup, status);
     } else if (read_hosts_file(lookup, ares)) {
@@ -362,8 +389,8 @@ static void start_lookup(struct resolver *r, struct host *host)
     } else if (!has_servers(ares)) {
         skip_queries(lookup, ARES_ESERVFAIL);
     } else {
-        send_query(ares, &lookup->v4, AF_INET);
-        send_query(ares, &lookup->v6, AF_INET6);
+        send_query(ares, name, &lookup->v4, AF_INET);
+        send_query(ares, name, &lookup->v6, AF_INET6);
     }
 }
 
