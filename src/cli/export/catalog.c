@@ -127,25 +127,28 @@ static void collect_check_tags(struct catalog_scratch *p, const struct reply *li
     }
 }
 
-/* Returns the first IPv6 or IPv4 address of a list, or "". */
-static const char *first_address(const struct reply *list, bool wants_ipv6)
+/* Returns the n-th IPv6 or IPv4 address of a list, counting from 0, or "". */
+static const char *nth_address(const struct reply *list, bool wants_ipv6, unsigned n)
 {
     if (list->type != REPLY_LIST)
         return "";
     for (size_t i = 0; i < list->n; i++) {
         const char *address = text_of(&list->items[i]);
         bool is_ipv6 = strchr(address, ':') != NULL;
-        if (is_ipv6 == wants_ipv6)
+        if (is_ipv6 != wants_ipv6)
+            continue;
+        if (n == 0)
             return address;
+        n--;
     }
     return "";
 }
 
-/* Formats the first IPv4 and the first IPv6 address of a resolved host name as "v4,v6". */
-static const char *resolved_address(const struct reply *list, char out[ADDRESS_TEXT_MAX])
+/* Formats the n-th IPv4 and the n-th IPv6 address of a resolved host name as "v4,v6". Gives "" if there is neither. */
+static const char *resolved_address(const struct reply *list, unsigned n, char out[ADDRESS_TEXT_MAX])
 {
-    const char *v4 = first_address(list, false);
-    const char *v6 = first_address(list, true);
+    const char *v4 = nth_address(list, false, n);
+    const char *v6 = nth_address(list, true, n);
     bool has_both = v4[0] != '\0' && v6[0] != '\0';
     snprintf(out, ADDRESS_TEXT_MAX, "%s%s%s", v4, has_both ? "," : "", v6);
     return out;
@@ -153,7 +156,7 @@ static const char *resolved_address(const struct reply *list, char out[ADDRESS_T
 
 /* Fills p->in from one instance of a LIST reply. With `resolves_hosts`, it describes the instance as it is served: with
  * the addresses of its host name, and with any overridden weight and priority. */
-static void collect(struct catalog_scratch *p, const struct reply *map, bool resolves_hosts)
+static void collect(struct catalog_scratch *p, const struct reply *map, bool resolves_hosts, unsigned ordinal)
 {
     p->in = (struct spec_input){
         .id = reply_field_text(map, "id", ""),
@@ -164,7 +167,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     };
     const struct reply *resolved = reply_field(map, "resolved");
     if (resolves_hosts && resolved != NULL)
-        p->in.address = resolved_address(resolved, p->address);
+        p->in.address = resolved_address(resolved, ordinal, p->address);
     int64_t lease_ms = reply_field_number(map, "lease_ms", 0);
     if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
         p->in.lease_ms = (uint32_t)lease_ms;
@@ -185,13 +188,14 @@ static enum instance_state state_of(const char *name)
     return STATE_NONE;
 }
 
-int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e)
+int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,
+                  struct err *e)
 {
     struct err cause = {.code = 0};
     struct catalog_scratch *p = malloc(sizeof(*p));
     if (p == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
-    collect(p, map, resolves_hosts);
+    collect(p, map, resolves_hosts, ordinal);
     int rc = spec_new(&p->in, &no_limits, &out->spec, &cause);
     free(p);
     if (rc == ERR_NOMEM)
@@ -199,6 +203,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_i
     if (rc != 0)
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
+    out->ordinal = ordinal;
     out->is_served = reply_field_is_true(map, "served");
     return 0;
 }
@@ -237,7 +242,10 @@ static int compare_ids(const void *a, const void *b)
 {
     const struct catalog_instance *x = a, *y = b;
     char one[INSTANCE_ID_MAX + 1], other[INSTANCE_ID_MAX + 1];
-    return strcmp(label_fold(x->spec->id, one), label_fold(y->spec->id, other));
+    int order = strcmp(label_fold(x->spec->id, one), label_fold(y->spec->id, other));
+    if (order != 0)
+        return order;
+    return (int)x->ordinal - (int)y->ordinal;
 }
 
 int catalog_reply_error(const struct reply *r, struct err *e)
@@ -262,19 +270,14 @@ static int receive_list_head(struct client *c, size_t *n, struct err *e)
     return rc;
 }
 
-/* Parses an item of a LIST reply, and adds it to the collection. Skips a null item, an instance that the reader's
- * filter rejects, and an unresolved host name if the reader needs addresses. Returns 0, ERR_FORMAT or ERR_NOMEM. */
-static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
-                        struct collection *into, struct err *e)
+/* Parses one copy of an item of a LIST reply, and adds it to the collection unless the reader's filter rejects it.
+ * Returns 0, ERR_FORMAT or ERR_NOMEM. */
+static int add_copy(const struct reply *item, unsigned ordinal, const char *service,
+                    const struct catalog_reader *reader, struct collection *into, struct err *e)
 {
     struct err cause = {.code = 0};
     struct catalog_instance i;
-    if (item->type == REPLY_NULL) /* removed while the server was streaming the list */
-        return 0;
-    const struct reply *resolved = reply_field(item, "resolved");
-    if (reader->resolves_hosts && resolved != NULL && resolved->n == 0)
-        return 0;
-    int rc = catalog_parse(item, reader->resolves_hosts, &i, &cause);
+    int rc = catalog_parse(item, reader->resolves_hosts, ordinal, &i, &cause);
     if (rc != 0)
         return err_set(e, rc, "cannot read service %.62s: %s", service, cause.text);
     if (!reader->filter(reader->arg, &i)) {
@@ -286,6 +289,27 @@ static int add_instance(const struct reply *item, const char *service, const str
         return 0;
     spec_unref(i.spec);
     return err_set(e, rc, "out of memory");
+}
+
+/* Adds an item of a LIST reply to the collection, once for each address of its host name if the reader needs addresses.
+ * Returns 0, ERR_FORMAT or ERR_NOMEM. */
+static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
+                        struct collection *into, struct err *e)
+{
+    if (item->type == REPLY_NULL) /* removed while the server was streaming the list */
+        return 0;
+    const struct reply *resolved = reply_field(item, "resolved");
+    if (!reader->resolves_hosts || resolved == NULL)
+        return add_copy(item, 0, service, reader, into, e);
+    if (reader->has_hosts != NULL)
+        *reader->has_hosts = true;
+    char address[ADDRESS_TEXT_MAX];
+    for (unsigned n = 0; resolved_address(resolved, n, address)[0] != '\0'; n++) {
+        int rc = add_copy(item, n, service, reader, into, e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 /* Receives the reply to a LIST request that has been sent, and passes the service to reader->on_service with its

@@ -15,23 +15,25 @@
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served; /* included in the service's DNS responses */
+    bool is_served;   /* included in the service's DNS responses */
+    unsigned ordinal; /* numbers the copies of an instance whose host name has several addresses, from 0 */
 };
 
 struct catalog_service {
     const char *name;                         /* spelled as the caller requested it, or else as the server lists it */
     const char *folded;                       /* the name normalized with label_fold */
-    const struct catalog_instance *instances; /* sorted by ID */
+    const struct catalog_instance *instances; /* sorted by ID and ordinal */
     size_t n;
 };
 
 struct catalog_reader {
-    /* Replace each host name with its first IPv4 and IPv6 address, and omit instances whose host is unresolved. */
+    /* Replace an instance that has a host name with one copy per pair of an IPv4 and an IPv6 address of that name. */
     bool resolves_hosts;
     bool (*filter)(void *arg, const struct catalog_instance *i); /* returns false to omit the instance */
     /* Called for each service; `s` is valid only during the call. A nonzero result aborts the read. */
     int (*on_service)(void *arg, const struct catalog_service *s, struct err *e);
     void *arg;
+    bool *has_hosts;    /* If not NULL, it is set when an instance has a host name. */
     bool needs_secrets; /* Read the checks without redaction, which needs admin rights. */
 };
 
@@ -44,8 +46,9 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
 /* Copies the message of a REPLY_ERROR to `e`. Returns ERR_NOAUTH or ERR_UNAVAILABLE. */
 int catalog_reply_error(const struct reply *r, struct err *e) MUST_CHECK;
 
-/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`. The caller owns out->spec. Returns 0,
+/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`, and catalog_instance for `ordinal`. The caller owns out->spec. Returns 0,
  * ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
-int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e) MUST_CHECK;
+int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,
+                  struct err *e) MUST_CHECK;
 
 #endif

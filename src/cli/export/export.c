@@ -202,7 +202,9 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
                                           .filter = select_instance,
                                           .on_service = write_service,
                                           .arg = job,
+                                          .has_hosts = &job->x->has_hosts,
                                           .needs_secrets = job->x->options.backup != NULL};
+    job->x->has_hosts = false;
     if (format->begin != NULL)
         format->begin(&job->run);
     int rc = catalog_read(c, job->x->names, job->x->n_names, &reader, e);

@@ -36,6 +36,7 @@ struct export
     bool is_watch;
     uint32_t interval_ms;
     struct buf last_warnings;  /* the warnings printed last, to avoid repeating them */
+    bool has_hosts;            /* the latest export had an instance with a host name */
     bool has_reported_too_few; /* the current --min-instances violation has already been printed */
 };
 

@@ -240,7 +240,8 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     int status;
     int rc = export_write(watcher->x, &watcher->read, &outcome, &cause);
     watcher->written_ms = clock_mono_ms();
-    watcher->is_stale = false;
+    /* The addresses of an alias change with another service, which the WATCH of a single service does not report. */
+    watcher->is_stale = watcher->x->has_hosts && watcher->x->n_names == 1;
     if (rc == ERR_IO || rc == ERR_FORMAT || rc == ERR_NOAUTH)
         return err_set(e, rc, "%s", cause.text);
     if (rc != 0) {

@@ -60,7 +60,10 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
         const struct instance_spec *spec = s->instances[i].spec;
         char endpoint[FORMAT_ENDPOINT_MAX];
         format_endpoint(spec, format_port(spec, f->options->port), endpoint);
-        buf_printf(f->out, "    server %s %s ", spec->id, endpoint);
+        buf_printf(f->out, "    server %s", spec->id);
+        if (s->instances[i].ordinal > 0) /* Server names must be unique, and no ID has a dot. */
+            buf_printf(f->out, ".%u", s->instances[i].ordinal);
+        buf_printf(f->out, " %s ", endpoint);
         if (spec->priority > lowest)
             buf_printf(f->out, "weight %u check backup", haproxy_weight(spec->weight, largest_backup));
         else

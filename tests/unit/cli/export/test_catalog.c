@@ -30,7 +30,7 @@ static int parse(const char *resp, struct catalog_instance *out, struct err *e)
     struct reply r;
     reply_source_init(&s, text_read, &text);
     assert_int_equal(reply_read(&s, &r, NULL), 0);
-    int rc = catalog_parse(&r, false, out, e);
+    int rc = catalog_parse(&r, false, 0, out, e);
     reply_fini(&r);
     return rc;
 }

@@ -86,7 +86,7 @@ static void parse_failure_does_not_leak(void **state)
     for (unsigned n = 0;; n++) {
         struct catalog_instance i;
         heap_fail_at(n);
-        int rc = catalog_parse(&r, false, &i, NULL);
+        int rc = catalog_parse(&r, false, 0, &i, NULL);
         if (!heap_reset()) {
             assert_int_equal(rc, 0);
             spec_unref(i.spec);
