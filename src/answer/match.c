@@ -201,6 +201,16 @@ struct name_match match_name(const struct response *resp, const struct snapshot_
     }
 }
 
+struct name_match match_published(const struct answer_db *db, const struct snapshot_domain *d,
+                                  const struct dns_name *name)
+{
+    struct parsed_query q = {.type = DNS_A};
+    query_fold(&q, name->wire, name->len, name->len);
+    /* The search only reads the reader's pointer to the database, so any reader will do. */
+    const struct response resp = {.reader = db->readers[0], .snapshot = db->snapshot, .q = &q};
+    return match_name(&resp, d);
+}
+
 bool match_is_occluded(const struct response *resp)
 {
     const struct snapshot_domain *d = response_domain(resp);

@@ -1,5 +1,5 @@
 /* Finds the zone data that governs a name, taking delegations, DNAME and wildcards into account. Internal to
- * answer/. */
+ * answer/, except for match_published. */
 #ifndef ANSWER_MATCH_H
 #define ANSWER_MATCH_H
 
@@ -23,6 +23,9 @@ struct name_match {
 /* Looks up the name in resp->q, which lies in the domain `d`. A DS query for a zone cut gives MATCH_NODE, because the
  * parent zone is authoritative for that type (RFC 4035 section 3.1.4.1). */
 struct name_match match_name(const struct response *resp, const struct snapshot_domain *d);
+/* Like match_name, for an address query that no client has sent. `d` is the name's domain in the current snapshot. */
+struct name_match match_published(const struct answer_db *db, const struct snapshot_domain *d,
+                                  const struct dns_name *name);
 /* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
 const struct answer_node *match_suffix(const struct response *resp, size_t at);
 /* Returns instance_node if the name in resp->q without its first `at` bytes is the ID.SERVICE name of an instance,

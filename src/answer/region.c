@@ -63,8 +63,8 @@ uint32_t region_active_priority(const struct member_view *view, uint8_t region, 
     const struct member_filter filter = {.states = view->list->states, .families = families, .region = region};
     for (member_slot slot = member_next(&at, filter); slot != 0; slot = member_next(&at, filter)) {
         /* The filter also passes members that have the family only for the clients of another region. */
-        struct host_addresses scratch;
-        const struct host_addresses *a = region_addresses_of(view, slot_member(slot), &scratch);
+        struct address_set scratch;
+        const struct address_set *a = region_addresses_of(view, slot_member(slot), &scratch);
         bool has_wanted_v4 = (families & MEMBER_V4) != 0 && a->n_v4 > 0;
         bool has_wanted_v6 = (families & MEMBER_V6) != 0 && a->n_v6 > 0;
         if (has_wanted_v4 || has_wanted_v6)

@@ -4,8 +4,6 @@
 #ifndef ANSWER_REGION_H
 #define ANSWER_REGION_H
 
-#include <string.h>
-
 #include "answer/response.h"
 
 #define NO_PRIORITY (UINT16_MAX + 1U) /* Greater than every priority value. */
@@ -23,8 +21,8 @@ struct member_view {
 
 /* Returns the member's addresses for the view's clients: those registered for their region, or else those of its host
  * name, or else its default ones. The result may be stored in `scratch`. */
-__attribute__((always_inline)) static inline const struct host_addresses *
-region_addresses_of(const struct member_view *view, const struct member *m, struct host_addresses *scratch)
+__attribute__((always_inline)) static inline const struct address_set *
+region_addresses_of(const struct member_view *view, const struct member *m, struct address_set *scratch)
 {
     const struct instance_spec *spec = m->spec;
     const struct region_address *regional = NULL;
@@ -33,18 +31,20 @@ region_addresses_of(const struct member_view *view, const struct member *m, stru
     if (regional != NULL) {
         scratch->n_v4 = regional->has_v4;
         scratch->n_v6 = regional->has_v6;
-        memcpy(scratch->v4[0], regional->v4, sizeof(scratch->v4[0]));
-        memcpy(scratch->v6[0], regional->v6, sizeof(scratch->v6[0]));
+        scratch->v4 = &regional->v4;
+        scratch->v6 = &regional->v6;
+        scratch->ttl_max_s = UINT32_MAX;
         return scratch;
     }
-    if (spec->has_host && m->has_extra)
-        return &m->extra->addresses;
+    if (spec->has_host && m->has_extra && m->extra->addresses != NULL)
+        return m->extra->addresses;
     scratch->n_v4 = spec->has_v4;
     scratch->n_v6 = spec->has_v6;
-    if (spec->has_v4)
-        memcpy(scratch->v4[0], spec->v4, sizeof(scratch->v4[0]));
+    scratch->v4 = &spec->v4;
+    scratch->v6 = NULL;
     if (spec->has_v6)
-        memcpy(scratch->v6[0], spec->more->v6, sizeof(scratch->v6[0]));
+        scratch->v6 = &spec->more->v6;
+    scratch->ttl_max_s = UINT32_MAX;
     return scratch;
 }
 

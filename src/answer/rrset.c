@@ -12,6 +12,33 @@
 #define SRV_PORT_AT      4
 #define PTR_BYTES_MAX    400 /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
 #define DEDUPE_SLOTS_MIN 16
+/* The members that have host names share this many addresses per RRset, but each may have HOST_ADDRESSES_MAX. It bounds
+ * the work for many aliases of large services. */
+#define HOST_RECORDS_MAX  4096
+#define SRV_ADDRESSES_MAX 64 /* Additional records of each type for one target. So many fit in a response with EDNS. */
+
+/* ── host names ── */
+
+/* Returns the number of members that are registered by a host name, and so may have several addresses. */
+static size_t count_hosts(const struct member_sample *sample)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < sample->n; i++)
+        n += sample->members[i]->spec->has_host;
+    return n;
+}
+
+/* Returns how many addresses of one type each of `n_hosts` such members may add to an RRset. */
+static size_t addresses_per_host(size_t n_hosts)
+{
+    return MAX(HOST_RECORDS_MAX / MAX(n_hosts, 1), HOST_ADDRESSES_MAX);
+}
+
+/* Returns the TTL for records with these addresses, which must not outlast those of the service that they come from. */
+static uint32_t ttl_of(const struct rrset_builder *b, const struct address_set *a)
+{
+    return MIN(b->ttl_s, a->ttl_max_s);
+}
 
 /* ── A and AAAA ── */
 
@@ -64,24 +91,56 @@ __attribute__((always_inline)) static inline void add_address(const struct rrset
     }
 }
 
-/* Adds a member's addresses of the queried type. If `is_weight_divided`, they share the member's weight, which is first
- * scaled up so that the division is exact. */
-static inline void add_member_addresses(const struct rrset_builder *b, struct dedupe seen, const struct member *m,
-                                        bool is_standby, bool is_weight_divided)
+/* Adds the member's address of the queried type, if it has one. No member of the RRset may have a host name. */
+static inline void add_member_address(const struct rrset_builder *b, struct dedupe seen, const struct member *m,
+                                      bool is_standby)
 {
-    struct host_addresses scratch;
-    const struct host_addresses *a = region_addresses_of(&b->view, m, &scratch);
-    uint32_t n = b->type == DNS_A ? a->n_v4 : a->n_v6;
+    struct address_set scratch;
+    const struct address_set *a = region_addresses_of(&b->view, m, &scratch);
+    const struct template_rr value = {.weight = member_weight(m), .priority = is_standby};
+    if (b->type == DNS_A && a->n_v4 > 0)
+        add_address(b, seen, a->v4[0], sizeof(a->v4[0]), value);
+    else if (b->type == DNS_AAAA && a->n_v6 > 0)
+        add_address(b, seen, a->v6[0], sizeof(a->v6[0]), value);
+}
+
+/* Adds up to `max` of a member's addresses of the queried type, for an RRset in which members have host names. The
+ * addresses share the member's weight, which is first scaled up to make the division exact for most numbers. Returns
+ * the TTL that they allow. */
+__attribute__((noinline)) static uint32_t add_host_addresses(const struct rrset_builder *b, struct dedupe seen,
+                                                             const struct member *m, bool is_standby, size_t max)
+{
+    struct address_set scratch;
+    const struct address_set *a = region_addresses_of(&b->view, m, &scratch);
+    size_t n_all = b->type == DNS_A ? a->n_v4 : a->n_v6;
+    size_t n = MIN(n_all, max);
     if (n == 0)
-        return;
-    struct template_rr value = {.weight = member_weight(m), .priority = is_standby};
-    if (is_weight_divided)
-        value.weight = value.weight * HOST_WEIGHT_UNIT / n;
-    for (unsigned i = 0; i < n; i++)
+        return b->ttl_s;
+    uint32_t weight = member_weight(m) * HOST_WEIGHT_UNIT / (uint32_t)n;
+    const struct template_rr value = {.weight = MAX(weight, 1), .priority = is_standby};
+    size_t first = 0;
+    if (n < n_all) /* Aliases of one service then add different parts of it. */
+        first = b->source->n_rrs;
+    for (size_t i = first; i < first + n; i++)
         if (b->type == DNS_A)
-            add_address(b, seen, a->v4[i], sizeof(a->v4[i]), value);
+            add_address(b, seen, a->v4[i % n_all], sizeof(a->v4[0]), value);
         else
-            add_address(b, seen, a->v6[i], sizeof(a->v6[i]), value);
+            add_address(b, seen, a->v6[i % n_all], sizeof(a->v6[0]), value);
+    return ttl_of(b, a);
+}
+
+/* Returns the most addresses that the members can add, if none adds more than `max`. */
+__attribute__((noinline)) static size_t count_addresses(const struct rrset_builder *b,
+                                                        const struct member_sample *sample, size_t max)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < sample->n; i++) {
+        struct address_set scratch;
+        const struct address_set *a = region_addresses_of(&b->view, sample->members[i], &scratch);
+        size_t n_all = MAX(a->n_v4, a->n_v6);
+        n += MIN(n_all, max);
+    }
+    return n;
 }
 
 /* Fills an A or AAAA RRset with the distinct addresses of the members, which must be sorted by priority unless
@@ -89,10 +148,10 @@ static inline void add_member_addresses(const struct rrset_builder *b, struct de
 static void add_addresses(struct rrset_builder *b, struct template_set_source *set, const struct member_sample *sample)
 {
     struct template_source *s = b->source;
-    size_t n_by_host = 0; /* Members registered by a host name, which may have several addresses. */
-    for (size_t i = 0; i < sample->n; i++)
-        n_by_host += sample->members[i]->spec->has_host;
-    size_t n_max = sample->n + n_by_host * (HOST_ADDRESSES_MAX - 1);
+    size_t n_hosts = count_hosts(sample);
+    size_t n_max = sample->n;
+    if (n_hosts > 0)
+        n_max = count_addresses(b, sample, addresses_per_host(n_hosts));
     const struct dedupe seen = dedupe_new(b->reader, n_max);
     if (seen.slots == NULL)
         s->failed = true;
@@ -109,7 +168,12 @@ static void add_addresses(struct rrset_builder *b, struct template_set_source *s
             b->has_all_active = true;
             break;
         }
-        add_member_addresses(b, seen, m, is_standby, n_by_host > 0);
+        if (n_hosts == 0) {
+            add_member_address(b, seen, m, is_standby);
+        } else {
+            uint32_t ttl_s = add_host_addresses(b, seen, m, is_standby, addresses_per_host(n_hosts));
+            set->ttl_s = MIN(set->ttl_s, ttl_s);
+        }
     }
     set->n = s->n_rrs;
     set->max_answers = b->policy.max_answers;
@@ -163,12 +227,14 @@ static uint16_t port_of(const struct member_name *name, const struct member *m)
     return m->spec->port;
 }
 
-/* Adds a member's SRV record, with its addresses as additional records. The weight in the RDATA is still 0. */
-static void add_srv_record(const struct rrset_builder *b, const struct member *m)
+/* Adds a member's SRV record, with up to `max` of its addresses of each type as additional records. The weight in the
+ * RDATA is still 0. */
+static void add_srv_record(const struct rrset_builder *b, struct template_set_source *set, const struct member *m,
+                           size_t max)
 {
     struct template_source *s = b->source;
-    struct host_addresses scratch;
-    const struct host_addresses *a = region_addresses_of(&b->view, m, &scratch);
+    struct address_set scratch;
+    const struct address_set *a = region_addresses_of(&b->view, m, &scratch);
     if (a->n_v4 + a->n_v6 == 0)
         return; /* The host name is unresolved, and a target without an address is useless. */
     struct template_rr *rr = template_source_begin_rr(s);
@@ -182,10 +248,13 @@ static void add_srv_record(const struct rrset_builder *b, const struct member *m
     buf_append(&s->bytes, head, sizeof(head));
     put_target(&s->bytes, m, b->view.list->upper_case, &b->domain->apex);
     template_source_end_rr(s, rr);
-    for (unsigned i = 0; i < a->n_v4; i++)
-        template_source_add_extra(s, rr, DNS_A, b->ttl_s, a->v4[i], sizeof(a->v4[i]));
-    for (unsigned i = 0; i < a->n_v6; i++)
-        template_source_add_extra(s, rr, DNS_AAAA, b->ttl_s, a->v6[i], sizeof(a->v6[i]));
+    uint32_t ttl_s = ttl_of(b, a);
+    set->ttl_s =
+        MIN(set->ttl_s, ttl_s); /* A lease that is about to end gives additional records the TTL of the RRset. */
+    for (size_t i = 0; i < MIN(a->n_v4, max); i++)
+        template_source_add_extra(s, rr, DNS_A, ttl_s, a->v4[i], sizeof(a->v4[i]));
+    for (size_t i = 0; i < MIN(a->n_v6, max); i++)
+        template_source_add_extra(s, rr, DNS_AAAA, ttl_s, a->v6[i], sizeof(a->v6[i]));
 }
 
 /* Fills an SRV RRset with one record per member that has an address. Errors are sticky in b->source. */
@@ -193,8 +262,10 @@ static void add_srv(const struct rrset_builder *b, struct template_set_source *s
 {
     struct template_source *s = b->source;
     set->target_at = RR_FIXED + SRV_FIXED;
+    size_t max = addresses_per_host(sample->n);
+    max = MIN(max, SRV_ADDRESSES_MAX);
     for (size_t i = 0; i < sample->n && !s->failed; i++)
-        add_srv_record(b, sample->members[i]);
+        add_srv_record(b, set, sample->members[i], max);
     if (s->failed)
         return;
     /* The weights in the RDATA are scaled together, so they can be written only now. */

@@ -142,7 +142,7 @@ static void update_monitoring(struct core *c, const struct effect *change, const
 {
     int hosts_rc = 0;
     if (c->deps.host_instances != NULL)
-        hosts_rc = host_instances_effect(c->deps.host_instances, change, t->mono_ms);
+        hosts_rc = host_instances_effect(c->deps.host_instances, change);
     int health_rc = health_effect(c->deps.health, change, t->now_ms);
     if (hosts_rc != 0 || health_rc != 0) {
         c->must_resync = true;
@@ -263,6 +263,53 @@ static void mark_outcome_unknown(struct effect *reply)
     reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
 }
 
+/* Passes an event to the registry and executes its effects. On failure nothing changes, and a retry is scheduled. */
+static int step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
+{
+    size_t from = c->queue.n;
+    int rc = registry_step(c->deps.registry, ev, t->now_ms, &c->queue);
+    if (rc == 0) {
+        c->n_rejected += execute_effects(c, &c->queue, from, t);
+    } else {
+        must(c->queue.n == from);
+        schedule_retry(c, t);
+    }
+    return rc;
+}
+
+static bool has_outdated_hosts(const struct core *c)
+{
+    return c->deps.host_instances != NULL && host_instances_has_work(c->deps.host_instances);
+}
+
+/* Resolves a batch of host names against what has just been published, and passes a batch of new addresses to the
+ * registry. Returns 0 or ERR_NOMEM. */
+static int update_hosts(struct core *c, const struct loop_time *t)
+{
+    struct event ev;
+    int rc = host_instances_resolve(c->deps.host_instances, t->mono_ms);
+    for (int n = 0; rc == 0 && n < HOSTS_PER_TICK; n++) {
+        if (!host_instances_peek(c->deps.host_instances, &ev))
+            break;
+        rc = step_registry(c, &ev, t);
+        if (rc == 0)
+            host_instances_pop(c->deps.host_instances);
+    }
+    return rc;
+}
+
+/* Publishes the changes to DNS, and then those that follow from them for aliases. Returns 0 or an error. */
+static int publish_changes(struct core *c, const struct loop_time *t)
+{
+    int rc = publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+    if (rc != 0 || !has_outdated_hosts(c))
+        return rc;
+    rc = update_hosts(c, t);
+    if (rc != 0)
+        return rc;
+    return publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+}
+
 /* Applies pending overrides and publishes the changes to DNS, then delivers the queued replies. If the node has
  * stalled, successes become errors. Replies to events that a handler submits wait for the next call. If memory ran out,
  * schedules a retry and returns false without delivering any reply. */
@@ -272,7 +319,7 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
     int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
     (void)execute_effects(c, &c->queue, from, t);
     if (rc == 0)
-        rc = publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+        rc = publish_changes(c, t);
     if (rc != 0) {
         schedule_retry(c, t);
         return false;
@@ -316,20 +363,6 @@ static bool reserve_slot(struct core *c, const struct loop_time *t)
     if (!deliver_replies(c, t))
         return false;
     return c->queue.n < c->queue.cap;
-}
-
-/* Passes an event to the registry and executes its effects. On failure nothing changes, and a retry is scheduled. */
-static int step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
-{
-    size_t from = c->queue.n;
-    int rc = registry_step(c->deps.registry, ev, t->now_ms, &c->queue);
-    if (rc == 0) {
-        c->n_rejected += execute_effects(c, &c->queue, from, t);
-    } else {
-        must(c->queue.n == from);
-        schedule_retry(c, t);
-    }
-    return rc;
 }
 
 /* Remembers a closed session that the registry could not process for lack of memory, so that core_tick reports it. */
@@ -512,30 +545,13 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
     return false;
 }
 
-/* Passes a batch of host name resolution results to the registry. Returns true if none remain. Returns false if the
- * batch is full or memory ran out. */
-static bool process_resolved_hosts(struct core *c, const struct loop_time *t)
-{
-    struct event ev;
-    if (c->deps.host_instances == NULL)
-        return true;
-    for (int n = 0; host_instances_peek(c->deps.host_instances, &ev); n++) {
-        if (n == HOSTS_PER_TICK)
-            return false;
-        if (step_registry(c, &ev, t) != 0)
-            return false;
-        host_instances_pop(c->deps.host_instances);
-    }
-    return true;
-}
-
 /* Brings the probe scheduler and host name resolution up to date with the registry. Returns 0 or ERR_NOMEM. */
 static int resync_monitoring(struct core *c, const struct loop_time *t)
 {
     int rc = health_resync(c->deps.health, c->deps.registry, t->now_ms);
     if (rc != 0 || c->deps.host_instances == NULL)
         return rc;
-    return host_instances_resync(c->deps.host_instances, c->deps.registry, t->mono_ms);
+    return host_instances_resync(c->deps.host_instances, c->deps.registry);
 }
 
 /* Starts a batch of the probes that are due. First resyncs the monitoring if it has missed a change for lack of
@@ -573,17 +589,15 @@ void core_begin(struct core *c, const struct loop_time *t)
     c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
 }
 
-/* Passes the accumulated inputs to the registry: closed sessions, rejected store operations, store updates and resolved
- * host names. Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
+/* Passes the accumulated inputs to the registry: closed sessions, rejected store operations and store updates.
+ * Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
 static bool process_inputs(struct core *c, const struct loop_time *t)
 {
     if (!report_closed_sessions(c, t))
         return false;
     if (!report_all_rejected(c, t))
         return false;
-    if (!process_updates(c, UPDATES_PER_TICK, t))
-        return false;
-    return process_resolved_hosts(c, t);
+    return process_updates(c, UPDATES_PER_TICK, t);
 }
 
 void core_tick(struct core *c, const struct loop_time *t)
@@ -616,10 +630,7 @@ uint64_t core_next_ms(const struct core *c)
 {
     if (c->retry_ms != 0)
         return c->retry_ms; /* Memory is short, so any earlier attempt would fail again. */
-    struct event ev;
-    if (c->has_work)
-        return 0;
-    if (c->deps.host_instances != NULL && host_instances_peek(c->deps.host_instances, &ev))
+    if (c->has_work || has_outdated_hosts(c))
         return 0;
     uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));
     return clock_earlier(next, health_next_ms(c->deps.health));

@@ -151,8 +151,6 @@ void server_apply_networks(struct server *s)
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
 {
     *out = c->registry.options;
-    out->domains = c->dns.domains;
-    out->n_domains = c->dns.n_domains;
     out->is_shared = s->store_vtable->is_shared;
     out->lease_slack_ms = 0;
     if (out->is_shared)

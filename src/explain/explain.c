@@ -60,6 +60,16 @@ static const char *drain_reason_of(const struct instance *i, char buffer[TEXT_MA
     return buffer;
 }
 
+/* Says why the instance's host name has no address. The result may point into `buffer`. */
+static const char *unresolved_reason_of(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
+{
+    const char *error = host_instances_error(x->rq->host_instances, i);
+    if (error == NULL)
+        return "its host name has no address";
+    snprintf(buffer, TEXT_MAX, "its host name has no address; %s", error);
+    return buffer;
+}
+
 /* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
  * `buffer`. */
 static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
@@ -72,7 +82,7 @@ static const char *reason_of(const struct explanation *x, const struct instance 
     if (i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE)
         return drain_reason_of(i, buffer);
     if (i->is_unresolved)
-        return "its host name has no address";
+        return unresolved_reason_of(x, i, buffer);
     if (i->state == STATE_STARTING)
         return "its checks have not passed yet";
     bool is_standby = instance_is_healthy(i) && instance_priority(i) > x->lowest_priority;

@@ -9,6 +9,7 @@
 struct explain_request {
     const struct registry *registry;
     struct publisher *publisher;
+    const struct host_instances *host_instances; /* May be NULL. */
     const struct changelog *changelog;
     const struct alert_tracker *alerts;
     const struct access_client *client;

@@ -39,7 +39,7 @@ struct probe_job {
     const char *service, *id;            /* display names; valid until health_done */
     const struct instance *instance;     /* valid until the registry next changes */
     /* the caller sets this from registry_addresses; valid as long as `instance` */
-    const struct host_addresses *resolved;
+    const struct address_set *resolved;
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed */
     /* If not 0, the probe times out unless its TCP connection is established within this time. */
     uint32_t connect_timeout_ms;

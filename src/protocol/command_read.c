@@ -40,12 +40,15 @@ static bool parse_pick_options(struct command_call *call, struct pick_request *r
     return true;
 }
 
-/* Returns the address for the client's region if the instance has one, and otherwise its first IP address. */
+/* Returns the address for the client's region if the instance has one, and otherwise one of its IP addresses. */
 static const char *picked_address(const struct registry *r, const struct publish_pick *pick, char out[ADDRESS_TEXT_MAX])
 {
     if (pick->address != NULL)
         return region_address_text(pick->address, out);
-    return spec_target(pick->instance->spec, registry_addresses(r, pick->instance), out);
+    const struct address_set *resolved = registry_addresses(r, pick->instance);
+    if (resolved != NULL)
+        return address_set_text(resolved, pick->resolved_index, out);
+    return spec_target(pick->instance->spec, NULL, out);
 }
 
 /* PICK <service> [TAG t] [PORT name]: selects one instance as DNS would, and replies with its address, port and ID.
@@ -170,6 +173,7 @@ enum command_outcome command_explain(struct command_call *call)
     const struct command_server *s = call->server;
     const struct explain_request request = {.registry = s->registry,
                                             .publisher = s->publisher,
+                                            .host_instances = s->host_instances,
                                             .changelog = s->changelog,
                                             .alerts = s->alerts,
                                             .client = &call->client->access,

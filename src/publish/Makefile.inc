@@ -13,6 +13,8 @@ libpublish_a_SOURCES = \
 	src/publish/publish.h \
 	src/publish/regions.c \
 	src/publish/reload_key.c \
+	src/publish/resolve.c \
+	src/publish/resolve.h \
 	src/publish/serial.c \
 	src/publish/service.c \
 	src/publish/spillover.c \

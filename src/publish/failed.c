@@ -62,5 +62,6 @@ void pub_failed_expire(struct publisher *p, uint64_t now_ms)
         if (s->until_ms > now_ms && p->failed.names.len <= FAILED_MAX)
             return;
         remove_failed(p, s);
+        p->zone_version++; /* A wildcard may cover the name again. */
     }
 }

@@ -54,15 +54,13 @@ static bool has_current_member(const struct instance *i, const struct member_ext
 /* Returns the instance's member if that is up to date, otherwise a new one, or NULL if out of memory. */
 static struct member *member_for(const struct publisher *p, struct pub_name *head, struct instance *i)
 {
-    const struct host_addresses *resolved = registry_addresses(p->registry, i);
     struct member_extra extra;
     memset(&extra, 0, sizeof(extra)); /* It is compared with memcmp. */
     extra.weight = instance_weight(i);
     extra.srv_weight = srv_weight_of(i);
     extra.is_weight_overridden = i->has_override && instance_overridden_weight(i, 0) != 0;
-    if (resolved != NULL)
-        extra.addresses = *resolved;
-    bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;
+    extra.addresses = registry_addresses(p->registry, i);
+    bool has_extra = extra.addresses != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;
     if (has_current_member(i, has_extra ? &extra : NULL))
         return i->publish;
 
@@ -78,13 +76,17 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     m->has_extra = has_extra;
     m->priority = instance_priority(i);
     memcpy(m->extra, &extra, extra_size);
+    address_set_ref(extra.addresses);
     return m;
 }
 
 /* Called just before a retired member is freed. */
 static void release_member(struct retired *member)
 {
-    spec_unref(CONTAINER_OF(member, struct member, retired)->spec);
+    struct member *m = CONTAINER_OF(member, struct member, retired);
+    spec_unref(m->spec);
+    if (m->has_extra)
+        address_set_unref(m->extra->addresses);
 }
 
 void pub_member_retire(struct retire_batch *batch, struct member *m)
@@ -97,9 +99,9 @@ static unsigned family_flags(const struct member *m)
 {
     bool has_v4 = m->spec->has_v4;
     bool has_v6 = m->spec->has_v6;
-    if (m->has_extra) {
-        has_v4 |= m->extra->addresses.n_v4 > 0;
-        has_v6 |= m->extra->addresses.n_v6 > 0;
+    if (m->has_extra && m->extra->addresses != NULL) {
+        has_v4 |= m->extra->addresses->n_v4 > 0;
+        has_v6 |= m->extra->addresses->n_v6 > 0;
     }
     const struct spec_extra *regional = spec_extra(m->spec);
     for (size_t k = 0; k < regional->n_addresses; k++) {

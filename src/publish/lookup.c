@@ -172,6 +172,15 @@ static void copy_service_label(const char *text, char out[DNS_NAME_MAX])
         strcpy(out, last);
 }
 
+bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX])
+{
+    char text[DNS_NAME_MAX];
+    if (!relative_text(text, name, d->apex.len))
+        return false;
+    copy_service_label(text, out);
+    return true;
+}
+
 /* Sets out->at_address to the instances at the address of a reverse name. Any other name has none. */
 static void lookup_reverse(const struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
@@ -221,6 +230,23 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup)
         return member_next_instance(&lookup->at);
     lookup->only = NULL;
     return only;
+}
+
+bool publish_is_service_name(const struct publisher *p, const char *host, const char *service)
+{
+    const struct snapshot *snap = publisher_snapshot(p);
+    struct dns_name name;
+    if (snap == NULL || strlen(service) > DNS_LABEL_MAX)
+        return false;
+    if (dns_name_parse(host, &name, NULL) != 0)
+        return false;
+    dns_name_fold_exact(&name);
+    const struct snapshot_domain *d = snapshot_domain_of(snap, name.wire, name.len);
+    char text[DNS_NAME_MAX];
+    if (d == NULL || !relative_text(text, &name, d->apex.len))
+        return false;
+    char folded[DNS_LABEL_MAX + 1];
+    return strchr(text, '.') == NULL && strcmp(text, label_fold(service, folded)) == 0;
 }
 
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)

@@ -126,6 +126,7 @@ int publish_nodes(struct publisher *p, const struct node_list *nodes, const stru
     p->nodes = nodes;
     p->own_addresses = own_addresses;
     p->serial.is_outdated = true;
+    p->zone_version++;
     if (snap == NULL)
         return 0;
     return pub_nodes_build(p, snap);

@@ -175,6 +175,15 @@ static const struct instance *instance_at(const struct candidates *c, uint64_t s
     return NULL;
 }
 
+/* Chooses one of an alias's addresses at random, preferably IPv4. Any other host name has its first address chosen. */
+static unsigned pick_resolved(struct publisher *p, const struct instance *i)
+{
+    const struct address_set *set = registry_addresses(p->registry, i);
+    if (set == NULL || !set->is_service)
+        return 0;
+    return (unsigned)(rng_u64(&p->rng) % address_set_count_preferred(set));
+}
+
 /* Sets `e` to a message that says how many matching instances are registered, and returns ERR_NOTFOUND. */
 static int no_candidates(const struct candidates *c, const struct pick_request *rq, struct err *e)
 {
@@ -232,6 +241,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
     out->instance = i;
     out->address = regions_address(p->regions, i->spec, region_of_client(p->regions, rq));
+    out->resolved_index = pick_resolved(p, i);
     out->port = i->spec->port;
     if (c.port != NULL)
         out->port = spec_any_port(i->spec, c.port)->number;

@@ -84,6 +84,7 @@ struct publisher {
         uint64_t offset_ms; /* Unix time minus monotonic time. */
     } serial;
     struct rng rng;
+    uint64_t zone_version;     /* See publish_zone_version. */
     uint64_t visits;           /* See publish_visits. */
     bool needs_sync;           /* Some service needs to be synchronised, or has no pub_name. */
     uint64_t now_ms;           /* Time of the latest flush (lease clock). */
@@ -159,7 +160,7 @@ void pub_instance_renewed(struct publisher *p, const struct instance *i);
 /* Recovers from allocation failures and applies deferred updates, if p->needs_sync is set: removes former members from
  * the drafts, and updates all instances of the services that need it. Returns 0 or ERR_NOMEM. */
 int pub_sync(struct publisher *p) MUST_CHECK;
-/* Queues a member to be freed with `batch`, which also releases its reference to the spec. */
+/* Queues a member to be freed with `batch`, which also releases its references. */
 void pub_member_retire(struct retire_batch *batch, struct member *m);
 typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
 /* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
@@ -172,6 +173,9 @@ int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name
 
 /* lookup.c: returns the service, tag or named port that a lower-case name in domain `d` refers to, or NULL. */
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name);
+/* Copies the normalised name of the service that owns a lower-case name in domain `d`, or would if it were registered.
+ * Returns false if no service can own the name. */
+bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);
 
 /* regions.c: answers that depend on the client's region. */
 /* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */

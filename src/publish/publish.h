@@ -119,6 +119,7 @@ struct pick_request {
 struct publish_pick {
     const struct instance *instance;
     const struct region_address *address; /* Address for the client's region, or NULL to use the default. */
+    unsigned resolved_index;              /* Which of the addresses of its host name to use, as in address_set_text. */
     uint16_t port;
 };
 /* Selects one instance for the PICK command, with the same load balancing as DNS, and advances the name's rotation if
@@ -147,6 +148,8 @@ struct publish_lookup {
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
 const struct instance *publish_lookup_next(struct publish_lookup *lookup);
+/* Returns true if `host` is SERVICE.DOMAIN for one of the local domains, in any spelling. */
+bool publish_is_service_name(const struct publisher *p, const char *host, const char *service);
 /* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
 

@@ -30,32 +30,13 @@ bool is_reserved(const struct registry *r, const char *service, const char *id)
     return false;
 }
 
-/* Rejects a host name in one of this server's own domains, because resolving it could lead back to the instance. */
-static int check_host(const struct registry *r, const struct instance_spec *spec, struct err *x)
-{
-    struct dns_name name;
-    if (!spec->has_host || dns_name_parse(spec->more->host, &name, NULL) != 0)
-        return 0;
-    dns_name_fold_exact(&name);
-    for (size_t i = 0; i < r->options.n_domains; i++) {
-        struct dns_name domain = r->options.domains[i];
-        dns_name_fold_exact(&domain);
-        if (dns_name_is_under(&name, &domain))
-            return err_set(x, ERR_BADARG,
-                           "invalid address \"%.128s\": the name is in this server's own domain; use an IP address or "
-                           "an external host name",
-                           spec->more->host);
-    }
-    return 0;
-}
-
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x)
 {
     const char *service = e->pub.service->name;
     const char *id = spec->id;
     if (!service_name_is_in_dns(service))
-        return check_host(r, spec, x);
+        return 0;
     if (is_reserved(r, service, NULL))
         return err_set(x, ERR_BADARG,
                        "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "
@@ -64,7 +45,7 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
     if (is_reserved(r, service, id))
         return err_set(x, ERR_BADARG, "id \"%s\" conflicts with the static name %s.%s in the zone; choose another id",
                        id, id, service);
-    return check_host(r, spec, x);
+    return 0;
 }
 
 /* ── replacing the reserved names ── */

@@ -51,11 +51,9 @@ struct registry_options {
     bool allow_permanent;
     uint32_t max_services, max_instances; /* max_instances applies per service. */
     uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
-    const struct dns_name *domains;       /* Local domains (borrowed). Instance host names must be outside them. */
-    size_t n_domains;
-    bool is_shared;          /* The store is shared by a cluster. Cannot change on reload. */
-    uint32_t lease_slack_ms; /* In a cluster, extra time before the owning node expires a lease. */
-    uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
+    bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
+    uint32_t lease_slack_ms;              /* In a cluster, extra time before the owning node expires a lease. */
+    uint32_t flap_changes; /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
     uint32_t flap_window_ms, flap_hold_ms;
 };
 
@@ -123,8 +121,8 @@ struct event {
         struct {
             uint64_t session;
         } closed;
-        const struct host_addresses *resolved; /* The registry makes a copy. */
-        const struct store_update *update;     /* If its revision is 0, the registry assigns one. */
+        struct address_set *resolved;      /* NULL if there is no address. The registry takes a reference. */
+        const struct store_update *update; /* If its revision is 0, the registry assigns one. */
     } u;
 };
 
@@ -215,7 +213,7 @@ int registry_remove_static(struct registry *r, const char *service, const char *
  * fails with ERR_UNAVAILABLE, because accepting it as a renewal could lose it. */
 void registry_set_changing_static(struct registry *r, bool is_changing);
 /* Returns the resolved addresses of the instance's host name, valid until the next step, or NULL if there are none. */
-const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i);
+struct address_set *registry_addresses(const struct registry *r, const struct instance *i);
 /* Returns the file that defines a static instance, or NULL if a client registered the instance. */
 const char *registry_file(const struct registry *r, const struct instance *i);
 

@@ -21,7 +21,7 @@
 struct resolved {
     struct map_node node; /* In registry->resolved, keyed by entry. */
     const struct entry *entry;
-    struct host_addresses addresses;
+    struct address_set *addresses; /* A reference, or NULL. */
 };
 
 static uint64_t hash_of(const struct registry *r, const struct entry *e)
@@ -40,14 +40,14 @@ static struct resolved *find(const struct registry *r, const struct entry *e)
     return NULL;
 }
 
-const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i)
+struct address_set *registry_addresses(const struct registry *r, const struct instance *i)
 {
     if (!i->spec->has_host)
         return NULL;
     const struct resolved *x = find(r, const_entry_of(i));
-    if (x == NULL || !host_addresses_has_any(&x->addresses))
+    if (x == NULL)
         return NULL;
-    return &x->addresses;
+    return x->addresses;
 }
 
 static int find_or_create(struct registry *r, const struct entry *e, struct resolved **out)
@@ -72,7 +72,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
     struct resolved *x;
-    bool is_unresolved = !host_addresses_has_any(ev->u.resolved);
+    bool is_unresolved = ev->u.resolved == NULL;
     if (e == NULL || !entry_is_registered(e) || !e->pub.spec->has_host)
         return 0; /* The instance was removed or replaced. */
     if (is_unresolved && e->pub.is_unresolved)
@@ -82,7 +82,9 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         rc = find_or_create(r, e, &x);
     if (rc != 0)
         return rc;
-    x->addresses = *ev->u.resolved;
+    struct address_set *old = x->addresses;
+    x->addresses = address_set_ref(ev->u.resolved);
+    address_set_unref(old);
     entry_set_unresolved(r, e, is_unresolved);
     (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
     struct effect *at = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
@@ -100,6 +102,7 @@ static void forget_addresses(struct registry *r, const struct entry *e)
     if (x == NULL)
         return;
     map_remove(&r->resolved, &x->node);
+    address_set_unref(x->addresses);
     free(x);
 }
 
@@ -120,7 +123,9 @@ void resolved_free(struct registry *r)
 {
     if (r->resolved.buckets == NULL) /* The map was never initialized. */
         return;
-    MAP_FOR_EACH_SAFE (struct resolved, x, &r->resolved, node)
+    MAP_FOR_EACH_SAFE (struct resolved, x, &r->resolved, node) {
+        address_set_unref(x->addresses);
         free(x);
+    }
     map_fini(&r->resolved);
 }

@@ -120,11 +120,11 @@ static void write_lease(struct writer *w, const struct render_context *context, 
 /* Writes the addresses of the instance's host name, and the error of the latest lookup. */
 static void write_resolution(struct writer *w, const struct render_context *context, const struct instance *i)
 {
-    const struct host_addresses *addresses = registry_addresses(context->registry, i);
+    const struct address_set *addresses = registry_addresses(context->registry, i);
     char text[IP_ADDRESS_TEXT_MAX];
 
     writer_open_array(w, "resolved");
-    for (unsigned k = 0; addresses != NULL && host_addresses_text(addresses, k, text) != NULL; k++)
+    for (unsigned k = 0; addresses != NULL && address_set_text(addresses, k, text) != NULL; k++)
         writer_text(w, NULL, text);
     writer_close_array(w);
     writer_text(w, "unresolved", host_instances_error(context->host_instances, i));

@@ -170,8 +170,7 @@ int definition_describe_checks(struct decoder *d, struct definition *def, const 
 
 /* ── attributes ── */
 
-/* Stores the "address" field. It removes the final dot of an absolute host name, and the brackets in which URL parsers
- * return an IPv6 address. */
+/* Stores the "address" field. It removes the brackets in which URL parsers return an IPv6 address. */
 static int store_address(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -180,8 +179,6 @@ static int store_address(struct decoder *d, const struct field_value *v, void *t
     def->address = *v;
     if (has_brackets)
         def->address.text = arena_copy(&d->arena, v->text + 1, len - 2);
-    else if (len > 1 && v->text[len - 1] == '.')
-        def->address.text = arena_copy(&d->arena, v->text, len - 1);
     if (def->address.text == NULL)
         return decoder_nomem(d);
     return 0;

@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 #include <fnmatch.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
@@ -147,22 +148,108 @@ void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *add
     }
 }
 
+char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX])
+{
+    const struct address_set set = address_set_of(a);
+    return address_set_text(&set, i, out);
+}
+
+/* ── shared address sets ── */
+
+static int compare_v4(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct in_addr));
+}
+
+static int compare_v6(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct in6_addr));
+}
+
+/* Copies `n` addresses of `size` bytes each in ascending order, without duplicates. Returns how many that leaves. */
+static uint16_t copy_distinct(uint8_t *to, const void *from, size_t n, size_t size)
+{
+    if (n == 0)
+        return 0;
+    memcpy(to, from, n * size);
+    qsort(to, n, size, size == sizeof(struct in_addr) ? compare_v4 : compare_v6);
+    uint8_t *last = to;
+    uint16_t n_distinct = 1;
+    for (size_t i = 1; i < n; i++) {
+        if (memcmp(last, to + i * size, size) == 0)
+            continue;
+        last += size;
+        memmove(last, to + i * size, size);
+        n_distinct++;
+    }
+    return n_distinct;
+}
+
+struct address_set *address_set_new(const struct address_set *from)
+{
+    size_t v4_size = from->n_v4 * sizeof(from->v4[0]);
+    size_t v6_size = from->n_v6 * sizeof(from->v6[0]);
+    struct address_set *set = malloc(sizeof(*set) + v4_size + v6_size);
+    if (set == NULL)
+        return NULL;
+    uint8_t *v4 = (uint8_t *)(set + 1);
+    uint8_t *v6 = v4 + v4_size;
+    *set = *from;
+    set->refs = 1;
+    set->v4 = (const void *)v4;
+    set->v6 = (const void *)v6;
+    set->n_v4 = copy_distinct(v4, from->v4, from->n_v4, sizeof(from->v4[0]));
+    set->n_v6 = copy_distinct(v6, from->v6, from->n_v6, sizeof(from->v6[0]));
+    return set;
+}
+
+struct address_set *address_set_ref(struct address_set *set)
+{
+    if (set != NULL)
+        set->refs++;
+    return set;
+}
+
+void address_set_unref(struct address_set *set)
+{
+    if (set == NULL)
+        return;
+    set->refs--;
+    if (set->refs == 0)
+        free(set);
+}
+
+bool address_set_is_equal(const struct address_set *a, const struct address_set *b)
+{
+    if (a == NULL || b == NULL)
+        return a == b;
+    if (a->ttl_max_s != b->ttl_max_s || a->is_service != b->is_service)
+        return false;
+    if (a->n_v4 != b->n_v4 || a->n_v6 != b->n_v6)
+        return false;
+    if (memcmp(a->v4, b->v4, a->n_v4 * sizeof(a->v4[0])) != 0)
+        return false;
+    return memcmp(a->v6, b->v6, a->n_v6 * sizeof(a->v6[0])) == 0;
+}
+
+char *address_set_text(const struct address_set *set, unsigned i, char out[IP_ADDRESS_TEXT_MAX])
+{
+    if (i >= set->n_v4 + set->n_v6)
+        return NULL;
+    if (i < set->n_v4)
+        inet_ntop(AF_INET, set->v4[i], out, IP_ADDRESS_TEXT_MAX);
+    else
+        inet_ntop(AF_INET6, set->v6[i - set->n_v4], out, IP_ADDRESS_TEXT_MAX);
+    return out;
+}
+
+/* ── loopback ── */
+
 /* Returns true for 127.0.0.0/8 and 0.0.0.0. Linux treats a connection to 0.0.0.0 as one to the loopback interface. */
 static bool is_loopback_v4(const uint8_t v4[4])
 {
     static const uint8_t any[4];
     return v4[0] == IN_LOOPBACKNET || memcmp(v4, any, sizeof(any)) == 0;
-}
-
-char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX])
-{
-    if (i >= a->n_v4 + a->n_v6)
-        return NULL;
-    if (i < a->n_v4)
-        inet_ntop(AF_INET, a->v4[i], out, IP_ADDRESS_TEXT_MAX);
-    else
-        inet_ntop(AF_INET6, a->v6[i - a->n_v4], out, IP_ADDRESS_TEXT_MAX);
-    return out;
 }
 
 /* For the names, see RFC 6761 section 6.3. */

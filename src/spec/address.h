@@ -9,7 +9,7 @@
 
 #define HOST_NAME_LEN_MAX  253 /* Excluding the final dot (RFC 1035 section 2.3.4). */
 #define HOST_ADDRESSES_MAX 8   /* Per address family. Further addresses are dropped. */
-#define HOST_WEIGHT_UNIT   840 /* Divisible by every number of addresses, so that they share a weight exactly. */
+#define HOST_WEIGHT_UNIT   840 /* Divisible by every number up to that, so that the addresses share a weight exactly. */
 
 /* Validates a host name. Labels consist of letters and digits, with '-' and '_' allowed inside. The last label must not
  * be numeric, so that a mistyped IP address is not accepted as a name (RFC 1123 section 2.1). */
@@ -44,6 +44,39 @@ char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[I
 static inline bool host_addresses_has_any(const struct host_addresses *a) /* True if there is an IP address. */
 {
     return a->n_v4 + a->n_v6 > 0;
+}
+
+/* The addresses that an instance's host name stands for. All instances with that name share one immutable, reference
+ * counted set. Only the control thread may change the count. */
+struct address_set {
+    const uint8_t (*v4)[4];
+    const uint8_t (*v6)[16];
+    uint16_t n_v4, n_v6;
+    uint32_t ttl_max_s; /* Limits the TTL of the address records; UINT32_MAX for no limit. */
+    uint32_t refs;
+    bool is_service; /* The addresses are those of a service's instances, not those of one host. */
+};
+
+/* Returns a copy of `from` with one reference, or NULL if out of memory. The copy has its own addresses, which are sorted
+ * and distinct. */
+struct address_set *address_set_new(const struct address_set *from);
+struct address_set *address_set_ref(struct address_set *set); /* Returns `set`, which may be NULL. */
+void address_set_unref(struct address_set *set);              /* Accepts NULL. */
+/* Compares two results of address_set_new. Either may be NULL. */
+bool address_set_is_equal(const struct address_set *a, const struct address_set *b);
+/* Formats the i-th address, counting IPv4 addresses first. Returns `out`, or NULL if `i` is out of range. */
+char *address_set_text(const struct address_set *set, unsigned i, char out[IP_ADDRESS_TEXT_MAX]);
+
+/* Returns the number of IPv4 addresses, or of IPv6 addresses if there are none. They come first in address_set_text. */
+static inline unsigned address_set_count_preferred(const struct address_set *set)
+{
+    return set->n_v4 > 0 ? set->n_v4 : set->n_v6;
+}
+
+/* Returns a set that borrows the addresses of `a`, and has no reference count. */
+static inline struct address_set address_set_of(const struct host_addresses *a)
+{
+    return (struct address_set){.v4 = a->v4, .v6 = a->v6, .n_v4 = a->n_v4, .n_v6 = a->n_v6, .ttl_max_s = UINT32_MAX};
 }
 
 #endif

@@ -14,8 +14,9 @@
 /* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
 struct spec_head {
     struct address address;
-    uint32_t present;   /* Bit mask of the optional single-valued attributes that are set. */
-    size_t value_bytes; /* Total size of those attributes' strings. */
+    char host[HOST_NAME_LEN_MAX + 1]; /* The storage of address.host, if that had a final dot. */
+    uint32_t present;                 /* Bit mask of the optional single-valued attributes that are set. */
+    size_t value_bytes;               /* Total size of those attributes' strings. */
     union {
         struct instance_spec d;
         char storage[sizeof(struct instance_spec) + INSTANCE_ID_MAX + 1]; /* Includes space for the longest ID. */
@@ -163,11 +164,24 @@ static int parse_values(struct spec_head *h, const struct spec_input *in, struct
     return rc;
 }
 
+/* Returns an absolute host name without its final dot, in `buffer`. Returns any other text unchanged. */
+static const char *without_final_dot(const char *text, char buffer[HOST_NAME_LEN_MAX + 1])
+{
+    size_t len = strlen(text);
+    if (len == 0 || len > HOST_NAME_LEN_MAX + 1 || text[len - 1] != '.')
+        return text;
+    memcpy(buffer, text, len - 1);
+    buffer[len - 1] = '\0';
+    if (!host_name_is_valid(buffer))
+        return text;
+    return buffer;
+}
+
 /* Initializes `h` with the fixed part of a spec: the address, the numbers and the ID. Returns 0 or ERR_BADARG. */
 static int parse_head(struct spec_head *h, const struct spec_input *in, struct err *e)
 {
     *h = (struct spec_head){.fixed.d = {.refs = 1, .lease_ms = in->lease_ms}};
-    int rc = address_parse(in->address, &h->address, e);
+    int rc = address_parse(without_final_dot(in->address, h->host), &h->address, e);
     if (rc != 0)
         return rc;
     struct instance_spec *d = &h->fixed.d;
@@ -632,10 +646,10 @@ char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_
     return address_text(v4, v6, out);
 }
 
-char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX])
+char *spec_target(const struct instance_spec *d, const struct address_set *resolved, char out[ADDRESS_TEXT_MAX])
 {
     if (resolved != NULL)
-        return host_addresses_text(resolved, 0, out);
+        return address_set_text(resolved, 0, out);
     spec_address(d, out);
     out[strcspn(out, ",")] = '\0';
     return out;

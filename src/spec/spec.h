@@ -193,7 +193,7 @@ char *spec_address(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX]);
 /* Formats a single address to connect to, preferring IPv4. `resolved` holds the addresses of the instance's host name;
  * if it is NULL, the spec's own address or host name is used. Returns `out`. */
-char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX]);
+char *spec_target(const struct instance_spec *d, const struct address_set *resolved, char out[ADDRESS_TEXT_MAX]);
 
 /* Check tags (check_tags.c) are the tags that an instance has because a check with `tag=` passes. They are not part of
  * the registration, so ATTRIBUTE_TAG omits them. In these functions, `tags` is a list separated by commas. */

@@ -24,7 +24,7 @@
 struct member_extra {
     uint16_t weight, srv_weight;
     bool is_weight_overridden;
-    struct host_addresses addresses;
+    struct address_set *addresses; /* The member holds a reference. May be NULL. */
 };
 
 struct member { /* Immutable except for expiry_ms. */

@@ -61,13 +61,13 @@ FILE *server_hosts_write(const struct server *s)
 
 /* ── reading ── */
 
-/* Runs the core until the transferred addresses are published, so that the first query already sees them. */
+/* Runs the core until all host names have been resolved as far as possible without a lookup, so that the first query
+ * already sees their addresses. It also subscribes to the external names, which the cache restores only then. */
 static void publish_addresses(struct server *s)
 {
-    struct event ev;
     do {
         core_tick(s->core, s->time);
-    } while (host_instances_peek(s->host_instances, &ev) && core_next_ms(s->core) == 0);
+    } while (host_instances_has_work(s->host_instances) && core_next_ms(s->core) == 0);
 }
 
 /* Reads the header. Returns the version of the format, or 0 if there is no header, as after an interrupted write. */
@@ -108,6 +108,7 @@ void server_hosts_read(struct server *s, int fd)
     FILE *f = open_stream(fd, "r");
     if (f == NULL)
         return;
+    publish_addresses(s);
     if (read_version(f) == FORMAT_VERSION)
         read_hosts(s, f);
     fclose(f);
@@ -212,6 +213,7 @@ static void wait_for_lookups(struct server *s)
 
 void server_hosts_restore(struct server *s)
 {
+    publish_addresses(s);
     read_saved(s);
     bool is_standalone = s->local_node == NULL;
     if (is_standalone && host_cache_is_busy(s->host_cache)) /* After a crash the file is missing or outdated. */

@@ -60,7 +60,7 @@ static void put_address(struct exec_env *e, const char *name, int family, const 
 static void put_addresses(struct exec_env *e, const struct probe_job *job)
 {
     const struct instance_spec *spec = job->spec;
-    const struct host_addresses *host = job->resolved;
+    const struct address_set *host = job->resolved;
     char text[ADDRESS_TEXT_MAX];
     exec_env_put(e, "ROLLCALL_ADDRESS", "", spec_target(spec, host, text));
     if (spec->has_v4)

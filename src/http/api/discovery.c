@@ -138,15 +138,13 @@ static const char *envoy_health(const struct instance *i)
     return "UNHEALTHY";
 }
 
-static void write_endpoint(struct json *j, const struct registry *r, const struct instance *i)
+static void write_endpoint(struct json *j, const struct instance *i, const char *address)
 {
-    char address[ADDRESS_TEXT_MAX];
     json_open(j, NULL, '{');
     json_open(j, "endpoint", '{');
     json_open(j, "address", '{');
     json_open(j, "socket_address", '{');
-    /* Envoy requires an IP address here, not a host name. */
-    json_text(j, "address", spec_target(i->spec, registry_addresses(r, i), address));
+    json_text(j, "address", address);
     json_uint(j, "port_value", i->spec->port);
     json_close(j, '}');
     json_close(j, '}');
@@ -154,6 +152,19 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_text(j, "health_status", envoy_health(i));
     json_uint(j, "load_balancing_weight", instance_weight(i));
     json_close(j, '}');
+}
+
+/* Writes the instance's endpoint, or one for each address of its host name, because Envoy requires IP addresses. */
+static void write_endpoints(struct json *j, const struct registry *r, const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const struct address_set *resolved = registry_addresses(r, i);
+    if (resolved == NULL) {
+        write_endpoint(j, i, spec_target(i->spec, NULL, address));
+        return;
+    }
+    for (unsigned k = 0; k < address_set_count_preferred(resolved); k++)
+        write_endpoint(j, i, address_set_text(resolved, k, address));
 }
 
 /* Returns NULL both for an unknown service and for one that the token may not read, to hide its existence. */
@@ -186,7 +197,7 @@ static void list_endpoint(struct http_call *call, struct json *j, struct instanc
         json_open(j, "lb_endpoints", '[');
     }
     d->is_group_open = true;
-    write_endpoint(j, call->server->deps->registry, i);
+    write_endpoints(j, call->server->deps->registry, i);
 }
 
 /* Closes an array and the object whose last member it is. */

@@ -89,6 +89,7 @@ static enum http_outcome explain(struct http_call *call, const char *const notes
     const struct core_deps *deps = call->server->deps;
     const struct explain_request request = {.registry = deps->registry,
                                             .publisher = deps->publisher,
+                                            .host_instances = deps->host_instances,
                                             .changelog = deps->changelog,
                                             .alerts = call->server->alert_events,
                                             .client = &call->access,

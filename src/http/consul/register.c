@@ -174,6 +174,13 @@ enum http_outcome consul_run_registration(struct http_call *call, enum consul_wr
 
 /* ── agent endpoints ── */
 
+/* Returns true if the draft's address is the DNS name of its own service. */
+static bool has_own_name(const struct http_call *call, const struct consul_draft *d)
+{
+    const char *address = d->definition.address.text;
+    return address != NULL && publish_is_service_name(call->server->deps->publisher, address, d->service);
+}
+
 /* Fills the draft from the body of agent/service/register. A registration without an address gets the remote client's
  * address, or this node's if the client is local. The latter follows when this node's address changes. */
 static int prepare_service(struct http_call *call, json_t *body, struct consul_draft *d)
@@ -181,6 +188,8 @@ static int prepare_service(struct http_call *call, json_t *body, struct consul_d
     int rc = consul_draft_read(d, body, "name");
     if (rc != 0)
         return rc;
+    if (has_own_name(call, d)) /* As in Consul. Vault registers the name that it advertises to its clients. */
+        d->definition.address.text = NULL;
     const char *address = call->request->peer;
     if (address == NULL && d->definition.address.text == NULL) {
         address = call->server->node_address;

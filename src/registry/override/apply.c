@@ -60,10 +60,10 @@ static const struct override *find_drain(const struct instance *i)
     while (drain == NULL && rest != NULL)
         drain = find_drain_by_name(r, strsep(&rest, ","));
 
-    const struct host_addresses *resolved = override_resolved_host(i);
+    const struct address_set *resolved = override_resolved_host(i);
     if (resolved == NULL)
         return drain;
-    for (unsigned k = 0; drain == NULL && host_addresses_text(resolved, k, text) != NULL; k++)
+    for (unsigned k = 0; drain == NULL && address_set_text(resolved, k, text) != NULL; k++)
         drain = find_drain_by_name(r, text);
     return drain;
 }

@@ -24,7 +24,7 @@ void override_mark_target(struct registry *r, const struct override *o);
 /* ── host.c ── */
 
 /* Returns the addresses of an instance's host name, or NULL if there are none or they may belong to several hosts. */
-const struct host_addresses *override_resolved_host(const struct instance *i);
+const struct address_set *override_resolved_host(const struct instance *i);
 
 static inline const struct registry *registry_of(const struct service *s)
 {

@@ -33,12 +33,12 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     return 0;
 }
 
-const struct host_addresses *override_resolved_host(const struct instance *i)
+const struct address_set *override_resolved_host(const struct instance *i)
 {
-    const struct host_addresses *addresses = registry_addresses(registry_of(i->service), i);
+    const struct address_set *addresses = registry_addresses(registry_of(i->service), i);
     if (addresses == NULL)
         return NULL;
-    bool may_be_several_hosts = addresses->n_v4 > 1 || addresses->n_v6 > 1;
+    bool may_be_several_hosts = addresses->is_service || addresses->n_v4 > 1 || addresses->n_v6 > 1;
     if (may_be_several_hosts)
         return NULL;
     return addresses;
@@ -57,10 +57,10 @@ static bool has_address(const struct instance_spec *spec, const struct address *
 static bool resolves_to(const struct instance *i, const char *text)
 {
     char address[IP_ADDRESS_TEXT_MAX];
-    const struct host_addresses *addresses = override_resolved_host(i);
+    const struct address_set *addresses = override_resolved_host(i);
     if (addresses == NULL)
         return false;
-    for (unsigned k = 0; host_addresses_text(addresses, k, address) != NULL; k++)
+    for (unsigned k = 0; address_set_text(addresses, k, address) != NULL; k++)
         if (strcmp(address, text) == 0)
             return true;
     return false;

@@ -6,6 +6,7 @@
 
 #include "base/must.h"
 #include "protocol/listing.h"
+#include "publish/resolve.h"
 
 #define STEP_MS        100
 #define LINE_MAX_BYTES 65536
@@ -19,6 +20,27 @@ void publish_effect(struct publisher *p, const struct effect *x)
 }
 
 int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    return 0;
+}
+
+/* There are no local domains, so every name is external. */
+int publish_resolve(const struct publisher *p, const char *host, const struct resolve_callbacks *callbacks,
+                    struct resolve_result *out)
+{
+    const struct host_addresses *found;
+    *out = (struct resolve_result){.cost = 1};
+    int rc = callbacks->on_external(callbacks->arg, host, &found);
+    if (rc != 0 || !host_addresses_has_any(found))
+        return rc;
+    const struct address_set borrowed = address_set_of(found);
+    out->addresses = address_set_new(&borrowed);
+    if (out->addresses == NULL)
+        return ERR_NOMEM;
+    return 0;
+}
+
+uint64_t publish_zone_version(const struct publisher *p)
 {
     return 0;
 }
@@ -187,7 +209,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
     must(host_cache_new(1, w->time.mono_ms, &w->host_cache) == 0);
-    must(host_instances_new(w->host_cache, &w->host_instances) == 0);
+    must(host_instances_new(w->host_cache, (struct publisher *)w, 1, &w->host_instances) == 0);
     must(changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry, &w->alert_events) == 0);
     list_init(&w->querylog.readers);

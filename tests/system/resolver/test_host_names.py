@@ -10,7 +10,6 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 import pytest
-import redis
 
 from http_client import http_request
 from http_target import HttpTarget
@@ -106,13 +105,6 @@ def test_address_changes_and_lookup_failures(server):
         assert (listed(s, "db")["served"], listed(s, "db")["unresolved"]) == (0, "host name not found")
         assert "host name not found" in s.cli("ls", "db").stdout
         assert len(s.wait_log("event=host_unresolved")) == 2 and len(s.wait_log("event=host_resolved")) == 1
-
-
-def test_in_zone_host_names_are_rejected(server):
-    s = server(options={"dns.domain": "service.local, corp.example"})
-    for name in ("web.service.local", "CORP.example"):
-        with pytest.raises(redis.ResponseError, match="the name is in this server's own domain"):
-            s.call("REGISTER", "api", name, 80)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="binding port 53 requires root")

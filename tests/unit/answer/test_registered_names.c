@@ -72,8 +72,12 @@ static void resolve_host(const char *id, uint8_t n_v4, uint8_t n_v6)
         host_addresses_add(&addresses, false, (const uint8_t[]){10, 9, 0, i});
     for (uint8_t i = 1; i <= n_v6; i++)
         host_addresses_add(&addresses, true, (const uint8_t[]){0x20, 1, 0xd, 0xb8, [15] = i});
-    dns_fixture_event(&f,
-                      &(struct event){.type = EVENT_RESOLVED, .service = "web", .id = id, .u.resolved = &addresses});
+    const struct address_set borrowed = address_set_of(&addresses);
+    struct event ev = {.type = EVENT_RESOLVED, .service = "web", .id = id};
+    if (host_addresses_has_any(&addresses))
+        ev.u.resolved = address_set_new(&borrowed);
+    dns_fixture_event(&f, &ev);
+    address_set_unref(ev.u.resolved);
     flush();
 }
 

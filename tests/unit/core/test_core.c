@@ -154,7 +154,7 @@ void registry_prefetch(const struct registry *r, struct event *renewals, size_t 
     append_trace("ahead(%zu) ", n);
 }
 
-const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i)
+struct address_set *registry_addresses(const struct registry *r, const struct instance *i)
 {
     return NULL;
 }
@@ -208,12 +208,22 @@ int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
 }
 
 /* Stubs: these tests register no instances by host name. */
-int host_instances_effect(struct host_instances *r, const struct effect *x, uint64_t now_ms)
+int host_instances_effect(struct host_instances *r, const struct effect *x)
 {
     return 0;
 }
 
-int host_instances_resync(struct host_instances *r, const struct registry *registry, uint64_t now_ms)
+int host_instances_resync(struct host_instances *r, const struct registry *registry)
+{
+    return 0;
+}
+
+bool host_instances_has_work(const struct host_instances *r)
+{
+    return false;
+}
+
+int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
 {
     return 0;
 }

@@ -22,7 +22,7 @@ struct probe_fixture {
     /* The target instance and the checks that probe jobs point to. There is one target at a time. */
     struct instance_spec *spec; /* Owned by the fixture; its optional fields are in the next member. */
     struct spec_more more;
-    const struct host_addresses *resolved; /* Addresses of the instance's host name, or NULL if unresolved. */
+    const struct address_set *resolved; /* Addresses of the instance's host name, or NULL if unresolved. */
     struct check_spec specs[FIXTURE_RESULTS_MAX];
 };
 

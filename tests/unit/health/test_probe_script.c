@@ -259,7 +259,8 @@ static void environment_describes_instance(void **state)
 static void environment_includes_host_name(void **state)
 {
     struct fixture *f = *state;
-    struct host_addresses resolved = {.n_v4 = 2, .v4 = {{10, 0, 0, 7}, {10, 0, 0, 8}}};
+    const struct host_addresses found = {.n_v4 = 2, .v4 = {{10, 0, 0, 7}, {10, 0, 0, 8}}};
+    const struct address_set resolved = address_set_of(&found);
     char text[256];
     f->probes.spec->has_v4 = false;
     f->probes.spec->has_host = true;

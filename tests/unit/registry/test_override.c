@@ -181,8 +181,12 @@ static void resolve(const char *id, unsigned n_v4, unsigned n_v6)
         host_addresses_add(&addresses, false, (const uint8_t[]){10, 0, 5, n});
     for (uint8_t n = 1; n <= n_v6; n++)
         host_addresses_add(&addresses, true, (const uint8_t[16]){0xfd, [15] = n});
-    const struct event ev = {.type = EVENT_RESOLVED, .service = "web", .id = id, .u.resolved = &addresses};
+    const struct address_set borrowed = address_set_of(&addresses);
+    struct event ev = {.type = EVENT_RESOLVED, .service = "web", .id = id};
+    if (host_addresses_has_any(&addresses))
+        ev.u.resolved = address_set_new(&borrowed);
     assert_int_equal(registry_step(f.registry, &ev, f.now_ms, &f.effects), 0);
+    address_set_unref(ev.u.resolved);
     effects_clear(&f.effects);
 }
 

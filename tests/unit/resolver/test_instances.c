@@ -40,7 +40,7 @@ static const struct instance *find(const struct protocol_fixture *f, const char 
 static int served_octet(const struct protocol_fixture *f, const char *id)
 {
     const struct instance *i = find(f, id);
-    const struct host_addresses *a = registry_addresses(f->registry, i);
+    const struct address_set *a = registry_addresses(f->registry, i);
     assert_int_equal(instance_is_served(i), a != NULL);
     return a != NULL ? a->v4[0][3] : 0;
 }
@@ -102,25 +102,6 @@ static void test_reregistration_changes_host(void **state)
     protocol_fixture_fini(&f);
 }
 
-static void test_hosts_in_own_zone_are_rejected(void **state)
-{
-    struct protocol_fixture f;
-    struct dns_name domain;
-    protocol_fixture_init(&f, NULL);
-    assert_int_equal(dns_name_parse("Service.local", &domain, NULL), 0);
-    f.options.domains = &domain;
-    f.options.n_domains = 1;
-    struct effects x;
-    effects_init(&x);
-    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    assert_int_equal(registry_configure(f.registry, &f.options, &policy, NULL, 0, f.time.now_ms, &x), 0);
-    effects_fini(&x);
-    assert_non_null(strstr(protocol_exchange(&f, "REGISTER db web.SERVICE.local 80\r\n"),
-                           "the name is in this server's own domain"));
-    assert_null(strstr(protocol_exchange(&f, "REGISTER db service.local.example 80\r\n"), "-BADARG"));
-    protocol_fixture_fini(&f);
-}
-
 /* Fails each allocation in turn. The instances must have the correct addresses shortly afterwards. */
 static void test_recovery_from_allocation_failure(void **state)
 {
@@ -153,7 +134,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_served_while_resolved),
         cmocka_unit_test(test_reregistration_changes_host),
-        cmocka_unit_test(test_hosts_in_own_zone_are_rejected),
         cmocka_unit_test(test_recovery_from_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

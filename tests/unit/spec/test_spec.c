@@ -78,6 +78,7 @@ static void test_addresses(void **state)
         {"100.20.3.0", "100.20.3.0", "100-20-3-0-8080"},
         {"localhost", "localhost", "localhost-8080"},
         {"DB_1.example.com", "DB_1.example.com", "DB-1-example-com-8080"},
+        {"db.example.", "db.example", "db-example-8080"},
         {"1.2.3.4.example", "1.2.3.4.example", "1-2-3-4-example-8080"},
         {"a-name-that-is-much-longer-than-a-label-may-be-in-dns.example.com",
          "a-name-that-is-much-longer-than-a-label-may-be-in-dns.example.com",
@@ -85,7 +86,9 @@ static void test_addresses(void **state)
     };
     static const char *const bad[] = {"",
                                       "db..example",
-                                      "db.example.",
+                                      "db.example..",
+                                      ".",
+                                      "10.0.0.1.",
                                       "-db.example",
                                       "db_.example",
                                       "db.example.7",
