@@ -1,6 +1,7 @@
 """Flushing the cache of a server with default settings, on a host whose upstream changes its answers."""
 
 import json
+import os
 import signal
 import threading
 
@@ -15,7 +16,7 @@ from upstream import Upstream, failed, found
 from waiting import TIMEOUT_S, wait_until
 
 OLD, NEW = "203.0.113.1", "203.0.113.2"
-CLIENTS = 16  # Each query has its own source port, so these reach several workers.
+CLIENTS = 16 + 2 * os.cpu_count()  # Each query has its own source port, so these reach most workers.
 
 
 class Network:
@@ -96,6 +97,7 @@ def test_new_default_route_empties_the_cache(host, upstream, server):
     host.run("ip", "address", "add", "192.0.2.9/24", "dev", "uplink")
     for link in ("uplink", "router"):
         host.run("ip", "link", "set", link, "up")
+    wait_until(lambda: "state UP" in host.output("ip", "link", "show", "uplink"))
     host.run("ip", "route", "add", "default", "via", "192.0.2.1")
     s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
     cache_then_move(s, upstream)
