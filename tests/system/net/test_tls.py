@@ -76,7 +76,7 @@ def test_every_command(server, options, ca, tmp_path):
     commands = ["register --id a --check 'ttl 1h' web 10.0.0.1 80", "renew web a", "report web a passing",
                 "pick web", "ls web", "events", "silence web 1m", "export", f"backup {backup}", "drain web a",
                 "deregister web a", f"import {backup}", f"restore {backup}", "status", "notify",
-                "queries --duration 1ms", "explain web", "set web a --weight 2"]
+                "queries --duration 1ms", "explain web", "set web a --weight 2", "flush"]
     for command in commands:
         s.cli(*shlex.split(command), env=env)
     assert s.ready["dns"][0].split(":")[1] in s.cli("doctor", "--snippet", "dnsmasq", env=env).stdout
