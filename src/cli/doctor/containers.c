@@ -348,3 +348,11 @@ bool doctor_awaits_bridge(struct doctor *d, const char *address)
     engine_find_podman(d, &c.podman);
     return is_awaited(&c, address);
 }
+
+bool doctor_is_own_bridge(struct doctor *d, const char *address)
+{
+    struct containers c = {.d = d};
+    engine_find_docker(d, &c.docker);
+    engine_find_podman(d, &c.podman);
+    return is_server_here(d) && is_gateway(&c, address);
+}

@@ -185,6 +185,8 @@ static void advise_for(struct doctor *d, const char *server, const struct err *c
         doctor_advise(d, "resolved");
     else if (doctor_is_loopback(server) && cause->code == ERR_NOTFOUND)
         advise_local_resolver(d, server);
+    else if (doctor_is_own_bridge(d, server)) /* The check of the containers gives the settings. */
+        buf_printf(&d->advice, "Containers need this name server. Make rollcalld serve %s port 53.\n", server);
     else if (strcmp(d->port, "53") != 0)
         doctor_advise_listen(d, d->address); /* resolv.conf supports only port 53 */
     else

@@ -2,6 +2,7 @@
 test_engines.py runs the real ones."""
 
 import json
+import re
 
 import pytest
 
@@ -150,6 +151,7 @@ def test_half_of_the_fix_is_completed(host):
     host.write({"etc/resolv.conf": f"nameserver 127.0.0.1\nnameserver {DOCKER}\n"})
     host.start()
     assert host.settings() == host.settings("--dns", "127.0.0.1") == host_fix(DOCKER)
+    assert re.findall(r"^ +nameserver (.*)", host.doctor().stdout, re.M) == ["127.0.0.1", DOCKER]  # in all findings
 
 
 def test_network_manager_gets_the_address(host):
