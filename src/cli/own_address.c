@@ -86,3 +86,14 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
         strcpy(a->text, local);
     return 0;
 }
+
+int own_address_find(struct own_address *a, const struct client_options *o, struct err *e)
+{
+    struct client c;
+    client_init(&c, o);
+    int rc = client_open(&c, e);
+    if (rc == 0)
+        rc = own_address_update(a, &c, false, e);
+    client_close(&c);
+    return rc;
+}

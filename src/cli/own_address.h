@@ -1,4 +1,4 @@
-/* The address that `rollcall run` registers without --address. With a server on another host, it is the one that
+/* The address that the client registers if it is given none. With a server on another host, it is the one that
  * reaches that server. With a server on this host, it is that server's default address, so that the client and the
  * server cannot disagree. */
 #ifndef CLI_OWN_ADDRESS_H
@@ -17,5 +17,7 @@ struct own_address {
  * server's default has changed, or if this host has lost the address. Returns 0, or an error of client_call, which has
  * closed the connection. */
 int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e) MUST_CHECK;
+/* Sets a->text through a connection of its own. Returns 0, or an error of client_open or client_call. */
+int own_address_find(struct own_address *a, const struct client_options *o, struct err *e) MUST_CHECK;
 
 #endif

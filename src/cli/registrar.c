@@ -13,6 +13,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "cli/overrides.h"
+#include "cli/own_address.h"
 #include "cli/screen.h"
 
 #define FILE_MAX         (UINT64_C(256) << 20)
@@ -53,9 +54,8 @@ static void print_lines(const char *lines)
         (void)cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
 }
 
-/* Reads and parses a service file into r->file. `address` is the default instance address, or NULL. Prints warnings and
- * any error, and returns an exit status. */
-static int parse(struct registrar *r, const char *path, const char *address)
+/* Parses `text` into r->file, and replaces the contents of `warnings`. Returns the result of service_file_parse. */
+static int parse_text(struct registrar *r, struct buf *text, const char *address, struct buf *warnings, struct err *e)
 {
     static const struct spec_limits limits = {.tags = REQUEST_ARGS_MAX,
                                               .meta = REQUEST_ARGS_MAX,
@@ -71,15 +71,37 @@ static int parse(struct registrar *r, const char *path, const char *address)
                                                  .address_option = "--address",
                                                  .allows_leases = true,
                                                  .allows_overrides = true};
-    struct buf text, warnings;
+    buf_reset(warnings);
+    return service_file_parse(buf_cstr(text), text->len, &options, &r->file, warnings, e);
+}
+
+/* Parses `text`, and asks the server for the default address only if an instance needs it. Prints any error and returns
+ * an exit status. */
+static int parse_with_default(struct registrar *r, struct buf *text, const char *address, struct buf *warnings)
+{
     struct err e = {.code = 0};
+    int rc = parse_text(r, text, address, warnings, &e);
+    if (rc == ERR_NOTFOUND && r->may_use_own_address) {
+        struct own_address own = {.port = NULL};
+        if (own_address_find(&own, &r->cli->client, &e) != 0)
+            return cli_fail_err(&e);
+        rc = parse_text(r, text, own.text, warnings, &e);
+    }
+    if (rc != 0)
+        return cli_fail(CLI_REFUSED, "%s", e.text);
+    return CLI_OK;
+}
+
+/* Reads and parses a service file into r->file. `address` is the default instance address, or NULL. Prints warnings and
+ * any error, and returns an exit status. */
+static int parse(struct registrar *r, const char *path, const char *address)
+{
+    struct buf text, warnings;
     buf_init(&text, FILE_MAX);
     buf_init(&warnings, 0);
     int status = read_all(path, &text);
-    if (status == CLI_OK) {
-        if (service_file_parse(buf_cstr(&text), text.len, &options, &r->file, &warnings, &e) != 0)
-            status = cli_fail(CLI_REFUSED, "%s", e.text);
-    }
+    if (status == CLI_OK)
+        status = parse_with_default(r, &text, address, &warnings);
     print_lines(buf_cstr(&warnings));
     buf_fini(&warnings);
     buf_fini(&text);

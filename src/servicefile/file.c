@@ -71,6 +71,17 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
     return rc;
 }
 
+/* Returns an ID such as "myhost-80", which is stored in `out`. Unlike one that is derived from the default address, it
+ * stays the same when that changes, so the instance keeps its drain and its overrides. */
+static const char *id_on_host(const char *host_name, const char *port, char out[INSTANCE_ID_MAX + 1])
+{
+    char text[ADDRESS_TEXT_MAX + sizeof("-65535")];
+    snprintf(text, sizeof(text), "%.*s-%s", ADDRESS_TEXT_MAX, host_name, port);
+    if (instance_id_check(text, NULL) != 0)
+        return instance_id_derive(text, out);
+    return strcpy(out, text);
+}
+
 /* Applies the defaults of the file's options to the definition at `p`, and builds its spec. */
 static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
                       struct instance_spec **out)
@@ -78,11 +89,13 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     struct decoder *d = &r->decoder;
     struct spec_input in;
     struct err cause;
-    if (def->address.text == NULL)
+    char id[INSTANCE_ID_MAX + 1];
+    bool has_default_address = def->address.text == NULL;
+    if (has_default_address)
         def->address = (struct field_value){.pos = *p, .text = r->options->address};
     if (def->address.text == NULL)
-        return decoder_error(d, p, "\"address\" is missing; add it, or set a default with %s",
-                             r->options->address_option);
+        return json_pos_error(&d->text, p, ERR_NOTFOUND, "\"address\" is missing; add it, or set a default with %s",
+                              r->options->address_option);
     if (def->port.text == NULL)
         return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
@@ -90,6 +103,8 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     int rc = definition_input(d, def, &in);
     if (rc != 0)
         return rc;
+    if (has_default_address && in.id == NULL && r->options->host_name != NULL)
+        in.id = id_on_host(r->options->host_name, in.port, id);
     if (in.author == NULL)
         in.author = r->options->author;
     if (r->options->allows_leases && def->lease.text != NULL)

@@ -35,6 +35,7 @@ struct service_file_options {
     size_t size_max;            /* file size limit in bytes, or 0 for SERVICE_FILE_MAX */
     const char *address;        /* default instance address; if NULL, a missing address is an error */
     const char *address_option; /* name of the option that sets the default address, for error messages */
+    const char *host_name;      /* if not NULL, replaces the default address in the IDs that are derived from it */
     const char *author;         /* of the instances that name none; NULL leaves it to the server */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
@@ -65,7 +66,8 @@ struct service_file {
 
 /* Parses a whole file; release `out` with service_file_fini. Appends one line per warning to `warnings` unless it is
  * NULL, once per ignored key. Duplicate instances are errors. Returns 0, ERR_NOMEM, or ERR_BADARG or ERR_LIMIT with a
- * message such as "LABEL:LINE: services[1].port: ...". On error, `out` is empty. */
+ * message such as "LABEL:LINE: services[1].port: ...". A missing address without a default is reported likewise, as
+ * ERR_NOTFOUND. On error, `out` is empty. */
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e) MUST_CHECK;
 void service_file_fini(struct service_file *f);

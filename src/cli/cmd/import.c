@@ -6,12 +6,15 @@
 #include "cli/json.h"
 #include "cli/registrar.h"
 
+/* Stands for this host's address in a dry run, which needs no server. No real instance has it (RFC 5737). */
+#define DRY_RUN_ADDRESS "192.0.2.255"
+
 enum { KEY_DRY_RUN = 1, KEY_TTL, KEY_ADDRESS };
 
 const struct arg_row import_options[] = {
     {KEY_DRY_RUN, 'n', "dry-run", NULL, "validate the file without registering anything"},
     {KEY_TTL, 0, "ttl", "DURATION", "override the lease duration of all instances; 0 makes them permanent"},
-    {KEY_ADDRESS, 'a', "address", "ADDRESS", "default address for instances that have none in the file"},
+    {KEY_ADDRESS, 'a', "address", "ADDRESS", "address for instances that have none in the file (default: this host's)"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -74,7 +77,7 @@ static int import_file(struct registrar *r)
 
 int cli_cmd_import(struct cli *cli, struct args *a)
 {
-    struct registrar r = {.cli = cli};
+    struct registrar r = {.cli = cli, .may_use_own_address = true};
     const char *address = NULL;
     bool is_dry_run = false;
     uint64_t ms;
@@ -92,6 +95,8 @@ int cli_cmd_import(struct cli *cli, struct args *a)
     }
     if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
+    if (is_dry_run && address == NULL)
+        address = DRY_RUN_ADDRESS;
     int status = registrar_read(&r, a->operands[0], address);
     if (status == CLI_OK && is_dry_run)
         status = print_result(&r, true);

@@ -1,5 +1,6 @@
 /* rollcall register: registers an instance. With --keep, renews its lease until a signal stops the command. */
 #include <stdio.h>
+#include <string.h>
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"
@@ -16,14 +17,15 @@ const struct arg_row register_options[] = {
 };
 
 /* Registers and renews until a stop signal or a permanent error, and then deregisters. Returns the status of that
- * error, or else that of the deregistration. */
-static int keep_registered(struct cli *cli, struct registration *r)
+ * error, or else that of the deregistration. `own` is NULL if the address was given. */
+static int keep_registered(struct cli *cli, struct registration *r, struct own_address *own)
 {
     struct keepalive k;
     int status;
     cli->client.interrupt_fd = signals_block();
     registration_add_renew_timeout(r);
     keepalive_init(&k, cli, r, stdout);
+    k.own_address = own;
     for (;;) {
         status = keepalive_step(&k);
         if (status != CLI_OK)
@@ -72,6 +74,25 @@ static int register_once(struct cli *cli, const struct registration *r)
     return status;
 }
 
+/* Registers at this host's default address, which --keep then follows. Returns the exit status. */
+static int register_own_address(struct cli *cli, struct registration r, bool should_keep)
+{
+    struct own_address own = {.port = NULL};
+    struct err e = {.code = 0};
+    r.address = own.text;
+    if (should_keep)
+        return keep_registered(cli, &r, &own);
+    if (own_address_find(&own, &cli->client, &e) != 0)
+        return cli_fail_err(&e);
+    return register_once(cli, &r);
+}
+
+/* No address consists of digits alone, so this tells "SERVICE PORT" from "SERVICE ADDRESS". */
+static bool is_number(const char *text)
+{
+    return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0';
+}
+
 int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
@@ -87,14 +108,19 @@ int cli_cmd_register(struct cli *cli, struct args *a)
         if (registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
-    if (cli_check_operands(cli, a, 3, 3) != CLI_OK)
+    if (cli_check_operands(cli, a, 2, 3) != CLI_OK)
         return CLI_USAGE;
+    bool has_address = a->n_operands == 3;
+    if (!has_address && !is_number(a->operands[1]))
+        return cli_usage(cli, "missing port");
     if (is_session && !should_keep)
         return cli_usage(cli, "--session requires --keep, which holds the connection open");
     r.service = a->operands[0];
+    r.port = a->operands[a->n_operands - 1];
+    if (!has_address)
+        return register_own_address(cli, r, should_keep);
     r.address = a->operands[1];
-    r.port = a->operands[2];
     if (should_keep)
-        return keep_registered(cli, &r);
+        return keep_registered(cli, &r, NULL);
     return register_once(cli, &r);
 }

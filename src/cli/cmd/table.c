@@ -4,7 +4,7 @@
 #include "cli/cmd/table.h"
 
 const struct cli_command cli_commands[] = {
-    {"register", "[--keep] [OPTIONS] SERVICE ADDRESS PORT", "register or update an instance",
+    {"register", "[--keep] [OPTIONS] SERVICE [ADDRESS] PORT", "register or update an instance",
      "ADDRESS is an IPv4 address, an IPv6 address, both as v4,v6, or a host name. Repeating a registration renews\n"
      "the lease. With --keep, the client keeps renewing the lease, registers again if the lease is lost, and\n"
      "deregisters the instance on SIGTERM or SIGINT.\n",

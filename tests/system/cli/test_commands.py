@@ -140,7 +140,7 @@ def test_usage_errors_suggest_a_fix(server):
         (["renew", "web"], "rollcall renew: missing instance ID (usage: rollcall renew SERVICE ID)\n"),
         (["drain"], "drain: missing service name ("),
         (["deregister", "web"], "deregister: missing instance ID ("),
-        (["register", "web"], "register: missing address ("),
+        (["register", "web"], "register: missing port ("),
         (["register", "web", "10.0.0.1"], "register: missing port ("),
         (["report", "web", "a"], "report: missing health status ("),
         (["import"], "import: missing file name ("),

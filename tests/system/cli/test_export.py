@@ -347,8 +347,9 @@ def test_import_reports_invalid_input(idle):
     assert s.cli("import", "--ttl", "soon", "-", check=False).returncode == USAGE
     assert s.cli("import", "-s", "127.0.0.1:1", "-", stdin='{"services": {"web": ["10.0.0.1:80"]}}',
                  check=False).returncode == UNREACHABLE
-    done = s.cli("import", "-", stdin='{"services": {"web": [{"port": 80}]}}', check=False)
-    assert done.returncode == REFUSED and '"address" is missing; add it, or set a default with --address' in done.stderr
+    without_address = '{"services": {"web": [{"port": 80}]}}'
+    assert s.cli("import", "-s", "127.0.0.1:1", "-", stdin=without_address, check=False).returncode == UNREACHABLE
+    s.cli("import", "-s", "127.0.0.1:1", "-n", "-", stdin=without_address)
     assert s.cli("import", "-n", "-", "--address", "10.0.0.1",
                  stdin='{"services": {"web": [{"port": 80}]}}').returncode == 0
 
