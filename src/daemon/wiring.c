@@ -157,6 +157,7 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
         .time = s->time,
         .core = s->core,
         .registry = s->registry,
+        .host_name = s->node.name,
         .default_address = s->network->address.text,
     };
     return servicefile_module_start(self, &deps, settings, e);

@@ -199,11 +199,23 @@ static enum hostnet_basis run_steps(struct address_contest *c)
     if (c->best != NULL)
         return HOSTNET_BY_UPLINK;
     (void)offer_links(c, HOSTNET_LOOPBACK);
+    if (c->best == NULL && !has_uplink) /* as in a system container that has bridged its veth device */
+        (void)offer_links(c, HOSTNET_BRIDGE);
     if (c->best == NULL && !has_uplink) /* as in a rootless container, whose only interface is a TAP device */
         (void)offer_links(c, HOSTNET_TUNNEL);
     if (c->best != NULL)
         return HOSTNET_BY_FALLBACK;
+    if (c->previous->len != 0)
+        return HOSTNET_BY_MEMORY;
     return HOSTNET_BY_NOTHING;
+}
+
+/* Returns the address of a bridge that may or may not lead to other hosts, or NULL. */
+static const struct hostnet_address *doubtful_address(const struct address_contest *c)
+{
+    struct address_contest bridges = {.h = c->h, .previous = c->previous};
+    (void)offer_links(&bridges, HOSTNET_BRIDGE);
+    return bridges.best;
 }
 
 struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostnet_ip *previous)
@@ -214,6 +226,10 @@ struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostn
         choice.ip = c.best->ip;
         choice.link = c.best->link;
     }
+    if (choice.basis == HOSTNET_BY_MEMORY)
+        choice.ip = *previous;
+    if (choice.basis == HOSTNET_BY_NOTHING)
+        c.rival = doubtful_address(&c);
     if (c.rival != NULL)
         choice.rival = c.rival->ip;
     return choice;

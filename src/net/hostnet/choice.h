@@ -10,14 +10,15 @@ enum hostnet_basis {
     HOSTNET_BY_PEER,     /* the source of packets to hostnet.peer */
     HOSTNET_BY_ROUTE,    /* the source of the best default route that is not a tunnel's */
     HOSTNET_BY_UPLINK,   /* the address of the only uplink */
-    HOSTNET_BY_FALLBACK, /* a routable address on the loopback interface, or on a tunnel if there is no uplink */
+    HOSTNET_BY_FALLBACK, /* a routable address on the loopback interface; without an uplink, on a bridge or tunnel */
+    HOSTNET_BY_MEMORY,   /* the previous choice, because an address is usually missing only for a moment */
     HOSTNET_BY_NOTHING,  /* 127.0.0.1 */
 };
 
 struct hostnet_choice {
     enum hostnet_basis basis;
     struct hostnet_ip ip;
-    unsigned link;           /* index of the interface that has the address; 0 for HOSTNET_BY_NOTHING */
+    unsigned link;           /* index of the interface that has the address; 0 if none was chosen */
     struct hostnet_ip rival; /* If present, the choice is ambiguous: this address is just as good. */
 };
 

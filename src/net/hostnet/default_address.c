@@ -12,23 +12,24 @@ static const char *const basis_texts[] = {
     [HOSTNET_BY_ROUTE] = "source of the default route",
     [HOSTNET_BY_UPLINK] = "address of the uplink",
     [HOSTNET_BY_FALLBACK] = "no uplink has an address",
-    [HOSTNET_BY_NOTHING] = "this host has no address that other hosts can reach",
+    [HOSTNET_BY_MEMORY] = "last known address; no uplink has one now",
+    [HOSTNET_BY_NOTHING] = "no uplink has an address",
 };
 
 static void explain(struct default_address *a, const struct hostnet *h, const struct hostnet_choice *choice)
 {
     const char *basis = basis_texts[choice->basis];
     const struct hostnet_link *link = hostnet_find_link(h, choice->link);
+    char where[IF_NAMESIZE + sizeof(" ()")] = "";
     char rival[ADDRESS_TEXT_MAX];
-    if (link == NULL) {
-        snprintf(a->reason, sizeof(a->reason), "%s", basis);
-    } else if (!a->is_ambiguous) {
-        snprintf(a->reason, sizeof(a->reason), "%s (%s)", basis, link->name);
-    } else {
-        snprintf(a->reason, sizeof(a->reason),
-                 "%s (%s), but ambiguous: %.45s is as likely; set [registry] services_address", basis, link->name,
-                 hostnet_ip_text(&choice->rival, rival));
+    if (link != NULL)
+        snprintf(where, sizeof(where), " (%s)", link->name);
+    if (!a->is_ambiguous) {
+        snprintf(a->reason, sizeof(a->reason), "%s%s", basis, where);
+        return;
     }
+    snprintf(a->reason, sizeof(a->reason), "%s%s, but ambiguous: %.45s is as likely; set [registry] services_address",
+             basis, where, hostnet_ip_text(&choice->rival, rival));
 }
 
 static void choose(struct default_address *a, const struct hostnet *h)
@@ -78,8 +79,7 @@ static const struct metric rows[] = {
      AT(text)},
     {"default_address_reason", NULL, "Why that address was chosen, and whether the choice is ambiguous.", AT(reason)},
     {"default_address_configured", NULL, "1 if the configuration sets that address, otherwise 0.", AT(is_configured)},
-    {"local_client_address", NULL,
-     "Default for local clients, which is 127.0.0.1 if all listeners are local.",
+    {"local_client_address", NULL, "Default for local clients, which is 127.0.0.1 if all listeners are local.",
      AT(for_local_clients)},
 };
 const struct metric_table default_address_metrics = METRIC_TABLE(INFO_SERVER, rows);

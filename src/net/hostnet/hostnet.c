@@ -162,8 +162,8 @@ static bool matches_any(const char *text, const char *const *patterns)
     return false;
 }
 
-/* Returns true for a bridge that has no port towards other hosts. */
-static bool is_guest_bridge(const struct hostnet *h, const struct hostnet_link *link)
+/* Returns true for a bridge whose ports, if it has any, are all of the kinds that guests use. */
+static bool is_virtual_bridge(const struct hostnet *h, const struct hostnet_link *link)
 {
     if (strcmp(link->kind, "bridge") != 0)
         return false;
@@ -184,8 +184,10 @@ enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_lin
         return HOSTNET_GUEST;
     if (matches_any(link->kind, tunnel_kinds) || matches_any(link->name, tunnel_names))
         return HOSTNET_TUNNEL;
-    if (matches_any(link->name, guest_names) || is_guest_bridge(h, link))
+    if (matches_any(link->name, guest_names))
         return HOSTNET_GUEST;
+    if (is_virtual_bridge(h, link))
+        return HOSTNET_BRIDGE;
     return HOSTNET_UPLINK;
 }
 
@@ -195,7 +197,8 @@ static bool is_guest_link_local(const struct hostnet *h, const struct hostnet_ad
 {
     if (!hostnet_ip_is_v6(&a->ip) || hostnet_ip_is_routable(&a->ip))
         return false;
-    return hostnet_role(h, hostnet_find_link(h, a->link)) == HOSTNET_GUEST;
+    enum hostnet_role role = hostnet_role(h, hostnet_find_link(h, a->link));
+    return role == HOSTNET_GUEST || role == HOSTNET_BRIDGE;
 }
 
 /* The digests are sums, so that they do not depend on the order in which the kernel lists the entries. */
@@ -211,11 +214,14 @@ uint64_t hostnet_addresses_digest(const struct hostnet *h)
     return digest;
 }
 
-/* An IPv4 source tells apart two networks whose routers have the same address. An IPv6 source is left out, because
- * temporary addresses change daily within one network. */
-static uint64_t hash_route(const struct hostnet_route *r)
+/* Two networks whose routers have the same address are told apart by the IPv4 source, or else by the loss of carrier
+ * between them. An IPv6 source is left out, because temporary addresses change daily within one network. */
+static uint64_t hash_route(const struct hostnet *h, const struct hostnet_route *r)
 {
     uint64_t hash = hash_bytes(&r->gateway, sizeof(r->gateway), r->link);
+    const struct hostnet_link *link = hostnet_find_link(h, r->link);
+    if (link != NULL)
+        hash = hash_bytes(&link->n_carrier_changes, sizeof(link->n_carrier_changes), hash);
     if (r->is_v6)
         return hash;
     return hash_bytes(&r->source, sizeof(r->source), hash);
@@ -223,8 +229,8 @@ static uint64_t hash_route(const struct hostnet_route *r)
 
 uint64_t hostnet_route_digest(const struct hostnet *h)
 {
-    uint64_t digest = hash_route(&h->internet_v4) + hash_route(&h->internet_v6);
+    uint64_t digest = hash_route(h, &h->internet_v4) + hash_route(h, &h->internet_v6);
     for (size_t i = 0; i < h->n_defaults; i++)
-        digest += hash_route(&h->defaults[i]);
+        digest += hash_route(h, &h->defaults[i]);
     return digest;
 }

@@ -20,9 +20,10 @@ struct hostnet_ip {
 
 struct hostnet_link {
     unsigned index;
-    unsigned master;  /* index of the bridge or bond of which it is a port, or 0 */
-    unsigned flags;   /* IFF_* */
-    bool has_gateway; /* Some route of the main table leads to a router on this interface. */
+    unsigned master;            /* index of the bridge or bond of which it is a port, or 0 */
+    unsigned flags;             /* IFF_* */
+    bool has_gateway;           /* Some route of the main table leads to a router on this interface. */
+    uint32_t n_carrier_changes; /* since it was created, or 0 if unknown */
     char name[IF_NAMESIZE];
     char kind[HOSTNET_KIND_MAX]; /* the type as `ip link add` names it, such as "veth"; empty for hardware */
 };
@@ -61,6 +62,7 @@ enum hostnet_role {
     HOSTNET_LOOPBACK,
     HOSTNET_UPLINK, /* may connect the host to its LAN */
     HOSTNET_TUNNEL, /* a VPN or an overlay network */
+    HOSTNET_BRIDGE, /* a bridge with only virtual ports, whose name does not tell where they lead */
     HOSTNET_GUEST,  /* leads only to containers or virtual machines on this host */
 };
 
@@ -99,10 +101,11 @@ struct config_network hostnet_network(const struct hostnet_address *address);
 enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_link *link);
 
 /* Returns a hash that changes when an address appears, disappears, moves to another interface or stops being tentative.
- * It ignores the link-local addresses of HOSTNET_GUEST interfaces, because every container adds one. */
+ * It ignores the link-local addresses of HOSTNET_GUEST and HOSTNET_BRIDGE, because containers add them. */
 uint64_t hostnet_addresses_digest(const struct hostnet *h);
-/* Returns a hash that changes when traffic to the Internet takes another path, or any default route changes. The
- * uplink's route counts even while a tunnel outranks it, because the upstreams may be outside the tunnel. */
+/* Returns a hash that changes when traffic to the Internet takes another path, or when any default route or the carrier
+ * of its interface changes. The uplink's route counts even while a tunnel outranks it, because the upstreams may be
+ * outside the tunnel. */
 uint64_t hostnet_route_digest(const struct hostnet *h);
 
 #endif

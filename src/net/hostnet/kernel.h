@@ -12,7 +12,7 @@
  * failure. Returns 0, ERR_NOMEM, ERR_MORE if the network changed during the read, or ERR_IO with errno set. */
 int hostnet_read_netlink(struct hostnet *h) MUST_CHECK;
 /* The same for a process that may not use netlink. It finds neither the kinds of the interfaces nor `defaults` nor
- * gateways. Returns 0, ERR_NOMEM, or ERR_IO with errno set. */
+ * gateways nor changes of carrier. Returns 0, ERR_NOMEM, or ERR_IO with errno set. */
 int hostnet_read_ioctl(struct hostnet *h) MUST_CHECK;
 
 /* Returns a non-blocking socket that becomes readable when an interface, an address, a route or a policy rule changes,

@@ -113,6 +113,7 @@ static int on_link(void *hostnet, struct netlink_span payload)
         return 0;
     struct hostnet_link link = {
         .index = (unsigned)m.ifi_index, .flags = m.ifi_flags, .master = number_of(attribute(payload, IFLA_MASTER))};
+    link.n_carrier_changes = number_of(attribute(payload, IFLA_CARRIER_CHANGES));
     copy_text(attribute(payload, IFLA_IFNAME), link.name, sizeof(link.name));
     copy_text(attribute(attribute(payload, IFLA_LINKINFO), IFLA_INFO_KIND), link.kind, sizeof(link.kind));
     return hostnet_add_link(hostnet, &link);

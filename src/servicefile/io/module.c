@@ -99,6 +99,7 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
         .label = name,
         .limits = &spec_default_limits,
         .address = v->address,
+        .host_name = v->deps.host_name,
         .author = AUTHOR_ADMIN,
     };
     return service_file_parse(text, len, &o, out, warnings, e);
@@ -351,6 +352,29 @@ static bool is_large_scan(const struct services *v)
     return v->dir != NULL && !services_dir_is_small(v->dir);
 }
 
+static bool is_host_drained(const struct registry *registry, const char *address)
+{
+    uint64_t cursor = 0;
+    for (;;) {
+        const struct override *o = registry_next_override(registry, &cursor);
+        if (o == NULL)
+            return false;
+        if (o->target == OVERRIDE_HOST && strcmp(o->host, address) == 0)
+            return true;
+    }
+}
+
+/* Copies the default address for the next scan. Warns if the instances thereby leave a drained address. */
+static void adopt_address(struct services *v)
+{
+    const char *next = v->deps.default_address;
+    if (is_host_drained(v->deps.registry, v->address) && !is_host_drained(v->deps.registry, next))
+        log_event(LOG_LEVEL_WARN, "host_drain_left", "host", v->address, "address", next, "impact",
+                  "instances that follow this host's address are no longer drained", "remedy",
+                  "run rollcall drain --host with the new address", NULL);
+    snprintf(v->address, sizeof(v->address), "%s", next);
+}
+
 /* Starts a scan with the current configuration, and renews the watch on the directory. A forced scan parses unchanged
  * files too. Without `may_wait`, the scan is complete on return. */
 static void begin_scan(struct services *v, bool is_forced, bool may_wait)
@@ -367,7 +391,7 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
         end_scan(v);
         return;
     }
-    snprintf(v->address, sizeof(v->address), "%s", v->deps.default_address);
+    adopt_address(v);
     v->is_forced = is_forced;
     v->is_large = may_wait && is_large_scan(v);
     enter_stage(v, STAGE_PLAN);
@@ -497,7 +521,9 @@ const struct module servicefile_module = {
 int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text))
 {
     const struct loop_time time = {.now_ms = 0};
-    struct services v = {.deps = {.time = &time, .default_address = "127.0.0.1"}, .config = c, .report = report};
+    struct services v = {.deps = {.time = &time, .host_name = "localhost", .default_address = "127.0.0.1"},
+                         .config = c,
+                         .report = report};
     if (c->registry.services_address != NULL)
         v.deps.default_address = c->registry.services_address;
     effects_init(&v.effects);

@@ -20,6 +20,7 @@ struct servicefile_module_deps {
     const struct loop_time *time;
     struct core *core;
     struct registry *registry;
+    const char *host_name;       /* this server's name, for the IDs of instances without an address */
     const char *default_address; /* for instances without one; changes with MODULE_DEFAULT_ADDRESS_CHANGED */
 };
 

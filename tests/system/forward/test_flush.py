@@ -92,7 +92,9 @@ def test_reload_empties_the_cache(s, upstream):
     assert_flushed(s)
 
 
-def test_new_default_route_empties_the_cache(host, upstream, server):
+@pytest.mark.parametrize("commands", [["route replace default via 192.0.2.2"],
+                                      ["link set router down", "link set router up"]], ids=["gateway", "carrier"])
+def test_new_network_empties_the_cache(host, upstream, server, commands):
     host.run("ip", "link", "add", "uplink", "type", "veth", "peer", "name", "router")
     host.run("ip", "address", "add", "192.0.2.9/24", "dev", "uplink")
     for link in ("uplink", "router"):
@@ -101,7 +103,8 @@ def test_new_default_route_empties_the_cache(host, upstream, server):
     host.run("ip", "route", "add", "default", "via", "192.0.2.1")
     s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
     cache_then_move(s, upstream)
-    host.run("ip", "route", "replace", "default", "via", "192.0.2.2")
+    for command in commands:
+        host.run("ip", *command.split())
     wait_until(lambda: answers(s, "www.example") == answers(s, "intranet.example") == {NEW})
     wait_until(lambda: s.query_records(s.name("db")) == [NEW], what="the host name is looked up again")
 

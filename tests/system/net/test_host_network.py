@@ -137,6 +137,48 @@ def test_an_older_docker0_is_not_the_uplink(host, start, commands):
     assert "ambiguous" not in s.log()
 
 
+def test_a_bridge_with_the_only_address_is_used(host, start):
+    host.ip("link delete eth0", *bridge("br0", f"{LAN}/24"))
+    assert addresses(start(), "db") == [LAN]
+
+
+def test_a_bridge_beside_an_idle_uplink_is_reported(host, start):
+    host.ip(*bridge("br0", f"{LAN}/24"))
+    [warning] = start().wait_log(f"{LAN} is as likely; set")
+    assert "level=warn" in warning and "[registry] services_address" in warning
+
+
+def test_a_service_file_keeps_its_drain_and_overrides(host, start):
+    def listed():
+        [row] = s.cli("ls", "db").stdout.splitlines()[1:]
+        return row.split()[:4]
+
+    host.ip(*DHCP)
+    s = start()
+    instance = listed()[0]
+    s.cli("drain", "db", instance)
+    s.cli("set", "db", instance, "--weight", "7")
+    host.ip(*NEXT_DHCP)
+    wait_until(lambda: listed() == [instance, f"{NEXT_LAN}:5432", "draining", "7"])
+    s.stop()
+    host.ip("address flush dev eth0")
+    s.start()
+    host.ip(*DHCP)
+    wait_until(lambda: listed() == [instance, f"{LAN}:5432", "draining", "7"])
+
+
+def test_a_host_drain_outlasts_a_gap_and_a_new_address_is_reported(host, start):
+    host.ip(*DHCP)
+    s = start()
+    s.cli("drain", "--host", LAN)
+    host.ip("address flush dev eth0")
+    wait_until(lambda: status(s)["default_address_reason"].startswith("last known address"))
+    assert (status(s)["default_address"], addresses(s, "db")) == (LAN, [])
+    assert "host_drain_left" not in s.log()
+    host.ip(*NEXT_DHCP)
+    s.wait_log(f"level=warn event=host_drain_left host={LAN} address={NEXT_LAN}")
+
+
 def test_a_consul_registration_without_an_address_has_and_follows_the_uplink(host, start):
     host.ip(*DHCP)
     s = start()
@@ -234,6 +276,19 @@ def test_run_registers_and_follows_the_default_address(host, start):
         host.ip(*NEXT_DHCP)
         wait_for(s, "web", NEXT_LAN)
         wait_until(lambda: len(s.call("LIST", "web")) == 1)
+        client.end(signal.SIGTERM)
+
+
+def test_import_and_register_use_the_default_address(host, start):
+    host.ip(*DHCP)
+    s = start()
+    s.cli("import", "-", stdin='{"service": {"name": "imported", "port": 80}}')
+    s.cli("register", "once", "80")
+    assert addresses(s, "imported") == addresses(s, "once") == [LAN]
+    with CliProcess(s, "register", "--keep", "--renew-timeout", 2, "kept", 80) as client:
+        wait_for(s, "kept", LAN)
+        host.ip(*NEXT_DHCP)
+        wait_for(s, "kept", NEXT_LAN)
         client.end(signal.SIGTERM)
 
 

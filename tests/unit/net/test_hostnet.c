@@ -118,7 +118,7 @@ static void restart(void)
 
 #define expect(text)            assert_string_equal(chosen(), text)
 #define expect_address(wanted)  ((void)update(), assert_string_equal(address.text, wanted))
-#define NOTHING                 "127.0.0.1: this host has no address that other hosts can reach"
+#define NOTHING                 "127.0.0.1: no uplink has an address"
 #define AMBIGUOUS_WITH(address) ", but ambiguous: " address " is as likely; set [registry] services_address"
 
 /* ── the rule ── */
@@ -226,6 +226,27 @@ static void tunnel_is_used_if_there_is_no_uplink(void **state)
     expect("10.0.2.100: no uplink has an address (tap0)");
 }
 
+static void virtual_bridge_is_used_if_there_is_no_uplink_and_otherwise_reported(void **state)
+{
+    add_network("wg0", "wireguard", "10.8.0.2");
+    add_port(add_network("br0", "bridge", "10.0.0.5"), "veth");
+    expect("10.0.0.5: no uplink has an address (br0)");
+    add_link("eth0", "");
+    restart();
+    expect(NOTHING AMBIGUOUS_WITH("10.0.0.5"));
+}
+
+static void last_address_stays_until_there_is_another(void **state)
+{
+    unsigned eth0 = add_network("eth0", "", "10.0.0.5");
+    assert_true(update());
+    h.n_addresses--;
+    assert_false(update());
+    expect("10.0.0.5: last known address; no uplink has one now");
+    add_address(eth0, "10.0.0.6", 24);
+    expect_address("10.0.0.6");
+}
+
 static void route_selects_among_the_addresses_of_its_interface(void **state)
 {
     unsigned eth0 = add_network("eth0", "", "10.9.0.5");
@@ -264,7 +285,7 @@ static void interfaces_have_roles(void **state)
     add_port(bridge, "veth");
     add_port(bridge, "tun");
     assert_int_equal(hostnet_role(&h, link_of(bridge + 2)), HOSTNET_GUEST);
-    assert_int_equal(hostnet_role(&h, link_of(bridge)), HOSTNET_GUEST);
+    assert_int_equal(hostnet_role(&h, link_of(bridge)), HOSTNET_BRIDGE);
     add_port(bridge, "");
     assert_int_equal(hostnet_role(&h, link_of(bridge)), HOSTNET_UPLINK);
     static const struct {
@@ -318,6 +339,10 @@ static void route_digest_follows_the_path_to_the_internet(void **state)
     assert_false(changes(hostnet_route_digest));
     add_default(DOCKER0, "10.1.0.1", 600);
     assert_true(changes(hostnet_route_digest));
+    link_of(eth0)->n_carrier_changes += 2;
+    assert_true(changes(hostnet_route_digest));
+    link_of(add_link("eth1", ""))->n_carrier_changes++;
+    assert_false(changes(hostnet_route_digest));
     h.internet_v4.source = ip("10.0.0.5");
     assert_true(changes(hostnet_route_digest));
     h.internet_v6.link = add_link("wg0", "wireguard");
@@ -390,6 +415,8 @@ int main(void)
         TEST(vpn_that_replaces_the_default_route_changes_nothing),
         TEST(tunnel_reaches_the_peer_only_with_a_route_of_its_own),
         TEST(tunnel_is_used_if_there_is_no_uplink),
+        TEST(virtual_bridge_is_used_if_there_is_no_uplink_and_otherwise_reported),
+        TEST(last_address_stays_until_there_is_another),
         TEST(route_selects_among_the_addresses_of_its_interface),
         TEST(ipv6_address_is_stable_and_usable),
         TEST(interfaces_have_roles),
