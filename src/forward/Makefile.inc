@@ -42,6 +42,8 @@ libforward_io_a_SOURCES = \
 	src/forward/io/module.c \
 	src/forward/io/module.h \
 	src/forward/io/monitor.c \
+	src/forward/io/reach.c \
+	src/forward/io/reach.h \
 	src/forward/io/sources.c \
 	src/forward/io/sources.h \
 	src/forward/io/transport.c \

@@ -28,24 +28,68 @@ static size_t count_displacing(const struct defaults_memory *memory, const struc
     return host->n_before;
 }
 
-/* Saves the servers in resolv.conf, of which there is at least one. */
-static void save_listed(struct defaults_memory *memory, const struct defaults_host *host)
+static bool is_on_record(const struct defaults_host *host, const struct forward_server *server)
 {
-    const struct forward_server *first = &host->listed.servers[0];
-    bool is_on_record = server_list_has(&host->vpn, first) || server_list_has(&host->uplink, first);
-    /* A network may go down before its servers leave the file. */
-    bool is_known_connected = memory->was_connected && server_list_equal(&memory->saved, &host->listed);
-    memory->was_connected = is_known_connected || host->reach_of(host->arg, first) != REACH_ROUTED;
-    if (!has_all_of(&host->listed, &memory->saved))
-        memory->older = memory->saved;
-    memory->saved = host->listed;
-    memory->is_manual = has_records(host) && !is_on_record;
+    return server_list_has(&host->vpn, server) || server_list_has(&host->uplink, server);
 }
 
-/* Returns true if the host is no longer on the network of the saved servers. */
+static bool is_connected(enum defaults_reach reach)
+{
+    return reach == REACH_CONNECTED || reach == REACH_LAN;
+}
+
+/* Saves the servers in resolv.conf, of which there is at least one. What is known about an unchanged list is kept,
+ * because its network or its record may go before it leaves the file. */
+static void save_listed(struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (!server_list_equal(&memory->saved, &host->listed)) {
+        if (!has_all_of(&host->listed, &memory->saved) && !memory->was_tunneled)
+            memory->older = memory->saved;
+        memory->saved = host->listed;
+        memory->recorded.n = 0;
+        memory->was_connected = false;
+        memory->was_tunneled = false;
+    }
+    const struct forward_server *first = &memory->saved.servers[0];
+    enum defaults_reach reach = host->reach_of(host->arg, first);
+    if (is_connected(reach)) {
+        memory->was_connected = true;
+        memory->was_tunneled = false;
+    } else if (reach == REACH_TUNNEL && !memory->was_connected) {
+        memory->was_tunneled = true;
+    }
+    if (has_records(host) && !server_list_has(&memory->recorded, first)) {
+        memory->recorded = host->uplink;
+        server_list_add_all(&memory->recorded, &host->vpn);
+    }
+}
+
+/* Returns true if the host is no longer on the network of the saved servers, or their tunnel is gone. */
 static bool has_left_network(const struct defaults_memory *memory, const struct defaults_host *host)
 {
-    return memory->was_connected && host->reach_of(host->arg, &memory->saved.servers[0]) == REACH_ROUTED;
+    if (memory->was_tunneled)
+        return host->reach_of(host->arg, &memory->saved.servers[0]) != REACH_TUNNEL;
+    return memory->was_connected && !is_connected(host->reach_of(host->arg, &memory->saved.servers[0]));
+}
+
+/* Returns true if the saved servers were chosen by hand in place of the host's records, and that choice still applies.
+ * A public resolver works on every network. Any other is presumed to belong with the records that it overrode. */
+static bool overrides_records(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    const struct forward_server *first = &memory->saved.servers[0];
+    if (memory->recorded.n == 0 || server_list_has(&memory->recorded, first))
+        return false;
+    if (has_left_network(memory, host))
+        return false;
+    return forward_server_is_public(first) || is_on_record(host, &memory->recorded.servers[0]);
+}
+
+/* Returns true if the host's records have superseded the saved servers, of which there is at least one. */
+static bool is_saved_outdated(const struct defaults_memory *memory, const struct defaults_host *host)
+{
+    if (!has_records(host) || is_on_record(host, &memory->saved.servers[0]))
+        return false;
+    return !overrides_records(memory, host);
 }
 
 /* Returns true if this server was only added to the host's list, as by a DHCP client's `prepend`, now or at the
@@ -68,7 +112,7 @@ static bool supersedes_saved(const struct defaults_memory *memory, const struct 
     if (memory->saved.n == 0) /* The switch came before the first start. */
         return !has_records(host);
     if (server_list_equal(&host->listed, &memory->saved)) /* The switch has been undone. */
-        return true;
+        return !is_saved_outdated(memory, host);
     return has_left_network(memory, host) && host->reach_of(host->arg, &host->listed.servers[0]) == REACH_LAN;
 }
 
@@ -90,7 +134,9 @@ static void update_memory(struct defaults_memory *memory, const struct defaults_
 
 static bool memory_equal(const struct defaults_memory *a, const struct defaults_memory *b)
 {
-    if (a->is_manual != b->is_manual || a->was_connected != b->was_connected || a->is_switched != b->is_switched)
+    if (a->was_connected != b->was_connected || a->was_tunneled != b->was_tunneled)
+        return false;
+    if (a->is_switched != b->is_switched || !server_list_equal(&a->recorded, &b->recorded))
         return false;
     /* `older` changes only together with `saved`. */
     return server_list_equal(&a->saved, &b->saved) && server_list_equal(&a->peers, &b->peers);
@@ -118,13 +164,16 @@ static enum defaults_source add_underlying(const struct defaults_memory *memory,
 {
     static const enum defaults_source records_first[] = {DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_SAVED, DEFAULTS_OLDER};
     static const enum defaults_source saved_first[] = {DEFAULTS_SAVED, DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_OLDER};
+    static const enum defaults_source saved_last[] = {DEFAULTS_VPN, DEFAULTS_UPLINK, DEFAULTS_OLDER, DEFAULTS_SAVED};
     const struct server_list *lists[] = {[DEFAULTS_VPN] = &host->vpn,
                                          [DEFAULTS_UPLINK] = &host->uplink,
                                          [DEFAULTS_SAVED] = &memory->saved,
                                          [DEFAULTS_OLDER] = &memory->older};
     const enum defaults_source *order = records_first;
-    if (memory->is_manual && !has_left_network(memory, host))
+    if (overrides_records(memory, host))
         order = saved_first;
+    else if (memory->was_tunneled && has_left_network(memory, host))
+        order = saved_last;
     for (size_t i = 0; i < UNDERLYING_SOURCES; i++) {
         if (!has_all_of(used, lists[order[i]])) {
             server_list_add_all(out, lists[order[i]]);

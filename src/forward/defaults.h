@@ -15,14 +15,15 @@ enum defaults_source {
     DEFAULTS_VPN,    /* The host's records for tunnels and local resolvers. */
     DEFAULTS_UPLINK, /* The host's records for other interfaces. */
     DEFAULTS_SAVED,  /* defaults_memory.saved */
-    DEFAULTS_OLDER,  /* defaults_memory.older, which is only ever a fallback */
+    DEFAULTS_OLDER,  /* defaults_memory.older */
 };
 
 /* How the host reaches a server. */
 enum defaults_reach {
     REACH_ROUTED,    /* Through a router, or not at all. */
     REACH_CONNECTED, /* On a directly connected network. */
-    REACH_LAN,       /* The same, and that network has a default route and is not a tunnel's. */
+    REACH_LAN,       /* The same, and that network has a default route. */
+    REACH_TUNNEL,    /* Through a tunnel. The other values then do not apply. */
 };
 
 /* What the host says now. No list includes this server. */
@@ -37,12 +38,13 @@ struct defaults_host {
 
 /* What must be remembered, also across a restart. It is initially zeroed. */
 struct defaults_memory {
-    struct server_list saved; /* The servers in resolv.conf before the switch. */
-    struct server_list older; /* The servers that `saved` has replaced. */
-    bool is_manual;           /* The host's records did not name `saved`, so an administrator chose them. */
-    bool was_connected;       /* The first of them was on a directly connected network. */
-    bool is_switched;         /* resolv.conf has pointed to this server since it listed `saved`. */
-    struct server_list peers; /* The other servers in the file when it last did: cluster nodes or a public spare. */
+    struct server_list saved;    /* The servers in resolv.conf before the switch. */
+    struct server_list recorded; /* The host's records at that time. If they lack `saved`, it was chosen by hand. */
+    struct server_list older;    /* The servers that `saved` has replaced. */
+    bool was_connected;          /* The first saved server was on a directly connected network. */
+    bool was_tunneled;           /* It was reached through a tunnel. */
+    bool is_switched;            /* resolv.conf has pointed to this server since it listed `saved`. */
+    struct server_list peers;    /* The other servers in the file when it last did: cluster nodes or a public spare. */
 };
 
 struct defaults_choice {

@@ -35,11 +35,13 @@ struct forward_health forward_health(const struct forward *f, size_t server)
     const struct forward_upstream *upstream = &f->upstreams[server];
     uint32_t last_resorts = forward_usable_servers(f) & ~forward_replaceable_servers(f);
     uint32_t excluded = forward_looping_servers(f) & ~last_resorts;
+    uint32_t search_loops = atomic_load_explicit(&f->any_search_loops, memory_order_relaxed);
     return (struct forward_health){.rtt_us = atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed),
                                    .timeouts = atomic_load_explicit(&upstream->timeouts, memory_order_relaxed),
                                    .errors = atomic_load_explicit(&upstream->errors, memory_order_relaxed),
                                    .rcode = atomic_load_explicit(&upstream->rcode, memory_order_relaxed),
-                                   .is_loop = (excluded & forward_server_bit(server)) != 0};
+                                   .is_loop = (excluded & forward_server_bit(server)) != 0,
+                                   .has_search_loop = (search_loops & forward_server_bit(server)) != 0};
 }
 
 /* ── waiters ── */
@@ -279,16 +281,13 @@ static void reroute_default_queries(struct forward *f, uint64_t now_ms)
 static void complete_probe(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
                            size_t len, uint64_t now_ms)
 {
-    const struct forward_query probe = inflight->query; /* Further probes reuse `inflight`. */
     uint32_t server = inflight->servers;
-    bool has_changed = forward_loop_result(f, server, &probe, packet, len);
-    if ((server & forward_replaceable_servers(f)) == 0)
+    bool has_changed = forward_loop_result(f, server, &inflight->query, packet, len);
+    if (!has_changed || (server & forward_replaceable_servers(f)) == 0)
         return;
-    if (has_changed) {
-        forward_cache_reset(f->cache, f->options.cache_bytes, f->options.stale_ms);
-        reroute_default_queries(f, now_ms);
-    }
-    forward_loop_probe_search(f, server, &probe, now_ms);
+    forward_cache_reset(f->cache, f->options.cache_bytes, f->options.stale_ms);
+    reroute_default_queries(f, now_ms);
+    forward_loop_schedule_recheck(f, now_ms);
 }
 
 /* `inflight` stays readable after inflight_end only until another query starts. The callbacks cannot start one, and
@@ -429,13 +428,17 @@ void forward_tick(struct forward *f, uint64_t now_ms)
 {
     run_retry_timers(f, now_ms);
     run_chase_timers(f, now_ms);
+    forward_loop_recheck(f, now_ms);
 }
 
 uint64_t forward_next_ms(const struct forward *f)
 {
     uint64_t retry_ms = wheel_next_ms(&f->wheel);
     uint64_t chase_ms = wheel_next_ms(&f->chase_wheel);
-    return MIN(retry_ms, chase_ms);
+    uint64_t next_ms = MIN(retry_ms, chase_ms);
+    if (f->loop_recheck_ms != 0)
+        return MIN(next_ms, f->loop_recheck_ms);
+    return next_ms;
 }
 
 /* ── flushing ── */
@@ -463,6 +466,8 @@ static void upstreams_reset(struct forward *f)
     atomic_store_explicit(&f->loops, 0, memory_order_relaxed);
     atomic_store_explicit(&f->usable, 0, memory_order_relaxed);
     memset(f->search_loops, 0, sizeof(f->search_loops));
+    atomic_store_explicit(&f->any_search_loops, 0, memory_order_relaxed);
+    f->loop_recheck_ms = 0;
     const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
     uint32_t replaceable = 0;
     if (root != NULL && root->fallback != 0)

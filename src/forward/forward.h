@@ -44,7 +44,7 @@ struct forward_options {
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t loop_token;
     struct forward_returned_probes *returned_probes; /* Outlives the forwarder. May be NULL. */
-    /* The domains that a looping default upstream with a fallback may still resolve, as a VPN's resolver does. */
+    /* The domains that a default upstream with a fallback may route separately, as a VPN's resolver does. */
     struct search_list search;
 };
 
@@ -93,7 +93,8 @@ struct forward_health {
     uint32_t timeouts; /* Consecutive timeouts since the last response. */
     uint32_t errors;   /* Consecutive error responses; `rcode` is that of the latest. */
     uint32_t rcode;
-    bool is_loop; /* The upstream forwards queries back to this server and is not used. */
+    bool is_loop;         /* The upstream forwards queries back to this server and is not used. */
+    bool has_search_loop; /* It does so for a search domain, for which its fallback is used. */
 };
 
 struct forward;

@@ -7,8 +7,9 @@
  *
  * A route with a fallback expects a loop: a VPN's resolver may have taken this server's place in resolv.conf, and
  * forward to it. Its upstreams are probed at once, and again whenever one is slow or fails. The queries in flight move
- * to the fallback as soon as the loop is found, so that none of them fails. Such a resolver still answers the VPN's
- * own names, so it is then probed below each search domain, and keeps those from which the probe does not return.
+ * to the fallback as soon as the loop is found, so that none of them fails. Such a resolver may treat the VPN's
+ * domains differently, so each search domain is probed and judged separately. These loops are then probed every
+ * second, because the VPN's names go to the fallback until their end is noticed.
  *
  * Loop detection covers only the default route. A per-domain upstream may legitimately forward other names to us. */
 #include "forward/loop.h"
@@ -22,7 +23,7 @@
 
 /* Minimum intervals between loop probes to one upstream. */
 #define PROBE_MS        30000
-#define URGENT_PROBE_MS 1000 /* Clients are waiting, and a fallback could serve them. */
+#define URGENT_PROBE_MS 1000 /* For an upstream with a fallback. */
 
 /* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits, below the root or a search domain. The
  * top-level domain is unassigned; one from RFC 6761 would not work, because resolvers answer those locally. */
@@ -146,7 +147,10 @@ static void send_probe(struct forward *f, size_t server, const struct dns_name *
     forward_start_background(f, &q, &f->probe_route, now_ms);
 }
 
-/* Probes each of `servers` whose last probe is at least `interval_ms` old. */
+static const struct dns_name root_domain = {.len = 1};
+
+/* Probes each of `servers` whose last probe is at least `interval_ms` old. One with a fallback is probed below each
+ * search domain too. */
 static void probe_due_servers(struct forward *f, uint32_t servers, uint64_t interval_ms, uint64_t now_ms)
 {
     if (f->options.loop_token == 0)
@@ -157,7 +161,11 @@ static void probe_due_servers(struct forward *f, uint32_t servers, uint64_t inte
         if (upstream->probed_ms != 0 && now_ms - upstream->probed_ms < interval_ms)
             continue;
         upstream->probed_ms = now_ms;
-        send_probe(f, server, &(const struct dns_name){.len = 1}, now_ms);
+        send_probe(f, server, &root_domain, now_ms);
+        if ((forward_replaceable_servers(f) & forward_server_bit(server)) == 0)
+            continue;
+        for (size_t i = 0; i < f->options.search.n; i++)
+            send_probe(f, server, &f->options.search.domains[i], now_ms);
     }
 }
 
@@ -171,18 +179,30 @@ void forward_loop_probe_replaceable(struct forward *f, uint32_t servers, uint64_
     probe_due_servers(f, servers & forward_replaceable_servers(f), URGENT_PROBE_MS, now_ms);
 }
 
-/* Returns true if the probe is not below a search domain. */
-static bool is_root_probe(const struct forward_query *probe)
+void forward_loop_schedule_recheck(struct forward *f, uint64_t now_ms)
 {
-    return forward_query_name_len(probe) == PREFIX_LEN + 1;
+    uint32_t loops = forward_looping_servers(f) | atomic_load_explicit(&f->any_search_loops, memory_order_relaxed);
+    f->loop_recheck_ms = 0;
+    if ((loops & forward_replaceable_servers(f)) != 0)
+        f->loop_recheck_ms = now_ms + URGENT_PROBE_MS;
 }
 
-void forward_loop_probe_search(struct forward *f, uint32_t server, const struct forward_query *probe, uint64_t now_ms)
+/* Sends a probe below `domain` to each upstream in the bit mask `loops` that has a fallback. */
+static void recheck_domain(struct forward *f, uint32_t loops, const struct dns_name *domain, uint64_t now_ms)
 {
-    if (!is_root_probe(probe) || (forward_looping_servers(f) & server) == 0)
+    for (uint32_t rest = loops & forward_replaceable_servers(f); rest != 0; rest &= rest - 1)
+        send_probe(f, (size_t)__builtin_ctz(rest), domain, now_ms);
+}
+
+/* A timer drives these probes, because a worker that has been idle must not send its next query to the fallback. */
+void forward_loop_recheck(struct forward *f, uint64_t now_ms)
+{
+    if (f->loop_recheck_ms == 0 || now_ms < f->loop_recheck_ms)
         return;
+    recheck_domain(f, forward_looping_servers(f), &root_domain, now_ms);
     for (size_t i = 0; i < f->options.search.n; i++)
-        send_probe(f, (size_t)__builtin_ctz(server), &f->options.search.domains[i], now_ms);
+        recheck_domain(f, f->search_loops[i], &f->options.search.domains[i], now_ms);
+    forward_loop_schedule_recheck(f, now_ms);
 }
 
 /* ── results ── */
@@ -198,6 +218,17 @@ static bool set_loop(uint32_t *loops, uint32_t server, bool is_loop)
     return is_loop != was_loop;
 }
 
+/* Like set_loop, for the search domain with this index. */
+static bool set_search_loop(struct forward *f, size_t domain, uint32_t server, bool is_loop)
+{
+    bool has_changed = set_loop(&f->search_loops[domain], server, is_loop);
+    uint32_t all = 0;
+    for (size_t i = 0; i < f->options.search.n; i++)
+        all |= f->search_loops[i];
+    atomic_store_explicit(&f->any_search_loops, all, memory_order_relaxed);
+    return has_changed;
+}
+
 bool forward_loop_result(struct forward *f, uint32_t server, const struct forward_query *probe, const uint8_t *packet,
                          size_t len)
 {
@@ -210,7 +241,7 @@ bool forward_loop_result(struct forward *f, uint32_t server, const struct forwar
         return false;
     size_t domain = search_domain_of(f, probe);
     if (domain != NO_DOMAIN)
-        return set_loop(&f->search_loops[domain], server, is_loop);
+        return set_search_loop(f, domain, server, is_loop);
     uint32_t loops = forward_looping_servers(f);
     bool has_changed = set_loop(&loops, server, is_loop);
     atomic_store_explicit(&f->loops, loops, memory_order_relaxed);
@@ -229,13 +260,12 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 static uint32_t servers_looping_for(const struct forward *f, const struct forward_query *q)
 {
     uint32_t loops = forward_looping_servers(f);
-    if (loops == 0)
+    if (loops == 0 && atomic_load_explicit(&f->any_search_loops, memory_order_relaxed) == 0)
         return 0;
     size_t domain = search_domain_of(f, q);
     if (domain == NO_DOMAIN)
         return loops;
-    uint32_t resolving = forward_replaceable_servers(f) & ~f->search_loops[domain];
-    return loops & ~resolving;
+    return (loops & ~forward_replaceable_servers(f)) | f->search_loops[domain];
 }
 
 /* Probes, including those of other servers, are forwarded even to looping upstreams. Otherwise two servers that have

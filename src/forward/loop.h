@@ -31,9 +31,10 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Like forward_loop_probe, but far more often, and only for upstreams that have a fallback. */
 void forward_loop_probe_replaceable(struct forward *f, uint32_t servers, uint64_t now_ms);
-/* Continues after `probe` has been evaluated. If it was not below a search domain, and `server`, a bit mask, is in a
- * loop, probes that upstream below each search domain. */
-void forward_loop_probe_search(struct forward *f, uint32_t server, const struct forward_query *probe, uint64_t now_ms);
+/* Sets f->loop_recheck_ms, according to whether an upstream with a fallback is in a loop. */
+void forward_loop_schedule_recheck(struct forward *f, uint64_t now_ms);
+/* Probes those loops again if that time has come. */
+void forward_loop_recheck(struct forward *f, uint64_t now_ms);
 /* Handles the response to `probe`, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. Marks
  * that upstream as looping for the probe's domain if the probe has come back, and otherwise clears the mark, except
  * after SERVFAIL from an upstream with a fallback. Returns true if the mark has changed. */

@@ -189,6 +189,8 @@ struct forward {
     _Atomic uint32_t usable;                   /* Bit i is set if upstream i has ever returned a usable response. */
     _Atomic uint32_t replaceable;              /* Bit i is set if upstream i is a default upstream with a fallback. */
     uint32_t search_loops[SEARCH_DOMAINS_MAX]; /* Like `loops`, for the names in each of options.search. */
+    _Atomic uint32_t any_search_loops;         /* The union of search_loops. */
+    uint64_t loop_recheck_ms;                  /* When the loops of upstreams with a fallback are next probed, or 0. */
     struct forward_route probe_route;          /* The route used by forwarding loop probes. */
     struct forward_route zone_route;           /* The route of the latest query to a delegated zone. */
     uint32_t public_servers;                   /* Bit i is set if upstream i is a well-known public resolver. */

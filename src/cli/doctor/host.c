@@ -162,8 +162,16 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
     }
 }
 
+/* Returns true if the servers in resolv.conf have taken the place of others that rollcalld knows, as a VPN's do. */
+static bool may_be_held_by_vpn(struct doctor *d)
+{
+    char fallback[DOCTOR_LISTEN_MAX];
+    server_info_field(buf_cstr(&d->info), "upstream_fallback", fallback, sizeof(fallback));
+    return server_reads_resolv_conf(d) && fallback[0] != '\0';
+}
+
 /* Adds the advice to name only rollcalld in resolv.conf. If that would remove rollcalld's upstreams, first reports a
- * separate warning that says to configure them. */
+ * separate warning that says to configure them, or to wait for the end of a VPN. */
 static void advise_sole_server(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX];
@@ -174,6 +182,10 @@ static void advise_sole_server(struct doctor *d)
         doctor_report(d, DOCTOR_WARNING,
                       "configure upstreams first: rollcalld forwards out-of-zone queries to the name servers in "
                       "resolv.conf, which the next fix replaces");
+    } else if (may_be_held_by_vpn(d)) {
+        doctor_report(d, DOCTOR_WARNING,
+                      "if a VPN client wrote resolv.conf, disconnect it before the next fix; otherwise the VPN's "
+                      "names may stop resolving and be sent to the host's earlier name servers");
     }
     doctor_advise(d, d->resolv.is_from_networkmanager ? "networkmanager" : "resolv");
 }

@@ -22,12 +22,14 @@ static void read_line(char *line, struct defaults_memory *out)
     const char *address = strtok_r(NULL, " \n", &rest);
     if (strcmp(keyword, "switched") == 0)
         out->is_switched = true;
-    else if (strcmp(keyword, "manual") == 0)
-        out->is_manual = true;
+    else if (strcmp(keyword, "tunneled") == 0)
+        out->was_tunneled = true;
     else if (strcmp(keyword, "connected") == 0)
         out->was_connected = true;
     else if (strcmp(keyword, "nameserver") == 0 && address != NULL)
         name_servers_add(&out->saved, address);
+    else if (strcmp(keyword, "recorded") == 0 && address != NULL)
+        name_servers_add(&out->recorded, address);
     else if (strcmp(keyword, "older") == 0 && address != NULL)
         name_servers_add(&out->older, address);
     else if (strcmp(keyword, "peer") == 0 && address != NULL)
@@ -59,11 +61,12 @@ static void print_memory(FILE *f, const struct defaults_memory *memory)
     fputs(VERSION_LINE, f);
     if (memory->is_switched)
         fputs("switched\n", f);
-    if (memory->is_manual)
-        fputs("manual\n", f);
+    if (memory->was_tunneled)
+        fputs("tunneled\n", f);
     if (memory->was_connected)
         fputs("connected\n", f);
     name_servers_print(f, "nameserver", &memory->saved);
+    name_servers_print(f, "recorded", &memory->recorded);
     name_servers_print(f, "older", &memory->older);
     name_servers_print(f, "peer", &memory->peers);
 }

@@ -31,21 +31,24 @@ static bool is_healthier(const struct forward_health *a, const struct forward_he
     return a->rtt_us < b->rtt_us;
 }
 
-/* Returns the best observation that any worker has of the upstream. is_loop is set if any worker has detected a
- * forwarding loop. */
+/* Returns the best observation that any worker has of the upstream. A forwarding loop counts if any worker has
+ * detected it. */
 static struct forward_health health(const struct forwarding *f, size_t server)
 {
     struct forward_health best = {.rtt_us = 0};
     bool is_loop = false;
+    bool has_search_loop = false;
     for (unsigned i = 0; i < f->n_workers; i++) {
         struct forward_health h = forward_health(f->workers[i], server);
         is_loop |= h.is_loop;
+        has_search_loop |= h.has_search_loop;
         if (!is_observed(&h))
             continue;
         if (!is_observed(&best) || is_healthier(&h, &best))
             best = h;
     }
     best.is_loop = is_loop;
+    best.has_search_loop = has_search_loop;
     return best;
 }
 
@@ -152,27 +155,34 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
     buf_fini(&reason);
 }
 
-static void log_loop(const struct forwarding *f, const struct forward_server *server)
+static void log_loop(const struct forwarding *f, const struct forward_server *server, const struct forward_health *h)
 {
     char text[LISTEN_TEXT_MAX];
     const char *impact = "the other upstreams are used, if there are any";
-    if (uses_fallback(f))
+    if (!h->is_loop)
+        impact = "the host's earlier name servers are used for the search domains that loop";
+    else if (uses_fallback(f))
         impact = "the host's earlier name servers are used instead";
     log_event(LOG_LEVEL_WARN, "forwarding_loop", "upstream", upstream_text(server, text), "reason",
               "this upstream forwards queries back to this server", "impact", impact, NULL);
 }
 
-/* Logs each forwarding loop that has begun since the last call. */
-static void log_new_loops(struct forwarding *f)
+/* Logs each forwarding loop that has begun or ended since the last call. */
+static void log_loop_changes(struct forwarding *f)
 {
     struct server_list loops = {.n = 0};
     for (size_t i = 0; i < f->options.table.n_servers; i++) {
         const struct forward_server *server = &f->options.table.servers[i];
-        if (!health(f, i).is_loop)
-            continue;
-        server_list_add(&loops, server);
-        if (!server_list_has(&f->logged_loops, server))
-            log_loop(f, server);
+        struct forward_health h = health(f, i);
+        bool was_logged = server_list_has(&f->logged_loops, server);
+        char text[LISTEN_TEXT_MAX];
+        if (h.is_loop || h.has_search_loop) {
+            server_list_add(&loops, server);
+            if (!was_logged)
+                log_loop(f, server, &h);
+        } else if (was_logged && h.rtt_us != 0) { /* New options erase the loops together with the measurements. */
+            log_event(LOG_LEVEL_INFO, "forwarding_loop_ended", "upstream", upstream_text(server, text), NULL);
+        }
     }
     f->logged_loops = loops;
 }
@@ -201,14 +211,14 @@ static enum upstream_verdict classify(const struct forwarding *f, size_t server)
     return UPSTREAM_UNKNOWN;
 }
 
-/* Logs new forwarding loops. Logs once when all default upstreams have been failing for POLLS polls, and once when one
+/* Logs forwarding loops. Logs once when all default upstreams have been failing for POLLS polls, and once when one
  * of them recovers. f->is_failing is set in between. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;
     if (uses_fallback(f))
         upstream_sources_report_loop(&f->sources);
-    log_new_loops(f);
+    log_loop_changes(f);
     uint32_t servers = default_servers(f);
     bool are_all_failing = servers != 0;
     bool is_any_healthy = false;

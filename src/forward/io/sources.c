@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/log.h"
 #include "forward/io/defaults_file.h"
+#include "forward/io/reach.h"
 
 #define EMPTY_POLLS 2 /* The first poll may come right after the file was truncated. */
 
@@ -46,28 +47,9 @@ static bool has_address(void *sources, const struct forward_server *address)
     return hostnet_has_address(s->hostnet, address->is_v6, address->address);
 }
 
-/* Returns true if the interface has a default route and is not a tunnel. */
-static bool is_lan(const struct hostnet *h, unsigned link)
-{
-    for (size_t i = 0; i < h->n_defaults; i++)
-        if (h->defaults[i].link == link)
-            return hostnet_role(h, hostnet_find_link(h, link)) == HOSTNET_UPLINK;
-    return false;
-}
-
 static enum defaults_reach reach_of(const void *hostnet, const struct forward_server *server)
 {
-    const struct hostnet *h = hostnet;
-    struct hostnet_ip ip = hostnet_ip(server->is_v6, server->address);
-    enum defaults_reach reach = REACH_ROUTED;
-    for (const struct hostnet_address *a = h->addresses; a != h->addresses + h->n_addresses; a++) {
-        if (!hostnet_ip_shares_prefix(&ip, &a->ip, a->prefix_len))
-            continue;
-        if (is_lan(h, a->link))
-            return REACH_LAN;
-        reach = REACH_CONNECTED;
-    }
-    return reach;
+    return upstream_reach(hostnet, server);
 }
 
 /* ── the memory ── */
@@ -117,6 +99,11 @@ char *upstream_text(const struct forward_server *server, char out[LISTEN_TEXT_MA
     return listen_text(&at, out);
 }
 
+static bool is_from_memory(const struct defaults_choice *choice)
+{
+    return choice->source == DEFAULTS_SAVED || choice->source == DEFAULTS_OLDER;
+}
+
 const char *upstream_sources_origin(const struct upstream_sources *s)
 {
     if (s->choice.upstreams.n == 0)
@@ -125,7 +112,7 @@ const char *upstream_sources_origin(const struct upstream_sources *s)
         return s->records.vpn.path;
     if (s->choice.source == DEFAULTS_UPLINK)
         return s->records.uplink.path;
-    if (s->choice.source == DEFAULTS_SAVED)
+    if (is_from_memory(&s->choice))
         return s->memory_path;
     return s->path;
 }
@@ -138,7 +125,7 @@ static void log_choice(const struct upstream_sources *s)
         char address[LISTEN_TEXT_MAX];
         buf_printf(&text, "%s%s", i > 0 ? "," : "", upstream_text(&s->choice.upstreams.servers[i], address));
     }
-    if (s->choice.source == DEFAULTS_SAVED) {
+    if (is_from_memory(&s->choice)) {
         log_event(LOG_LEVEL_INFO, "upstreams_kept", "upstreams", buf_cstr(&text), "file", s->memory_path, "impact",
                   "the previous upstreams stay in use; to change them, set [forward] upstreams", NULL);
     } else {
@@ -151,6 +138,20 @@ static void log_choice(const struct upstream_sources *s)
 bool upstream_sources_use_records(const struct upstream_sources *s)
 {
     return s->path != NULL && strcmp(s->path, SYSTEM_RESOLV_CONF) == 0;
+}
+
+/* Removes the servers before this one that are closed ports of this host. The C library passes over them at once, so
+ * they do not displace this server. */
+static void skip_closed_ports(const struct upstream_sources *s, struct defaults_host *host)
+{
+    const struct server_list all = host->listed;
+    const size_t n_before = host->n_before;
+    host->listed.n = 0;
+    for (size_t i = 0; i < all.n; i++)
+        if (i < n_before && upstream_is_closed_here(s->hostnet, &all.servers[i]))
+            host->n_before--;
+        else
+            server_list_add(&host->listed, &all.servers[i]);
 }
 
 /* Reads the host's records, and combines them with s->file. */
@@ -171,6 +172,7 @@ static void describe_host(struct upstream_sources *s, struct defaults_host *out)
             out->n_before = i;
         }
     }
+    skip_closed_ports(s, out);
 }
 
 /* Updates the memory and the choice, and logs a change of the upstreams. Returns true if the choice has changed. */

@@ -98,8 +98,7 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 
 /* ── sockets ── */
 
-/* Converts an upstream to a socket address, and returns the length of that address. */
-static socklen_t server_address(const struct forward_server *s, struct sockaddr_storage *out)
+socklen_t forward_server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
 {
     memset(out, 0, sizeof(*out));
     if (s->is_v6) {
@@ -239,7 +238,7 @@ static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
 static int connect_to(const struct forward_server *server, int type)
 {
     struct sockaddr_storage address;
-    socklen_t len = server_address(server, &address);
+    socklen_t len = forward_server_sockaddr(server, &address);
     int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;

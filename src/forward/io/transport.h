@@ -47,4 +47,7 @@ void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c);
 /* Returns the forwarding state, for reading its counters and upstream health. Safe to call from any thread. */
 const struct forward *forwarder_state(const struct forwarder *f);
 
+/* Writes the socket address of a server, and returns its length. */
+socklen_t forward_server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out);
+
 #endif

@@ -145,6 +145,11 @@ def test_advice_does_not_fix_upstreams_that_the_server_keeps(host, root, server)
     status, found = host.doctor(*args)
     assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards out-of-zone queries"]
 
+    root(resolv="nameserver 127.0.0.14\n")  # A VPN client takes over.
+    other.wait_log("event=upstreams_changed")
+    _, found = host.doctor(*args)
+    assert "if a VPN client wrote resolv.conf" in texts(found, "resolv.conf")[0]
+
 
 def test_advice_preserves_the_upstreams(host, root, server):
     """The advice would overwrite a resolv.conf that is one of several entries, so the server keeps no copy."""

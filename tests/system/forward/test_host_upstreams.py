@@ -60,13 +60,13 @@ class Laptop:
         self.server.signal(signal.SIGHUP)
         self.server.wait_log("event=reloaded", count + 1)
 
-    def start_vpn_resolver(self, *options):
-        """Starts a dnsmasq that knows corp.example, and forwards other names to rollcalld."""
+    def start_vpn_resolver(self, *options, upstream=THIS):
+        """Starts a dnsmasq that knows corp.example, and forwards other names to `upstream`."""
         log = self.host.directory / "dnsmasq.log"
         with log.open("w") as f:
             process = self.host.start(
                 "dnsmasq", "-k", "-C", "/dev/null", "--no-resolv", "--no-hosts", "--user=root", "--pid-file=",
-                "--log-facility=-", "--bind-interfaces", f"--listen-address={LOCAL_VPN}", f"--server={THIS}",
+                "--log-facility=-", "--bind-interfaces", f"--listen-address={LOCAL_VPN}", f"--server={upstream}",
                 "--local=/corp.example/", f"--host-record=wiki.corp.example,{WIKI}", *options,
                 stdout=f, stderr=subprocess.STDOUT)
         wait_until(lambda: "using nameserver" in log.read_text())
@@ -168,6 +168,57 @@ def test_switch_and_vpn_come_while_the_server_is_stopped(laptop):
     laptop.list(THIS)
     wait_until(lambda: laptop.status("upstream_source") != "/etc/resolv.conf")
     assert laptop.lookup("second.example.com") == HOME
+
+
+@pytest.mark.third_party
+def test_vpn_resolver_is_used_again_when_its_loop_ends(laptop):
+    s = laptop.start_and_switch()
+    resolver = laptop.start_vpn_resolver()
+    laptop.host.write("resolv.conf", name_servers(LOCAL_VPN) + "search example.com\n")
+    s.wait_log("event=forwarding_loop ")
+    assert s.query_records("www.example.com") == [HOME]
+    resolver.kill()
+    resolver.wait()
+    laptop.start_vpn_resolver(upstream=VPN)
+    s.wait_log("event=forwarding_loop_ended")  # No query is needed.
+    assert s.query_records("www.example.com") == s.query_records("www.example.org") == [VPN]
+
+
+@pytest.mark.third_party
+def test_vpn_resolver_returns_only_a_search_domain(laptop):
+    s = laptop.start_and_switch()
+    laptop.start_vpn_resolver(f"--server=/lan.example/{THIS}", upstream=VPN)
+    laptop.host.write("resolv.conf", name_servers(LOCAL_VPN) + "search lan.example\n")
+    assert "search domains" in s.wait_log("event=forwarding_loop ")[0]
+    assert s.query_records("printer.lan.example") == [HOME] and s.query_records("www.example.com") == [VPN]
+
+
+@pytest.mark.parametrize("closed", ["::1", LOCAL_VPN])
+def test_closed_port_of_this_host_does_not_displace_the_server(laptop, closed):
+    s = laptop.start_and_switch()
+    laptop.list(closed, THIS)
+    laptop.reload()
+    assert s.query_records("www.example.com") == [HOME]
+    if closed == LOCAL_VPN:
+        with Upstream(lambda query: found(query, WIKI), closed, 53):
+            laptop.wait_for_upstream(WIKI)
+
+
+@pytest.mark.skipif(not Path("/dev/net/tun").exists(), reason="/dev/net/tun is missing")
+def test_switch_during_a_vpn_does_not_outlast_its_tunnel(laptop):
+    s = laptop.start_and_switch()
+    saved = Path(laptop.status("upstream_source"))
+    laptop.list(HOME)
+    wait_until(lambda: "switched" not in saved.read_text())
+    laptop.host.ip("tuntap add tun0 mode tun", "address add 10.9.0.2/32 dev tun0", "link set tun0 up",
+                   f"route add {VPN} dev tun0")
+    laptop.list(VPN)
+    wait_until(lambda: "tunneled" in saved.read_text())
+    laptop.list(THIS)
+    s.restart()
+    assert laptop.status("upstream_source") == str(saved) and f"address={VPN}:53" in laptop.status("upstream_0")
+    laptop.host.ip("link delete tun0")
+    laptop.wait_for_upstream(HOME)
 
 
 def test_networkmanager_is_followed(laptop):

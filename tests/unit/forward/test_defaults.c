@@ -1,4 +1,4 @@
-/* Tests the choice of the default upstreams. A letter is a server, and "." is this one. */
+/* Tests the choice of the default upstreams. A letter is a server, "8" is a public resolver, and "." is this one. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -11,13 +11,13 @@
 static struct fixture {
     struct defaults_memory memory;
     struct defaults_choice choice;
-    const char *vpn, *uplink;    /* The host's records. */
-    const char *connected, *lan; /* The servers that are not REACH_ROUTED. */
+    const char *vpn, *uplink;             /* The host's records. */
+    const char *connected, *lan, *tunnel; /* The servers that are not REACH_ROUTED. */
 } t;
 
 static int setup(void **state)
 {
-    t = (struct fixture){.vpn = "", .uplink = "", .connected = "", .lan = ""};
+    t = (struct fixture){.vpn = "", .uplink = "", .connected = "", .lan = "", .tunnel = ""};
     return 0;
 }
 
@@ -27,6 +27,8 @@ static enum defaults_reach reach_of(const void *arg, const struct forward_server
         return REACH_LAN;
     if (strchr(t.connected, server->address[0]) != NULL)
         return REACH_CONNECTED;
+    if (strchr(t.tunnel, server->address[0]) != NULL)
+        return REACH_TUNNEL;
     return REACH_ROUTED;
 }
 
@@ -34,7 +36,9 @@ static struct server_list list_of(const char *letters)
 {
     struct server_list list = {.n = 0};
     for (const char *letter = letters; *letter != '\0'; letter++)
-        if (*letter != '.')
+        if (*letter == '8')
+            server_list_add(&list, &(struct forward_server){.address = {8, 8, 8, 8}});
+        else if (*letter != '.')
             server_list_add(&list, &(struct forward_server){.address = {(uint8_t)*letter}});
     return list;
 }
@@ -42,7 +46,10 @@ static struct server_list list_of(const char *letters)
 static char *print_list(char *at, const struct server_list *list)
 {
     for (size_t i = 0; i < list->n; i++)
-        *at++ = (char)list->servers[i].address[0];
+        if (forward_server_is_public(&list->servers[i]))
+            *at++ = '8';
+        else
+            *at++ = (char)list->servers[i].address[0];
     return at;
 }
 
@@ -178,10 +185,66 @@ static void manual_servers_outrank_the_records_on_their_network(void **state)
     t.uplink = "a";
     t.connected = "m";
     expect("m .", "m/a");
-    t.uplink = "b";
-    expect("v .", "m/b");
+    t.uplink = "ba";
+    expect("v .", "m/ba");
     t.connected = "";
+    expect(".", "ba/m");
+}
+
+static void manual_servers_apply_with_the_records_that_they_overrode(void **state)
+{
+    t.uplink = "a";
+    expect("m .", "m/a");
+    t.uplink = "b";
     expect(".", "b/m");
+    expect("m .", "b/m");
+    t.uplink = "a";
+    expect(".", "m/a");
+    expect("m n .", "n/a"); /* The switch is undone for another choice. */
+}
+
+static void manual_public_resolver_survives_roaming(void **state)
+{
+    t.uplink = "a";
+    expect("8 .", "8/a");
+    t.uplink = "b";
+    expect(".", "8/b");
+}
+
+static void outdated_servers_do_not_undo_the_switch(void **state)
+{
+    expect("a .", "a");
+    t.uplink = "b";
+    expect("a", "a/b");
+    expect(".", "b/a");
+}
+
+static void servers_that_were_on_record_never_become_manual(void **state)
+{
+    t.uplink = "a";
+    expect("a . a", "a");
+    t.uplink = "b";
+    expect("a .", "b/a");
+}
+
+static void saved_servers_of_a_tunnel_go_with_it(void **state)
+{
+    t.tunnel = "vw";
+    expect("a v w .", "w/a");
+    t.tunnel = "";
+    expect(".", "a/w");
+    assert_int_equal(t.choice.source, DEFAULTS_OLDER);
+    t.tunnel = "w";
+    expect(".", "w/a");
+}
+
+static void records_return_when_the_tunnel_of_manual_servers_is_gone(void **state)
+{
+    t.uplink = "a";
+    t.tunnel = "v";
+    expect("v .", "v/a");
+    t.tunnel = "";
+    expect(".", "a/v");
 }
 
 static void servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone(void **state)
@@ -239,6 +302,12 @@ int main(void)
         TEST(uplink_is_only_the_fallback_of_a_recorded_vpn),
         TEST(list_that_began_with_a_recorded_vpn_is_not_manual),
         TEST(manual_servers_outrank_the_records_on_their_network),
+        TEST(manual_servers_apply_with_the_records_that_they_overrode),
+        TEST(manual_public_resolver_survives_roaming),
+        TEST(outdated_servers_do_not_undo_the_switch),
+        TEST(servers_that_were_on_record_never_become_manual),
+        TEST(saved_servers_of_a_tunnel_go_with_it),
+        TEST(records_return_when_the_tunnel_of_manual_servers_is_gone),
         TEST(servers_of_a_new_lan_supersede_those_of_a_network_that_is_gone),
         TEST(routed_servers_are_never_presumed_gone),
         TEST(network_may_go_down_before_its_servers_leave_the_file),

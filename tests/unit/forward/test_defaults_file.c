@@ -36,17 +36,20 @@ static int read_text(const char *text)
 static void memory_survives(void **state)
 {
     for (int flag = 0; flag < 3; flag++) {
-        struct defaults_memory written = {.is_manual = flag == 0, .was_connected = flag == 1, .is_switched = flag == 2};
+        struct defaults_memory written = {
+            .was_tunneled = flag == 0, .was_connected = flag == 1, .is_switched = flag == 2};
         name_servers_add(&written.saved, "192.0.2.1");
         name_servers_add(&written.saved, "fe80::1%lo");
+        name_servers_add(&written.recorded, "192.0.2.3");
         name_servers_add(&written.older, "192.0.2.2");
         name_servers_add(&written.peers, "2001:db8::1");
         assert_int_equal(defaults_file_write(path, &written), 0);
         assert_int_equal(defaults_file_read(path, &memory), 0);
         assert_true(server_list_equal(&memory.saved, &written.saved) && memory.saved.servers[1].scope == 1);
         assert_true(server_list_equal(&memory.peers, &written.peers));
+        assert_true(server_list_equal(&memory.recorded, &written.recorded));
         assert_true(server_list_equal(&memory.older, &written.older));
-        assert_int_equal(memory.is_manual, written.is_manual);
+        assert_int_equal(memory.was_tunneled, written.was_tunneled);
         assert_int_equal(memory.was_connected, written.was_connected);
         assert_int_equal(memory.is_switched, written.is_switched);
     }

@@ -381,7 +381,7 @@ static void looping_upstream_keeps_the_search_domains_that_it_resolves(void **st
     add_search_domain("corp.example");
     add_search_domain(LABEL_60 "." LABEL_60 "." LABEL_60 "." LABEL_60); /* It leaves no room for a probe. */
     upstreams_configure(&u);
-    size_t root_probe = u.n_queries - 1;
+    size_t root_probe = u.n_queries - 3;
     loop_back(root_probe);
     assert_int_equal(u.n_queries, root_probe + 3);
     const struct upstream_query *last = &u.queries[root_probe + 2];
@@ -400,16 +400,33 @@ static void looping_upstream_keeps_the_search_domains_that_it_resolves(void **st
     assert_int_equal(n_sent_to_fallback(), 1);
 }
 
-static void search_domains_are_not_probed_without_a_loop(void **state)
+static void search_domain_may_loop_alone(void **state)
 {
     setup_fallback();
     upstreams_run(&u, 5000);
-    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_NXDOMAIN};
-    uint64_t n_before = n_probes();
     add_search_domain("example");
     upstreams_configure(&u);
-    upstreams_run(&u, 100);
-    assert_int_equal(n_probes() - n_before, 1);
+    loop_back(u.n_queries - 1);
+    assert_true(forward_health(u.forward, 0).has_search_loop);
+    assert_false(forward_health(u.forward, 0).is_loop);
+    assert_int_equal(servers_for("www.example A"), 2);
+    assert_int_equal(servers_for("www.other A"), 1);
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_NXDOMAIN};
+    upstreams_run(&u, 1010);
+    assert_false(forward_health(u.forward, 0).has_search_loop);
+    assert_int_equal(servers_for("www.example A"), 1);
+}
+
+static void loop_is_probed_every_second_until_it_ends(void **state)
+{
+    setup_fallback();
+    run_with_loop(5500);
+    assert_int_equal(n_probes(), 6);
+    u.servers[0] = (struct upstream){.delay_ms = 1, .rcode = DNS_NXDOMAIN};
+    upstreams_run(&u, 1000);
+    assert_int_equal(servers_for("www A"), 1);
+    upstreams_run(&u, 60000);
+    assert_int_equal(n_probes(), 7);
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
@@ -437,7 +454,8 @@ int main(void)
         TEST(fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached),
         TEST(returning_probe_proves_a_loop_whatever_the_response),
         TEST(looping_upstream_keeps_the_search_domains_that_it_resolves),
-        TEST(search_domains_are_not_probed_without_a_loop),
+        TEST(search_domain_may_loop_alone),
+        TEST(loop_is_probed_every_second_until_it_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
