@@ -125,6 +125,7 @@ static int apply_names(struct server *s, const struct inputs *in)
                    .server_id = s->id},
         .clusters = in->names.clusters,
         .n_clusters = in->names.n_clusters,
+        .own_subdomain = c->own_subdomain,
         .has_failover = has_failover(c),
         .serial_clock = s->time,
         .regions = {.regions = c->regions,

@@ -70,6 +70,13 @@ static const char *unresolved_reason_of(const struct explanation *x, const struc
     return buffer;
 }
 
+/* Says which limit the search for an alias's addresses has reached. Returns `buffer`. */
+static const char *incomplete_reason_of(const char *limit, char buffer[TEXT_MAX])
+{
+    snprintf(buffer, TEXT_MAX, "its addresses may be incomplete; %s", limit);
+    return buffer;
+}
+
 /* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
  * `buffer`. */
 static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
@@ -90,6 +97,9 @@ static const char *reason_of(const struct explanation *x, const struct instance 
         return "standby, because another instance has a lower priority value";
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
+    const char *limit = host_instances_limit(x->rq->host_instances, i);
+    if (limit != NULL && i->state == STATE_PASSING)
+        return incomplete_reason_of(limit, buffer);
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results && alert != NULL)
@@ -471,6 +481,7 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
         return ERR_BADARG;
     dns_name_fold_exact(&name);
     struct explanation x = {.rq = rq, .w = w, .lowest_priority = UINT16_MAX};
+    (void)publish_strip_own_subdomain(rq->publisher, &name);
     if (look_up(&x, text, &name) != 0)
         w->out->failed = true;
     x.service = find_service(&x, text);

@@ -190,6 +190,7 @@ static int replace_snapshot(struct publisher *p, const struct publish_options *o
     switch_regions(p, snap);
     prepare_names(p, snap);
     atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
+    p->own_subdomain = o->own_subdomain;
     p->zone_version++;
     if (old != NULL)
         snapshot_retire(p->db, old, is_shared);

@@ -190,6 +190,22 @@ static void lookup_reverse(const struct publisher *p, const struct dns_name *nam
         out->at_address[i] = found[i]->instance;
 }
 
+bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name)
+{
+    return p->own_subdomain.len > 0 && dns_name_is_under(name, &p->own_subdomain);
+}
+
+bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *name)
+{
+    if (!pub_is_in_own_subdomain(p, name))
+        return false;
+    size_t label_len = 1U + p->own_subdomain.wire[0];
+    uint8_t *label = name->wire + name->len - p->own_subdomain.len;
+    memmove(label, label + label_len, p->own_subdomain.len - label_len);
+    name->len = (uint8_t)(name->len - label_len);
+    return true;
+}
+
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
     *out = (struct publish_lookup){.label = ""};
@@ -241,6 +257,7 @@ bool publish_is_service_name(const struct publisher *p, const char *host, const 
     if (dns_name_parse(host, &name, NULL) != 0)
         return false;
     dns_name_fold_exact(&name);
+    (void)publish_strip_own_subdomain(p, &name);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name.wire, name.len);
     char text[DNS_NAME_MAX];
     if (d == NULL || !relative_text(text, &name, d->apex.len))

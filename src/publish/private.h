@@ -84,14 +84,15 @@ struct publisher {
         uint64_t offset_ms; /* Unix time minus monotonic time. */
     } serial;
     struct rng rng;
-    uint64_t zone_version;     /* See publish_zone_version. */
-    uint64_t visits;           /* See publish_visits. */
-    bool needs_sync;           /* Some service needs to be synchronised, or has no pub_name. */
-    uint64_t now_ms;           /* Time of the latest flush (lease clock). */
-    uint64_t retry_ms;         /* When to retry a failed flush, or 0 if the latest one succeeded. */
-    uint64_t stalled_since_ms; /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
-    struct buf reload_key;     /* The serialised options from which the current snapshot was built. */
-    struct regions *regions;   /* Region map of the current snapshot, or NULL. */
+    uint64_t zone_version;         /* See publish_zone_version. */
+    struct dns_name own_subdomain; /* From publish_options. */
+    uint64_t visits;               /* See publish_visits. */
+    bool needs_sync;               /* Some service needs to be synchronised, or has no pub_name. */
+    uint64_t now_ms;               /* Time of the latest flush (lease clock). */
+    uint64_t retry_ms;             /* When to retry a failed flush, or 0 if the latest one succeeded. */
+    uint64_t stalled_since_ms;     /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
+    struct buf reload_key;         /* The serialised options from which the current snapshot was built. */
+    struct regions *regions;       /* Region map of the current snapshot, or NULL. */
     uint32_t n_spillover[SPILLOVER_REGIONS_MAX]; /* Number of services that spill over, by client region. */
     struct list replan, unreported;              /* Lists of struct pub_regions, earliest first. */
     publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
@@ -176,6 +177,8 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
 /* Copies the normalised name of the service that owns a lower-case name in domain `d`, or would if it were registered.
  * Returns false if no service can own the name. */
 bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);
+/* Returns true if the lower-case name is in the subdomain that stands for this cluster. */
+bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name);
 
 /* regions.c: answers that depend on the client's region. */
 /* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */

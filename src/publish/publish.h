@@ -35,6 +35,7 @@ struct publish_options {
     struct answer_options answer;
     const struct dns_name *clusters; /* The subdomains of remote clusters, in lower case. */
     size_t n_clusters;
+    struct dns_name own_subdomain;  /* The one of `clusters` that stands for this cluster, or of length 0. */
     uint8_t failover[FAILOVER_MAX]; /* Clusters to query for unknown services, as in service_policy.failover. */
     bool has_failover;              /* At least one service has cross-cluster failover configured. */
     struct regions_options regions;
@@ -148,6 +149,9 @@ struct publish_lookup {
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
 const struct instance *publish_lookup_next(struct publish_lookup *lookup);
+/* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and
+ * changes nothing, for any other name. */
+bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *name);
 /* Returns true if `host` is SERVICE.DOMAIN for one of the local domains, in any spelling. */
 bool publish_is_service_name(const struct publisher *p, const char *host, const char *service);
 /* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */

@@ -76,6 +76,7 @@ void pub_reload_key_write(struct buf *out, const struct publish_options *o)
     put_u32(out, (uint32_t)o->n_clusters);
     for (size_t i = 0; i < o->n_clusters; i++)
         put_bytes(out, o->clusters[i].wire, o->clusters[i].len);
+    put_bytes(out, o->own_subdomain.wire, o->own_subdomain.len);
     put_regions(out, &o->regions);
     put_u32(out, (uint32_t)o->n_domains);
     for (size_t d = 0; d < o->n_domains; d++)

@@ -23,6 +23,7 @@
 #define LOOP       "the name leads into a loop of aliases"
 #define TOO_LONG   "the name leads through more than 8 aliases in a row"
 #define TOO_MANY   "the name leads to too many other names or instances"
+#define TOO_LARGE  "the name has reached the limit of 1024 addresses"
 
 struct visit {
     uint64_t hash; /* Of the name. */
@@ -53,6 +54,13 @@ static bool fail(struct search *s, const char *reason)
     if (s->result->reason == NULL)
         s->result->reason = reason;
     return false;
+}
+
+/* Like fail, for a branch that is cut short by a limit. That is reported even if other branches have addresses. */
+static bool fail_at_limit(struct search *s, const char *limit)
+{
+    s->result->limit = limit;
+    return fail(s, limit);
 }
 
 /* Returns the lower-case wire format of a valid host name. */
@@ -119,11 +127,22 @@ static bool search_external(struct search *s, const struct dns_name *name)
     s->rc = s->callbacks->on_external(s->callbacks->arg, text, &addresses);
     if (s->rc != 0)
         return false;
+    const struct dns_name *local_name = s->callbacks->local_name_of(s->callbacks->arg, text);
+    if (local_name != NULL)
+        return search_name(s, local_name);
     const struct address_set set = address_set_of(addresses);
     return add_set(s, &set);
 }
 
 /* ── registered names ── */
+
+/* Returns true if a host name leads to local data. `name` is its lower-case wire format. */
+static bool is_alias(const struct search *s, const char *host, const struct dns_name *name)
+{
+    if (domain_of(s, name) != NULL || pub_is_in_own_subdomain(s->p, name))
+        return true;
+    return s->callbacks->local_name_of(s->callbacks->arg, host) != NULL;
+}
 
 /* Adds the addresses of an instance, whatever its state. */
 static bool search_instance(struct search *s, const struct instance *i)
@@ -136,7 +155,7 @@ static bool search_instance(struct search *s, const struct instance *i)
     if (spec->has_host) {
         const struct dns_name name = parse_host(spec->more->host);
         s->result->cost += NAME_COST;
-        if (domain_of(s, &name) != NULL)
+        if (is_alias(s, spec->more->host, &name))
             return search_name(s, &name);
         return add_set(s, registry_addresses(s->p->registry, i));
     }
@@ -171,7 +190,7 @@ static bool search_list(struct search *s, const struct member_list *list, struct
     for (member_slot slot = member_next(&at, every); slot != 0; slot = member_next(&at, every)) {
         s->result->cost++;
         if (s->result->cost > COST_MAX) {
-            (void)fail(s, TOO_MANY);
+            (void)fail_at_limit(s, TOO_MANY);
             break;
         }
         if (!filter.has_any_state && !is_in_service(slot))
@@ -292,11 +311,23 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
     return search_members(s, m.node);
 }
 
+/* Adds the addresses of a name in this cluster's own subdomain, which never leads to a cluster's subdomain again. */
+static bool search_own_subdomain(struct search *s, const struct dns_name *name)
+{
+    struct dns_name local = *name;
+    (void)publish_strip_own_subdomain(s->p, &local);
+    if (domain_of(s, &local) == NULL)
+        return fail(s, NOT_FOUND);
+    return search_name(s, &local);
+}
+
 /* Adds the addresses of a lower-case name, unless the search has been there before or has reached a limit. */
 static bool search_name(struct search *s, const struct dns_name *name)
 {
     if (s->rc != 0)
         return false;
+    if (pub_is_in_own_subdomain(s->p, name))
+        return search_own_subdomain(s, name);
     s->result->cost += NAME_COST;
     uint64_t hash = hash_bytes(name->wire, name->len, s->p->key);
     for (size_t i = 0; i < s->n_visits; i++) {
@@ -307,9 +338,9 @@ static bool search_name(struct search *s, const struct dns_name *name)
         return s->visits[i].has_address;
     }
     if (s->n_links == RESOLVE_LINKS_MAX)
-        return fail(s, TOO_LONG);
+        return fail_at_limit(s, TOO_LONG);
     if (s->n_visits == RESOLVE_NAMES_MAX)
-        return fail(s, TOO_MANY);
+        return fail_at_limit(s, TOO_MANY);
 
     struct visit *visit = &s->visits[s->n_visits++];
     *visit = (struct visit){.hash = hash, .is_open = true};
@@ -343,6 +374,8 @@ int publish_resolve(const struct publisher *p, const char *host, const struct re
     if (s.rc != 0 || !has_address)
         return s.rc;
     out->reason = NULL;
+    if (is_full(&s))
+        out->limit = TOO_LARGE;
     out->addresses = address_set_new(&s.found);
     if (out->addresses == NULL)
         return ERR_NOMEM;

@@ -15,12 +15,15 @@ struct resolve_callbacks {
     int (*on_service)(void *arg, const char *service);
     /* The result includes a name outside the local domains. Must set *out to its addresses, as far as they are known. */
     int (*on_external)(void *arg, const char *name, const struct host_addresses **out);
+    /* Returns the name in the server's domains that an external name is known to be a CNAME for, or NULL. */
+    const struct dns_name *(*local_name_of)(void *arg, const char *name);
     void *arg;
 };
 
 struct resolve_result {
     struct address_set *addresses; /* The caller owns the reference. NULL if there is no address. */
     const char *reason;            /* Why a local name has no address, or NULL. A string constant. */
+    const char *limit;             /* The limit that may have left addresses out, or NULL. A string constant. */
     size_t cost;                   /* The names and instances that were examined, as a measure of the time taken. */
 };
 

@@ -117,7 +117,7 @@ static void write_lease(struct writer *w, const struct render_context *context, 
         writer_number(w, "remaining_ms", MIN(remaining_ms, i->spec->lease_ms));
 }
 
-/* Writes the addresses of the instance's host name, and the error of the latest lookup. */
+/* Writes the addresses of the instance's host name, the error of the latest lookup, and any limit reached. */
 static void write_resolution(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     const struct address_set *addresses = registry_addresses(context->registry, i);
@@ -128,6 +128,9 @@ static void write_resolution(struct writer *w, const struct render_context *cont
         writer_text(w, NULL, text);
     writer_close_array(w);
     writer_text(w, "unresolved", host_instances_error(context->host_instances, i));
+    const char *limit = host_instances_limit(context->host_instances, i);
+    if (limit != NULL)
+        writer_text(w, "incomplete", limit);
 }
 
 /* Writes the fields that appear only if they apply: an override, a host drain, an overdue check, and the addresses of a

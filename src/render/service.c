@@ -3,6 +3,18 @@
 #include "publish/publish.h"
 #include "render/render.h"
 
+/* Returns the number of instances that would be served if their host names had addresses. `s` may be NULL. */
+static uint32_t count_unresolved(const struct service *s)
+{
+    if (s == NULL)
+        return 0;
+    uint32_t n_in_service = 0;
+    for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
+        if (instance_state_is_served(state))
+            n_in_service += s->by_state[state];
+    return n_in_service - s->n_served;
+}
+
 void render_count_fields(struct writer *w, const struct service *s)
 {
     writer_number(w, "registered", s != NULL ? s->n_registered : 0);
@@ -36,6 +48,9 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     }
     writer_text(w, "name", name);
     render_count_fields(w, s);
+    uint32_t n_unresolved = count_unresolved(s);
+    if (n_unresolved > 0)
+        writer_number(w, "unresolved", n_unresolved);
     writer_number(w, "revision", revision);
     writer_number(w, "protection_ms", protection_ms);
     write_spillover(w, context->publisher, s);

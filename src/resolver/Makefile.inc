@@ -4,7 +4,9 @@ libresolver_a_SOURCES = \
 	src/resolver/cache.h \
 	src/resolver/instances.c \
 	src/resolver/instances.h \
-	src/resolver/metrics.c
+	src/resolver/metrics.c \
+	src/resolver/response.c \
+	src/resolver/response.h
 
 noinst_LIBRARIES += libresolver_io.a
 libresolver_io_a_SOURCES = \

@@ -26,7 +26,8 @@ struct host {
     struct list subscribers;
     struct fair_share *share; /* That of the first subscriber. */
     struct host_addresses addresses;
-    uint64_t v4_ms, v6_ms; /* Time of the last definite response, positive or negative, for A and AAAA. */
+    struct dns_name *local_name; /* Owned, or NULL. */
+    uint64_t v4_ms, v6_ms;       /* Time of the last definite response, positive or negative, for A and AAAA. */
     size_t n_subscribers;
     uint32_t backoff_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
     bool is_running, is_notifying, is_idle;
@@ -65,12 +66,18 @@ int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
     return 0;
 }
 
+static void host_free(struct host *host)
+{
+    free(host->local_name);
+    free(host);
+}
+
 void host_cache_free(struct host_cache *cache)
 {
     if (cache == NULL)
         return;
     MAP_FOR_EACH_SAFE (struct host, host, &cache->names, node)
-        free(host);
+        host_free(host);
     map_fini(&cache->names);
     fair_fini(&cache->queue);
     free(cache);
@@ -156,7 +163,7 @@ static void make_idle(struct host_cache *cache, struct host *host)
     cache->n_idle--;
     map_remove(&cache->names, &first->node);
     fair_put(&cache->queue, first->share);
-    free(first);
+    host_free(first);
 }
 
 /* ── subscribers ── */
@@ -214,6 +221,16 @@ void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *su
 const struct host_addresses *host_cache_addresses(const struct host_subscriber *sub)
 {
     return &sub->host->addresses;
+}
+
+const struct dns_name *host_cache_local_name(const struct host_cache *cache, const char *name)
+{
+    char folded[FOLDED_MAX];
+    uint64_t hash;
+    const struct host *host = host_find(cache, name, folded, &hash);
+    if (host == NULL)
+        return NULL;
+    return host->local_name;
 }
 
 const char *host_cache_error(const struct host_subscriber *sub)
@@ -318,12 +335,29 @@ static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
     return is_unknown && now_ms - *confirmed_ms < HOST_CACHE_STALE_MS;
 }
 
-/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses changed. If the query
- * for an address family was inconclusive, its recent addresses are kept. */
+/* Replaces the host's local name; a length of 0 removes it. Returns true if it has changed. If memory runs out, the host
+ * has none until its next lookup. */
+static bool store_local_name(struct host *host, const struct dns_name *name)
+{
+    if (host->local_name == NULL && name->len == 0)
+        return false;
+    if (host->local_name != NULL && dns_name_is_equal(host->local_name, name))
+        return false;
+    free(host->local_name);
+    host->local_name = NULL;
+    if (name->len > 0)
+        host->local_name = malloc(sizeof(*name));
+    if (host->local_name != NULL)
+        *host->local_name = *name;
+    return true;
+}
+
+/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses or the local name have
+ * changed. If the query for an address family was inconclusive, its recent addresses are kept. */
 static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
     struct host_addresses before = host->addresses;
-    if (host_addresses_has_any(&a->addresses)) {
+    if (host_addresses_has_any(&a->addresses) || a->local_name.len > 0) {
         host->backoff_ms = 0;
         host->timer.deadline_ms = now_ms + clamp_ttl_ms(a->ttl_s);
         host->reason[0] = '\0';
@@ -341,7 +375,11 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
         host_addresses_add(&host->addresses, false, before.v4[i]);
     for (size_t i = 0; keep_v6 && i < before.n_v6; i++)
         host_addresses_add(&host->addresses, true, before.v6[i]);
-    return memcmp(&host->addresses, &before, sizeof(before)) != 0;
+    bool is_changed = memcmp(&host->addresses, &before, sizeof(before)) != 0;
+    if (keep_v4 && keep_v6)
+        return is_changed;
+    bool has_new_local_name = store_local_name(host, &a->local_name);
+    return is_changed || has_new_local_name;
 }
 
 /* Updates the statistics after a lookup. Only hosts with subscribers count as failing names. */
@@ -429,6 +467,8 @@ void host_cache_restore(struct host_cache *cache, const char *name, const struct
     uint64_t hash;
     struct host *host = host_find(cache, name, folded, &hash);
     if (host == NULL || host->n_subscribers == 0 || host_addresses_has_any(&host->addresses))
+        return;
+    if (host->local_name != NULL)
         return;
     host->addresses = *a;
     host->v4_ms = host->v6_ms = now_ms;

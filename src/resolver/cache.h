@@ -60,6 +60,9 @@ int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t no
 void host_cache_unsubscribe(struct host_cache *cache, struct host_subscriber *sub);
 /* Returns the known addresses of the subscribed name. The set is empty while the name is unresolved. */
 const struct host_addresses *host_cache_addresses(const struct host_subscriber *sub);
+/* Returns the name in this server's domains that the CNAME records of `name` lead to, or NULL. Such a host has no
+ * addresses in the cache. Subscribers are called when this changes. Valid until the next host_cache_done. */
+const struct dns_name *host_cache_local_name(const struct host_cache *cache, const char *name);
 /* Returns the reason why the latest lookup failed, or "" if it succeeded or none has completed. */
 const char *host_cache_error(const struct host_subscriber *sub);
 /* Returns false while a new subscriber is still waiting for its first lookup to end. */
@@ -85,6 +88,7 @@ const char *host_cache_name(const struct host *host);
 
 struct host_answer {
     struct host_addresses addresses; /* Empty if the lookup failed. */
+    struct dns_name local_name;      /* Replaces the addresses unless its length is 0; see host_cache_local_name. */
     uint32_t ttl_s;
     bool is_v4_unknown, is_v6_unknown; /* The A or AAAA query got no definite response (timeout or server error). */
     bool is_from_cluster; /* The name is in a remote cluster, so it follows health and is refreshed more often. */

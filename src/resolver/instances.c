@@ -35,7 +35,7 @@ struct target {
     struct list current, outdated; /* Its instances, by whether the registry has received `addresses`. */
     struct list pending;           /* In host_instances->pending while `outdated` is not empty. */
     struct address_set *addresses; /* A reference, or NULL. */
-    const char *reason;            /* See struct resolve_result. */
+    const char *reason, *limit;    /* See struct resolve_result. */
     char name[];                   /* In lower case. */
 };
 
@@ -163,6 +163,12 @@ static int on_external(void *arg, const char *name, const struct host_addresses 
     return 0;
 }
 
+static const struct dns_name *local_name_of(void *arg, const char *name)
+{
+    const struct resolution *resolution = arg;
+    return host_cache_local_name(resolution->target->owner->hosts, name);
+}
+
 /* Puts the target at the end of the pending queue if it has outdated instances, and otherwise takes it off. */
 static void requeue(struct target *target)
 {
@@ -176,7 +182,7 @@ static int resolve_target(struct host_instances *r, struct target *target, uint6
 {
     struct resolution resolution = {.target = target, .now_ms = now_ms};
     const struct resolve_callbacks callbacks = {
-        .on_service = on_service, .on_external = on_external, .arg = &resolution};
+        .on_service = on_service, .on_external = on_external, .local_name_of = local_name_of, .arg = &resolution};
     struct resolve_result result;
     struct input *old = target->inputs; /* Freed last, so that the cache keeps the external names. */
     target->inputs = NULL;
@@ -190,6 +196,7 @@ static int resolve_target(struct host_instances *r, struct target *target, uint6
     list_push(&r->by_zones, &target->zones.link);
     *cost += result.cost;
     target->reason = result.reason;
+    target->limit = result.limit;
     if (address_set_is_equal(target->addresses, result.addresses)) {
         address_set_unref(result.addresses);
         return 0;
@@ -407,4 +414,14 @@ const char *host_instances_error(const struct host_instances *r, const struct in
             return reason;
     }
     return entry->target->reason;
+}
+
+const char *host_instances_limit(const struct host_instances *r, const struct instance *i)
+{
+    if (r == NULL)
+        return NULL;
+    const struct host_instance *entry = find(r, i);
+    if (entry == NULL || entry->target->addresses == NULL)
+        return NULL;
+    return entry->target->limit;
 }

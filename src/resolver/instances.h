@@ -35,5 +35,7 @@ bool host_instances_peek(const struct host_instances *r, struct event *ev);
 void host_instances_pop(struct host_instances *r);
 /* Returns why the instance's host name fails to resolve, or NULL if it resolves or there is none. `r` may be NULL. */
 const char *host_instances_error(const struct host_instances *r, const struct instance *i);
+/* Returns the search limit because of which an alias may have only some of its addresses, or NULL. `r` may be NULL. */
+const char *host_instances_limit(const struct host_instances *r, const struct instance *i);
 
 #endif

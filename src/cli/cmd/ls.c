@@ -51,8 +51,8 @@ static void write_states(const struct reply *service, struct buf *out)
     }
 }
 
-/* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing,
- * protection mode, and the regions whose traffic spills over to others. */
+/* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing or
+ * unresolved, protection mode, and the regions whose traffic spills over to others. */
 static void write_issues(const struct reply *service, struct buf *out)
 {
     const struct reply *spillover = reply_field_list(service, "spillover");
@@ -61,6 +61,11 @@ static void write_issues(const struct reply *service, struct buf *out)
     if (reply_field_number(service, "registered", 0) == 0)
         buf_puts(out, "down");
     write_states(service, out);
+    int64_t n_unresolved = reply_field_number(service, "unresolved", 0);
+    if (n_unresolved > 0) {
+        separate(out, ", ");
+        buf_printf(out, "%lld unresolved", (long long)n_unresolved);
+    }
     if (protection_ms > 0) {
         separate(out, ", ");
         buf_printf(out, "protection mode for %s", duration_format(screen_whole_seconds_ms(protection_ms), text));
@@ -94,7 +99,7 @@ static void write_endpoint(const struct reply *i, struct buf *out)
 }
 
 /* Writes the instance's state and its remaining time, if known. Adds "served" if protection mode serves an unhealthy
- * instance, and "unresolved" if the host name has no addresses. */
+ * instance, "unresolved" if the host name has no addresses, and "incomplete" if an alias has reached a limit. */
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
@@ -109,6 +114,8 @@ static void write_state(const struct reply *i, struct buf *out)
     const struct reply *resolved = reply_field(i, "resolved");
     if (resolved != NULL && resolved->n == 0)
         buf_puts(out, ", unresolved");
+    if (reply_field(i, "incomplete") != NULL)
+        buf_puts(out, ", incomplete");
 }
 
 /* Writes the effective weight. For an overridden instance, which is one with the field override_priority, adds the
@@ -190,15 +197,18 @@ static void add_check_row(struct screen_table *t, const char *id, const char *st
     screen_cell(t, detail);
 }
 
-/* Adds a row for each of the instance's checks, after those for an unresolved host name and an overdue renewal. */
+/* Adds a row for each of the instance's checks, after those for problems of its host name and an overdue renewal. */
 static void add_check_rows(struct screen_table *t, const struct reply *instance)
 {
     const char *id = reply_field_text(instance, "id", "?");
     const char *unresolved = reply_field_text(instance, "unresolved", "");
+    const char *incomplete = reply_field_text(instance, "incomplete", "");
     const char *overdue = reply_field_text(instance, "overdue", "");
     const struct reply *checks = reply_field_list(instance, "checks");
     if (unresolved[0] != '\0')
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
+    if (incomplete[0] != '\0')
+        add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
     if (overdue[0] != '\0')
         add_check_row(t, id, "critical", "lease", overdue);
     for (size_t k = 0; k < checks->n; k++) {

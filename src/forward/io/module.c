@@ -251,7 +251,7 @@ static void update_options(struct forwarding *f)
     f->options.search = f->sources.search;
     f->acl.is_forwarding = f->options.table.n_routes > 0;
     hostnet_build_acl(f->deps.hostnet, &c->allow, &f->acl.allow);
-    resolver_configure(f->deps.resolver, &resolver.table);
+    resolver_configure(f->deps.resolver, &resolver.table, f->config);
 }
 
 void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets,

@@ -21,7 +21,8 @@ struct query {
     struct dns_name name; /* query name, in the client's letter case */
     uint16_t type;
     const char *type_name;
-    uint16_t flags; /* DNS_RD at first; 0 to retry with local data only if the query would be forwarded */
+    uint16_t flags;        /* DNS_RD at first; 0 to retry with local data only if the query would be forwarded */
+    bool is_own_subdomain; /* the client's name was in this cluster's own subdomain; `name` is its local form */
     uint8_t packet[DNS_TCP_MAX];
 };
 
@@ -184,7 +185,9 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         json_text(&j, "extended_error", buf_cstr(&reason));
         json_text(&j, "text", buf_cstr(&text));
         const char *notes[2] = {no_data_note(q->packet, rcode), NULL};
-        if (q->flags == 0)
+        if (q->is_own_subdomain)
+            notes[1] = "The name is in this cluster's own subdomain, so it has the records of this local name.";
+        else if (q->flags == 0)
             notes[1] = "DNS queries for this name fail over to other clusters.";
         (void)explain(call, notes, dns_name_text(q->name.wire, name), &j);
         if (!may_read_names(call, buf_cstr(&text)))
@@ -210,6 +213,11 @@ enum http_outcome api_query(struct http_call *call)
     call->free_state = free;
     if (!parse_request(call, q))
         return HTTP_RESPONDED;
+    struct dns_name local = q->name;
+    dns_name_fold_exact(&local);
+    q->is_own_subdomain = publish_strip_own_subdomain(call->server->deps->publisher, &local);
+    if (q->is_own_subdomain)
+        q->name = local;
     q->flags = DNS_RD;
     size_t len = run_query(call, q);
     if (len == 0) {

@@ -20,6 +20,8 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "dns/wire.h"
+#include "resolver/response.h"
 
 #define TIMEOUT_MS  2000 /* Timeout of the first attempt; c-ares doubles it for a retry. */
 #define TRIES       2
@@ -36,6 +38,8 @@ struct resolver {
     struct ev_loop *loop;
     struct host_cache *hosts;
     struct forward_table table;
+    struct dns_name domains[CONFIG_LIST_MAX]; /* This server's domains, in lower case. */
+    size_t n_domains;
     struct channel channels[FORWARD_ROUTES_MAX]; /* Indexed like table.routes. */
     struct list sockets, lookups, completed;
     ev_prepare prepare;
@@ -51,29 +55,48 @@ struct cares_socket { /* The libev watcher of one c-ares socket. */
 struct address_query { /* The A or AAAA query of a lookup. */
     struct lookup *lookup;
     int status;
-    struct ares_addrinfo *found;
 };
 
 struct lookup {
     struct list link; /* In resolver->lookups while running, then in resolver->completed. */
     struct resolver *owner;
     struct host *host;
+    const struct forward_route *route; /* Valid while queries are in flight. */
     bool is_for_cluster;
     unsigned n_pending; /* Number of queries still in flight. */
     struct address_query v4, v6;
-    struct host_addresses in_file; /* Addresses from the hosts file. If there are any, no query is sent. */
+    struct host_answer answer; /* What the hosts file or the responses have supplied so far. */
 };
 
 /* ── c-ares callbacks ── */
 
+static struct response_source source_of(const struct lookup *lookup)
+{
+    const struct resolver *r = lookup->owner;
+    return (struct response_source){.route = lookup->route, .domains = r->domains, .n_domains = r->n_domains};
+}
+
+/* Returns true if a query with this c-ares status has received a positive or a negative response. */
+static bool is_definite(int status)
+{
+    return status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA;
+}
+
 /* Called when the A or the AAAA query of a lookup ends. Stores the result, and after the second query moves the lookup
  * to the `completed` list. */
-static void on_response(void *arg, int status, int timeouts, struct ares_addrinfo *found)
+static void on_response(void *arg, int status, int timeouts, unsigned char *packet, int len)
 {
     struct address_query *q = arg;
     struct lookup *lookup = q->lookup;
     q->status = status;
-    q->found = found;
+    if (packet != NULL && is_definite(status)) {
+        const struct response_source source = source_of(lookup);
+        struct host_answer extended = lookup->answer;
+        if (response_read(&source, packet, (size_t)len, &extended))
+            lookup->answer = extended;
+        else
+            q->status = ARES_EBADRESP;
+    }
     lookup->n_pending--;
     if (lookup->n_pending > 0)
         return;
@@ -225,6 +248,8 @@ static const char *status_text(int status)
     case ARES_SUCCESS:
     case ARES_ENODATA:
         return "the host name has no address records";
+    case ARES_EBADNAME:
+        return "the name is in one of this server's domains";
     case ARES_ETIMEOUT:
     case ARES_ESERVFAIL:    /* Also used when no upstream is configured. */
     case ARES_ECONNREFUSED: /* c-ares also returns this when all upstreams fail. */
@@ -233,44 +258,16 @@ static const char *status_text(int status)
     return ares_strerror(status);
 }
 
-/* Returns the lower TTL. c-ares reports a TTL with the top bit set as negative, which is ignored. */
-static uint32_t min_ttl(uint32_t ttl_s, int other_s)
-{
-    if (other_s < 0)
-        return ttl_s;
-    return MIN(ttl_s, (uint32_t)other_s);
-}
-
-/* Adds one query's addresses and TTL to `out`. Returns true if it was inconclusive (timeout or server error). */
-static bool read_query_result(const struct address_query *q, struct host_answer *out)
-{
-    if (q->status != ARES_SUCCESS)
-        return q->status != ARES_ENOTFOUND && q->status != ARES_ENODATA;
-    for (const struct ares_addrinfo_node *n = q->found->nodes; n != NULL; n = n->ai_next) {
-        const struct sockaddr_in6 *v6 = (const void *)n->ai_addr;
-        const struct sockaddr_in *v4 = (const void *)n->ai_addr;
-        if (n->ai_family == AF_INET6)
-            host_addresses_add(&out->addresses, true, v6->sin6_addr.s6_addr);
-        else
-            host_addresses_add(&out->addresses, false, (const uint8_t *)&v4->sin_addr);
-        out->ttl_s = min_ttl(out->ttl_s, n->ai_ttl);
-    }
-    for (const struct ares_addrinfo_cname *n = q->found->cnames; n != NULL; n = n->next)
-        out->ttl_s = min_ttl(out->ttl_s, n->ttl);
-    return false;
-}
-
-/* Combines the A and AAAA results of a lookup. Addresses from the hosts file get a TTL of 0, which the cache raises to
- * its minimum. out->reason is meaningful only if there is no address. */
+/* Combines the A and AAAA results of a lookup. out->reason is meaningful only if there is no address. */
 static void read_result(const struct lookup *lookup, struct host_answer *out)
 {
-    *out = (struct host_answer){.addresses = lookup->in_file, .ttl_s = UINT32_MAX};
-    if (host_addresses_has_any(&lookup->in_file)) {
-        out->ttl_s = 0;
-        return;
+    *out = lookup->answer;
+    if (out->local_name.len > 0) { /* A CNAME record applies to both families, whatever the other response says. */
+        memset(&out->addresses, 0, sizeof(out->addresses));
+    } else {
+        out->is_v4_unknown = !is_definite(lookup->v4.status);
+        out->is_v6_unknown = !is_definite(lookup->v6.status);
     }
-    out->is_v4_unknown = read_query_result(&lookup->v4, out);
-    out->is_v6_unknown = read_query_result(&lookup->v6, out);
     out->reason = status_text(out->is_v6_unknown ? lookup->v6.status : lookup->v4.status);
     if (lookup->is_for_cluster) { /* Its instances may have failed with it, so the last addresses are not kept. */
         out->is_from_cluster = true;
@@ -314,16 +311,14 @@ static void deliver_results(struct resolver *r)
             enum host_transition transition = host_cache_done(r->hosts, lookup->host, &a, clock_mono_ms());
             log_transition(r, name, a.reason, transition);
         }
-        ares_freeaddrinfo(lookup->v4.found);
-        ares_freeaddrinfo(lookup->v6.found);
         free(lookup);
     }
 }
 
 /* ── lookups ── */
 
-/* Adds the name's addresses in the hosts file to lookup->in_file, and returns true if there are any. They then count as
- * complete, as they do for other programs; c-ares itself would query DNS for a missing address family. */
+/* Adds the name's addresses in the hosts file to lookup->answer, and returns true if there are any. They then count as
+ * complete, as they do for other programs. Their TTL is 0, which the cache raises to its minimum. */
 static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
@@ -332,10 +327,11 @@ static bool read_hosts_file(struct lookup *lookup, ares_channel ares)
         if (ares_gethostbyname_file(ares, host_cache_name(lookup->host), families[i], &found) != ARES_SUCCESS)
             continue;
         for (char **at = found->h_addr_list; *at != NULL; at++)
-            host_addresses_add(&lookup->in_file, families[i] == AF_INET6, (const uint8_t *)*at);
+            host_addresses_add(&lookup->answer.addresses, families[i] == AF_INET6, (const uint8_t *)*at);
+        lookup->answer.ttl_s = 0;
         ares_free_hostent(found);
     }
-    return host_addresses_has_any(&lookup->in_file);
+    return host_addresses_has_any(&lookup->answer.addresses);
 }
 
 /* Returns true if the channel has servers. Without any, c-ares 1.18 leaks memory on every query. */
@@ -352,15 +348,16 @@ static bool has_servers(ares_channel ares)
  * list. */
 static void skip_queries(struct lookup *lookup, int status)
 {
-    on_response(&lookup->v4, status, 0, NULL);
-    on_response(&lookup->v6, status, 0, NULL);
+    on_response(&lookup->v4, status, 0, NULL, 0);
+    on_response(&lookup->v6, status, 0, NULL, 0);
 }
 
-static void send_query(ares_channel ares, const char *name, struct address_query *q, int family)
+/* Returns true if the upstreams of the lookup may be asked for `name`. */
+static bool may_ask(const struct lookup *lookup, const char *name)
 {
-    const struct ares_addrinfo_hints hints = {
-        .ai_flags = ARES_AI_NOSORT, .ai_family = family, .ai_socktype = SOCK_STREAM};
-    ares_getaddrinfo(ares, name, NULL, &hints, on_response, q);
+    const struct response_source source = source_of(lookup);
+    struct dns_name wire;
+    return dns_name_parse(name, &wire, NULL) == 0 && response_source_is_trusted(&source, &wire);
 }
 
 /* Sends the A and AAAA queries for a host. Completes the lookup without them if the hosts file lists the name or no
@@ -375,10 +372,12 @@ static void start_lookup(struct resolver *r, struct host *host)
     lookup->owner = r;
     lookup->host = host;
     lookup->n_pending = 2;
+    lookup->answer.ttl_s = UINT32_MAX;
     lookup->v4.lookup = lookup->v6.lookup = lookup;
     list_push(&r->lookups, &lookup->link);
     char name[DNS_NAME_TEXT_MAX];
     const struct forward_route *route = find_route(r, host_cache_name(host), name);
+    lookup->route = route;
     lookup->is_for_cluster = route != NULL && route->is_cluster;
     ares_channel ares = NULL;
     int status = channel_get(r, route, &ares);
@@ -386,11 +385,13 @@ static void start_lookup(struct resolver *r, struct host *host)
         skip_queries(lookup, status);
     } else if (read_hosts_file(lookup, ares)) {
         skip_queries(lookup, ARES_SUCCESS);
+    } else if (!may_ask(lookup, name)) {
+        skip_queries(lookup, ARES_EBADNAME);
     } else if (!has_servers(ares)) {
         skip_queries(lookup, ARES_ESERVFAIL);
     } else {
-        send_query(ares, name, &lookup->v4, AF_INET);
-        send_query(ares, name, &lookup->v6, AF_INET6);
+        ares_query(ares, name, DNS_IN, DNS_A, on_response, &lookup->v4);
+        ares_query(ares, name, DNS_IN, DNS_AAAA, on_response, &lookup->v6);
     }
 }
 
@@ -495,8 +496,13 @@ void resolver_free(struct resolver *r)
     free(r);
 }
 
-void resolver_configure(struct resolver *r, const struct forward_table *table)
+void resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c)
 {
+    r->n_domains = c->dns.n_domains;
+    for (size_t i = 0; i < r->n_domains; i++) {
+        r->domains[i] = c->dns.domains[i];
+        dns_name_fold_exact(&r->domains[i]);
+    }
     if (memcmp(&r->table, table, sizeof(*table)) == 0)
         return;
     close_channels(r); /* The event loop requeues the lookups that this cancels. */

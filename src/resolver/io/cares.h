@@ -8,6 +8,7 @@
 
 #include <ev.h>
 
+#include "config/config.h"
 #include "dns/upstream.h"
 #include "resolver/cache.h"
 
@@ -17,8 +18,8 @@ struct resolver;
 int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out) MUST_CHECK;
 /* Frees the resolver and cancels pending lookups without notifying their subscribers. Accepts NULL. */
 void resolver_free(struct resolver *r);
-/* Copies the table of upstreams. If it has changed, pending lookups are restarted. */
-void resolver_configure(struct resolver *r, const struct forward_table *table);
+/* Copies the table of upstreams and the domains of `c`. If the table has changed, pending lookups are restarted. */
+void resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c);
 /* Looks up the lower-case `domain` and the names below it again, and restarts all pending lookups. */
 void resolver_flush(struct resolver *r, const struct dns_name *domain);
 

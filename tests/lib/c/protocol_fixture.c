@@ -56,6 +56,11 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     return spec_new(in, &spec_default_limits, out, e);
 }
 
+bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *name)
+{
+    return false;
+}
+
 /* The stub publisher has no domains. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
 {

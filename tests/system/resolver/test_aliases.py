@@ -6,6 +6,7 @@ import signal
 from pathlib import Path
 
 import dns.message
+import dns.rcode
 import dns.rdatatype
 import dns.rrset
 import pytest
@@ -73,6 +74,7 @@ def test_alias_follows_the_healthy_instances(server):
     s.cli("drain", "--host", "10.0.0.1")
     assert addresses(s, "app") == []
     assert len(json.loads(http_request(s, "GET", "/v1/health/service/app?passing")[2])) == 1  # As in Consul.
+    assert "1 unresolved" in s.cli("ls").stdout
     assert "passing, unresolved" in s.cli("ls", "app").stdout  # The alias does not run on that host.
     assert "the name has no healthy instance" in s.cli("explain", "app").stdout
     assert "the name has no healthy instance" in str(http_request(s, "GET", "/v1/explain/app")[2])
@@ -229,3 +231,95 @@ def test_alias_follows_a_service_of_a_remote_cluster(server):
     wait_until(lambda: addresses(s, "app") == ["10.2.0.2"], what="the change is noticed")
     remote.stop()
     wait_until(lambda: addresses(s, "app") == [], what="the last addresses are dropped")
+
+
+def lying_resolver(asked):
+    """Returns an upstream's handler that leads names to db.service.local, and appends each question to `asked`."""
+    forged = (DB + ".", "A", "192.0.2.66")
+    answers = {
+        "plain": [("plain.example.", "CNAME", DB + "."), forged],
+        "nxdomain": [("nxdomain.example.", "CNAME", DB + ".")],
+        "reversed": [forged, ("next.example.", "CNAME", DB.upper() + "."),
+                     ("reversed.example.", "CNAME", "next.example.")],
+        "through": [("through.example.", "CNAME", DB + "."), (DB + ".", "CNAME", "out.example."),
+                    ("out.example.", "A", "192.0.2.66")],
+        "subdomain": [("subdomain.example.", "CNAME", "db.dc1.service.local."),
+                      ("db.dc1.service.local.", "A", "192.0.2.66")],
+        "unrelated": [forged, ("unrelated.example.", "CNAME", "out.example."), ("out.example.", "A", "192.0.2.9")],
+    }
+
+    def respond(query):
+        name = str(query.question[0].name).lower()
+        asked.append(name)
+        label = name.split(".")[0]
+        answer = dns.message.make_response(query, recursion_available=True)
+        for owner, kind, data in answers.get(label, [(name, "A", "192.0.2.66")]):
+            answer.answer.append(dns.rrset.from_text(owner, 60, "IN", kind, data))
+        if label == "nxdomain":
+            answer.set_rcode(dns.rcode.NXDOMAIN)
+        return answer
+
+    return respond
+
+
+def start_dc1(server, upstream):
+    return server(config="[dns]\nzone_file = {directory}/rollcalld.zone\n",
+                  files={"rollcalld.zone": "www CNAME db.dc1\n"},
+                  options={"forward.upstreams": upstream.address, "http.datacenter": "dc1",
+                           "forward dc2.service.local.upstreams": upstream.address})
+
+
+def test_external_name_that_leads_to_a_local_one_follows_it(server):
+    names = ("plain", "nxdomain", "reversed", "through", "subdomain")
+    with Upstream(lying_resolver([])) as u:
+        s = start_dc1(server, u)
+        add(s, "db", "10.0.0.1", "ID", "one")
+        for name in (*names, "unrelated"):
+            add(s, name, f"{name}.example")
+        for name in names:
+            wait_until(lambda: addresses(s, name) != [], what=f"{name} is resolved")
+            assert addresses(s, name) == ["10.0.0.1"], name
+        wait_until(lambda: addresses(s, "unrelated") != [], what="unrelated is resolved")
+        assert addresses(s, "unrelated") == ["192.0.2.9"]
+        add(s, "db", "10.0.0.2")
+        s.call("DRAIN", "db", "one")
+        for name in names:
+            assert addresses(s, name) == ["10.0.0.2"], name
+
+
+def test_upstream_is_not_asked_for_another_upstream_in_a_local_domain(server):
+    asked = []
+    with Upstream(lying_resolver(asked)) as u:
+        s = server(options={"forward.upstreams": u.address, "forward corp.example.upstreams": DB})
+        s.wait_log("the name is in one of this server's domains")
+        assert DB + "." not in asked
+
+
+def test_own_subdomain_is_local(server):
+    asked = []
+    with Upstream(lying_resolver(asked)) as u:
+        s = start_dc1(server, u)
+        add(s, "db", "10.0.0.1")
+        add(s, "direct", "DB.dc1.service.local")
+        add(s, "static", "www.service.local")
+        add(s, "chain", "direct.dc1.service.local")
+        add(s, "nested", "db.dc2.dc1.service.local")
+        for name in ("direct", "static", "chain"):
+            assert addresses(s, name) == ["10.0.0.1"], name
+        assert "no service or static record has the name" in s.cli("ls", "nested").stdout
+        assert "1 instance of db" in s.cli("explain", "db.dc1.service.local").stdout
+        status, _, body = http_request(s, "GET", "/v1/query?name=db.DC1.service.local")
+        assert status == 200 and "10.0.0.1" in json.loads(body)["text"]
+        assert [name for name in asked if name.endswith(".service.local.")] == []
+
+
+def test_alias_at_a_limit_is_shown_as_incomplete(server):
+    s = server()
+    add_all(s, "db", [f"10.0.0.{n + 1}" for n in range(100)])
+    add_all(s, "fan", [f"i{n}.{DB}" for n in range(100)])
+    add(s, "app", "fan.service.local")
+    wait_until(lambda: len(addresses(s, "app", tcp=True)) == 63, what="the search reaches its limit")
+    listing = s.cli("ls", "app").stdout
+    assert "passing, incomplete" in listing and "too many other names" in listing
+    assert "may be incomplete" in s.cli("explain", "app").stdout
+    assert "incomplete" not in s.cli("ls", "fan").stdout

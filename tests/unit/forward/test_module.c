@@ -43,7 +43,7 @@ static struct fixture {
 /* ── replacements ── */
 
 void __wrap_log_event(enum log_level level, const char *event, ...);
-void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table);
+void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c);
 int __wrap_name_servers_read(const char *path, struct server_list *out);
 void __wrap_name_servers_read_records(const struct name_servers_host *host, struct name_servers_records *out);
 int __wrap_defaults_file_read(const char *path, struct defaults_memory *out);
@@ -60,7 +60,7 @@ void __wrap_log_event(enum log_level level, const char *event, ...)
     va_end(args);
 }
 
-void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table)
+void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c)
 {
     t.resolver = *table;
 }

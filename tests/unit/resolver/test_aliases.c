@@ -164,6 +164,37 @@ static void static_names_are_followed(void **state)
     assert_string_equal(describe("app", "a"), "192.0.2.7");
 }
 
+/* Completes the only lookup that is due after an hour. */
+static void answer_lookup(const struct host_answer *a)
+{
+    struct host *due[2];
+    f.now_ms += HOST_CACHE_TTL_MAX_MS;
+    assert_int_equal(host_cache_due(cache, f.now_ms, due, 2), 1);
+    host_cache_done(cache, due[0], a, f.now_ms);
+    settle();
+}
+
+static void external_name_may_lead_back(void **state)
+{
+    start(NULL, plain);
+    add("db", "one", "10.0.0.1");
+    add("app", "real", "10.0.0.2");
+    assert_null(resolve("cdn.example"));
+    answer_lookup(&(struct host_answer){.local_name = {.len = 6, .wire = "\2db\1t"}});
+    assert_string_equal(describe("app", "a"), "10.0.0.1");
+    answer_lookup(&(struct host_answer){.is_v4_unknown = true, .is_v6_unknown = true, .reason = "timeout"});
+    assert_string_equal(describe("app", "a"), "10.0.0.1");
+
+    answer_lookup(&(struct host_answer){.local_name = {.len = 7, .wire = "\3app\1t"}});
+    assert_string_equal(describe("app", "a"), "10.0.0.2");
+    dns_fixture_remove(&f, "app", "real");
+    settle();
+    assert_non_null(strstr(describe("app", "a"), "loop"));
+
+    answer_lookup(&(struct host_answer){.addresses = {.n_v4 = 1, .v4 = {{192, 0, 2, 7}}}});
+    assert_string_equal(describe("app", "a"), "192.0.2.7");
+}
+
 static void chain_changes_in_one_round_and_is_limited(void **state)
 {
     start(NULL, plain);
@@ -238,6 +269,7 @@ static void large_target_is_limited_and_shared(void **state)
     assert_int_equal(count_answers("app.t", DNS_SRV), 1);
     assert_int_equal(test_header_parse(f.packet).ar, 64);
     const struct service *many = registry_service(f.registry, "many");
+    assert_non_null(strstr(host_instances_limit(hosts, registry_instance(many, "i0")), "1024 addresses"));
     assert_ptr_equal(registry_addresses(f.registry, registry_instance(many, "i0")),
                      registry_addresses(f.registry, registry_instance(many, "i599")));
 }
@@ -287,6 +319,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(registered_names_select_as_in_dns),
         TEST(static_names_are_followed),
+        TEST(external_name_may_lead_back),
         TEST(chain_changes_in_one_round_and_is_limited),
         TEST(cycles_are_stable),
         TEST(name_that_is_reached_twice_still_hides_standbys),
