@@ -319,6 +319,18 @@ static int set_overrides(struct registrar *r, struct client *c)
     return status;
 }
 
+/* Names the draining instances among the items from `first` to before `end`, whose requests were sent but not answered.
+ * The server may have executed a REGISTER without its DRAIN, and a second `restore` would skip that instance. */
+static void report_unconfirmed_drains(const struct registrar *r, size_t first, size_t end)
+{
+    for (size_t i = first; i < end; i++) {
+        const struct service_file_item *item = &r->file.items[i];
+        if (item->is_draining)
+            (void)cli_fail(CLI_REFUSED, "%s:%u: may be registered but not drained (run `rollcall drain %s %s`)",
+                           r->label, item->line, item->service, item->spec->id);
+    }
+}
+
 int registrar_run(struct registrar *r, struct client *c)
 {
     struct registrar_request w;
@@ -339,8 +351,12 @@ int registrar_run(struct registrar *r, struct client *c)
         }
         if (client_send(c, &requests, &e) != 0)
             status = cli_fail_err(&e);
-        for (; at < end && status == CLI_OK; at++)
+        while (at < end && status == CLI_OK) {
             status = read_replies(r, c, &r->file.items[at]);
+            if (status == CLI_OK)
+                at++;
+        }
+        report_unconfirmed_drains(r, at, end);
         screen_progress(at, r->file.n);
     }
     buf_fini(&requests);

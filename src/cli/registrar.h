@@ -26,7 +26,8 @@ void registrar_fini(struct registrar *r);
 
 /* Sets the overrides of a backup, and then registers all instances over an open connection, with pipelining, and drains
  * those marked as draining. A rejected override, instance or drain is reported and does not stop the others. A
- * connection, protocol or authentication error is printed and returned as an exit status. */
+ * connection, protocol or authentication error is printed, with the instances that it may have left undrained, and
+ * returned as an exit status. */
 int registrar_run(struct registrar *r, struct client *c);
 /* Prints how many rejections were not listed individually. Returns CLI_REFUSED if anything was rejected. */
 int registrar_end(const struct registrar *r);

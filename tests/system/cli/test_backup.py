@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import re
 import select
 import socket
 import threading
@@ -11,7 +12,7 @@ import pytest
 
 from waiting import TIMEOUT_S
 
-REFUSED, USAGE, TOO_FEW = 1, 2, 4
+REFUSED, USAGE, UNREACHABLE, TOO_FEW = 1, 2, 3, 4
 
 
 def fill(s):
@@ -169,6 +170,20 @@ def test_a_failed_step_is_reported_once_and_fails_the_command(server, command, s
     summary = json.loads(done.stdout)
     assert summary["refused"] == 1
     assert summary["registered" if command == "restore" else "instances"] == n_registered
+
+
+@pytest.mark.parametrize("command", ["restore", "import"])
+def test_a_lost_connection_names_the_instances_that_may_be_undrained(server, command):
+    s, other = server(), server()
+    for name in "abcd":
+        s.call("REGISTER", name, "10.0.0.1", 80, "TTL", 0, "ID", "one")
+    for name in "abd":
+        s.call("DRAIN", name, "one")
+    drain = b"*3\r\n$5\r\nDRAIN\r\n$1\r\nb\r\n$3\r\none\r\n"
+    with editing_proxy(other.registry_port, drain, b"*1\r\n$4\r\nQUIT\r\n") as address:
+        done = other.cli("-s", address, command, backup(s), check=False)
+    assert done.returncode == UNREACHABLE
+    assert re.findall(r"may be registered but not drained \(run `rollcall drain (.) one`\)", done.stderr) == ["b", "d"]
 
 
 @pytest.mark.parametrize("command", ["restore", "import"])
