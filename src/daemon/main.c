@@ -28,14 +28,13 @@ static void print_error(const char *text)
     fprintf(stderr, "rollcalld: %s\n", text);
 }
 
-/* Reports readiness, and serves until the server shuts down. `background_fd` is -1 without --background. Accepts
+/* Reports readiness, and serves until the server shuts down. *background_fd is -1 without --background. Accepts
  * --reload requests meanwhile, and saves the resolver cache at the end. */
-static void serve(struct server *s, const struct options *o, int background_fd)
+static void serve(struct server *s, const struct options *o, int *background_fd)
 {
     server_reload_listen(s);
     server_report_ready(s, o->ready_fd);
-    if (background_fd >= 0)
-        daemonize_ready(background_fd);
+    daemonize_ready(background_fd);
     server_run(s);
     server_hosts_save(s);
 }
@@ -71,7 +70,7 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
             rc = server_take_over(&s, &e);
     }
     if (rc == 0 && s.lifecycle.stop == STOP_NONE)
-        serve(&s, o, background_fd);
+        serve(&s, o, &background_fd);
     if (rc == 0)
         server_leave(&s);
     else
@@ -81,7 +80,10 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
-    return exit_status(rc, s.lifecycle.stop);
+    int status = exit_status(rc, s.lifecycle.stop);
+    if (status != EXIT_SUCCESS)
+        daemonize_fail(&background_fd, status);
+    return status;
 }
 
 static void open_log(const struct config *c)

@@ -1,4 +1,4 @@
-/* The child signals readiness to the waiting parent by writing one byte to a pipe. */
+/* The child gives the waiting parent its exit status by writing one byte to a pipe. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/daemonize.h"
@@ -13,16 +13,16 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Runs in the foreground process. Exits with success if a byte arrives on `fd`, and with failure if it is closed. */
+/* Runs in the foreground process. Exits with the status that arrives on `fd`, or with failure if it is closed. */
 static _Noreturn void exit_when_ready(pid_t child, int fd)
 {
-    char byte;
+    unsigned char status;
     ssize_t n;
     do {
-        n = read(fd, &byte, 1);
+        n = read(fd, &status, 1);
     } while (n < 0 && errno == EINTR);
     (void)waitpid(child, NULL, 0);
-    _exit(n > 0 ? EXIT_SUCCESS : EXIT_FAILURE);
+    _exit(n > 0 ? status : EXIT_FAILURE);
 }
 
 int daemonize_begin(int *fd, struct err *e)
@@ -50,10 +50,23 @@ int daemonize_begin(int *fd, struct err *e)
     return 0;
 }
 
-void daemonize_ready(int fd)
+static void send_status(int *fd, unsigned char status)
 {
-    (void)!write(fd, "", 1);
-    close(fd);
+    if (*fd < 0)
+        return;
+    (void)!write(*fd, &status, 1);
+    close(*fd);
+    *fd = -1;
+}
+
+void daemonize_ready(int *fd)
+{
+    send_status(fd, EXIT_SUCCESS);
+}
+
+void daemonize_fail(int *fd, int status)
+{
+    send_status(fd, (unsigned char)status);
 }
 
 /* Reaps all children that have exited. If `server` is among them, exits with its status, as a shell reports it. */
