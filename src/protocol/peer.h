@@ -52,7 +52,8 @@ struct proxy_request {
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is
  * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. A PEER_PING fails
- * with ERR_IO if the peer's host neither accepts nor refuses the connection. */
+ * with ERR_IO if the peer's host neither accepts nor refuses the connection. One to this node's own name fails with
+ * ERR_NOAUTH if a server accepts the connection but cannot be identified, usually because of other TLS settings. */
 typedef void peer_done_fn(void *arg, int code, uint32_t lease_ms, const char *text);
 
 /* Returns true if the `code` of a peer_done_fn shows that the peer is available, even if it rejected the request. */

@@ -63,6 +63,7 @@ struct peer {
     enum peer_state state;
     bool is_verified;      /* The peer has completed the handshake. */
     bool is_host_silent;   /* The latest connection attempt was neither accepted nor refused. */
+    bool is_turned_away;   /* It was accepted, but TLS failed or the server declined to serve it. */
     bool is_down_logged;   /* The peer has been logged as unreachable. */
     uint64_t reconnect_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
     uint64_t received_ms;
@@ -152,12 +153,20 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     }
 }
 
-/* Completes a request that has no usable connection with ERR_UNAVAILABLE. A ping gets ERR_IO instead if the host has
- * neither accepted nor refused the connection. */
+/* Returns true for another process with this node's name, which is pinged at startup. It usually no longer runs. */
+static bool has_own_name(const struct peer *peer)
+{
+    return strcmp(peer->node, peer->peers->options.node) == 0;
+}
+
+/* Completes a request that has no usable connection with ERR_UNAVAILABLE, or a ping with one of the more specific
+ * errors of peer_done_fn. */
 static void fail_request(struct peer_pool *p, struct peer_call *q, const struct peer *peer)
 {
     if (q->is_ping && peer->is_host_silent)
         complete(p, q, ERR_IO, 0, NULL);
+    else if (peer->is_turned_away && has_own_name(peer))
+        complete(p, q, ERR_NOAUTH, 0, NULL);
     else
         complete(p, q, ERR_UNAVAILABLE, 0, NULL);
 }
@@ -217,17 +226,12 @@ static bool is_silence(int connect_error)
     return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
 }
 
-/* Returns true for another process with this node's name, which is pinged at startup. It usually no longer runs. */
-static bool has_own_name(const struct peer *peer)
-{
-    return strcmp(peer->node, peer->peers->options.node) == 0;
-}
-
 /* Disconnects a failed peer, delays reconnecting, and logs the first failure of an outage. The peer's requests fail,
  * which makes their callers take over the leases. */
 static void fail_peer(struct peer *peer, const char *reason)
 {
-    if (!peer->is_down_logged && !has_own_name(peer))
+    bool is_expected = has_own_name(peer) && !peer->is_turned_away;
+    if (!peer->is_down_logged && !is_expected)
         log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "reason", reason,
                   NULL);
     peer->is_down_logged = true;
@@ -258,6 +262,7 @@ static void send_output(struct peer *peer)
             return;
         }
         if (n < 0) {
+            peer->is_turned_away = peer->tls != NULL;
             fail_peer(peer, e.text);
             return;
         }
@@ -286,6 +291,7 @@ static int handle_handshake(struct peer *peer, const struct proxy_reply *reply, 
 {
     struct peer_pool *p = peer->peers;
 
+    peer->is_turned_away = reply->error.code == ERR_UNAVAILABLE; /* For example, the server requires TLS. */
     if (reply->error.code != 0)
         return err_set(reason, ERR_NOAUTH, "the peer rejected the handshake: %s", reply->error.text);
     if (!reply->is_token || !is_expected_token(peer, reply->text))
@@ -351,6 +357,8 @@ static int read_replies(struct peer *peer, struct err *reason)
     if (to == NULL)
         return err_set(reason, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
+    if (n < 0)
+        peer->is_turned_away = peer->tls != NULL;
     bool is_closed = n == ERR_MORE;
     if (is_closed) {
         if (!list_is_empty(&peer->pending))
@@ -514,6 +522,7 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
     if (peer->state != PEER_CLOSED)
         return true;
     peer->is_host_silent = false;
+    peer->is_turned_away = false;
     if (connect_peer(peer, &e) == 0)
         return true;
     fail_peer(peer, e.text);

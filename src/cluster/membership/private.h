@@ -16,7 +16,8 @@ struct node_value {
 
 /* Another process that has written the node key under this node's name. */
 struct name_holder {
-    int64_t revision; /* Of its key, until it has been pinged. Otherwise 0. */
+    int64_t revision;   /* Of its key, until it has been pinged. Otherwise 0. */
+    uint64_t proven_ms; /* If pings cannot identify it: it runs if its key still exists at this time. Otherwise 0. */
     char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
 };
 

@@ -17,6 +17,8 @@
 #define RENEWALS_PER_TTL 3    /* Keepalives per session duration. */
 #define RETRIES_PER_TTL  20   /* The same while they fail. */
 #define HOLDER_PING_MS   2000 /* Timeout for the holder of the name. It allows for one lost SYN. */
+#define HOLDER_POLL_MS   500  /* Interval at which the key of a holder that cannot be identified is read. */
+#define HOLDER_SESSIONS  2    /* Session durations that this key must last. They allow for an etcd leader election. */
 #define LEAVE_MS         1000 /* The longest time for which leaving delays a shutdown. */
 
 /* Returns a unique process identity: the start time followed by random bits, so later processes compare higher. */
@@ -93,9 +95,25 @@ static void note_holder(struct membership *m, const struct node_value *value)
     bool is_other_process = value->token != NULL && strcmp(value->token, s->token) != 0;
     if (!is_other_process)
         return;
+    if (strcmp(value->token, s->holder.token) != 0)
+        s->holder.proven_ms = 0;
     s->holder.revision = s->key_revision;
     (void)snprintf(s->holder.address, sizeof(s->holder.address), "%s", value->address);
     (void)snprintf(s->holder.token, sizeof(s->holder.token), "%s", value->token);
+}
+
+/* Handles a server at the holder's address that may or may not be the holder. Only a running process renews its
+ * session, so the key decides. Returns true once it has lasted long enough, and otherwise schedules another attempt. */
+static bool wait_for_holder_session(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    if (s->holder.proven_ms == 0)
+        s->holder.proven_ms = m->ctx->now_ms + HOLDER_SESSIONS * (uint64_t)m->ctx->options.session_ms;
+    if (m->ctx->now_ms >= s->holder.proven_ms)
+        return true;
+    s->key_revision = 0; /* The next write succeeds only if the key has expired, and otherwise leads to a new ping. */
+    s->retry.at_ms = context_schedule_in(m->ctx, HOLDER_POLL_MS);
+    return false;
 }
 
 /* Receives the outcome of ping_holder. Any other process rejects the holder's token, which counts as no reply. */
@@ -105,7 +123,10 @@ static void on_holder_pinged(void *arg, int code, uint32_t lease_ms, const char 
     struct etcd_session *s = &m->session;
     s->is_pending = false;
     context_wake(m->ctx);
-    if (!peer_has_replied(code))
+    bool is_running = peer_has_replied(code);
+    if (code == ERR_NOAUTH)
+        is_running = wait_for_holder_session(m);
+    if (!is_running)
         return;
     s->status.is_superseded = true;
     s->status.refused_by = s->holder.address;
@@ -141,6 +162,7 @@ static void end_pending_call(struct membership *m, int code, const char *reason)
     if (code == 0)
         return;
     s->status.has_failed = true;
+    s->holder.proven_ms = 0; /* An outage of etcd prolongs all sessions. */
     retry_later(m->ctx, &s->retry);
 }
 

@@ -3,21 +3,24 @@
 import contextlib
 import signal
 import socket
+import subprocess
 
 import pytest
 
+from certificates import Authority, tls_options
 from ports import free_port
 from waiting import TIMEOUT_S, wait_until
 
 NAME_CONFLICT = 3
 # A node key outlasts each test, so no takeover is due to its expiry.
 LONG_SESSION = {"etcd.session": "300s"}
+SHORT_SESSION = {"etcd.session": "2s", "etcd.max_staleness": "1s"}
 
 
 def assert_exits(node, event):
     assert node.process.wait(TIMEOUT_S) == NAME_CONFLICT
     node.expected_status = NAME_CONFLICT
-    assert node.log().count(f"event={event} node=n0") == 1
+    assert node.log().count(f"event={event} node={node.node}") == 1
 
 
 def assert_works(c, node):
@@ -34,6 +37,55 @@ def test_running_node_keeps_its_name(cluster, copies_address):
     assert_exits(twin, "name_in_use")
     assert f"event=name_in_use node=n0 address={address} " in twin.log()
     assert_works(c, c[0])
+
+
+def test_background_start_reports_the_conflict(cluster):
+    c = cluster(nodes=1, options=LONG_SESSION)
+    twin = c.add("n0", start=False)
+    done = subprocess.run([*twin.command, "--background"], capture_output=True, text=True, timeout=TIMEOUT_S)
+    assert done.returncode == NAME_CONFLICT and "event=name_in_use" in done.stderr
+
+
+def tls_of(directory, authority):
+    """Returns the options for TLS with a new CA of that name, or none if it is None."""
+    if authority is None:
+        return {}
+    ca = Authority(directory, authority)
+    return tls_options(*ca.issue(directory / f"{authority}-node"), ca.pem)
+
+
+def test_running_node_keeps_its_name_whatever_the_tls_settings(cluster, tmp_path):
+    c = cluster(nodes=0)
+    secure = c.add("n0", options=LONG_SESSION | tls_of(tmp_path, "ca"))
+    cleartext = c.add("n1", options=LONG_SESSION)
+    other_tls = tls_of(tmp_path, "other")
+    twins = [c.add(name, start=False, options=SHORT_SESSION | tls)
+             for name, tls in (("n0", {}), ("n0", other_tls), ("n1", other_tls))]
+    for twin in twins:
+        twin.launch()
+    for twin in twins:
+        assert_exits(twin, "name_in_use")
+        assert twin.log().count("event=node_unreachable") == 1  # It names the TLS error.
+    assert secure.is_running()
+    assert_works(c, cleartext)
+
+
+@pytest.mark.parametrize("before, after", [(None, "ca"), ("ca", None), ("ca", "other")])
+def test_restart_after_a_crash_may_change_the_tls_settings(cluster, tmp_path, before, after):
+    c = cluster(nodes=0, options=LONG_SESSION)
+    address = f"127.0.0.1:{free_port()}"
+    c.add("n0", registry=address, options=tls_of(tmp_path, before)).kill()
+    node = c.add("n0", registry=address, options=tls_of(tmp_path, after))
+    assert node.redis_unix().execute_command("REGISTER", "web", "10.0.0.1", 80)
+
+
+def test_rebuilt_host_takes_over_if_a_server_at_the_old_address_requires_tls(cluster, server, tmp_path):
+    c = cluster(nodes=0)
+    address = f"127.0.0.1:{free_port()}"
+    tls = tls_of(tmp_path, "ca")
+    c.add("n0", registry=address, options=SHORT_SESSION).kill()
+    server(registry=address, options=tls)
+    assert_works(c, c.add("n0", options=LONG_SESSION))
 
 
 def test_restart_after_a_crash_takes_over_without_warnings(cluster):
@@ -68,6 +120,21 @@ def test_stopped_holder_loses_its_name_and_exits_when_it_returns(cluster):
     finally:
         c[0].signal(signal.SIGCONT)
     assert_exits(c[0], "superseded")
+    assert_works(c, successor)
+
+
+def test_holder_without_a_session_loses_its_name(cluster):
+    """A documented limit: the holder's address and token expire with its key."""
+    c = cluster(nodes=0, members=3)
+    cut_off, working = c.etcd.members[:2]
+    holder = c.add("n0", options=SHORT_SESSION | {"etcd.endpoints": cut_off.endpoint})
+    cut_off.pause()
+    try:
+        wait_until(lambda: c.etcd.ctl_at(1, "get", "/rollcall/nodes/n0") == "", what="the session expires")
+        successor = c.add("n0", options=LONG_SESSION | {"etcd.endpoints": working.endpoint})
+    finally:
+        cut_off.resume()
+    assert_exits(holder, "superseded")
     assert_works(c, successor)
 
 
