@@ -28,12 +28,14 @@ packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbas
 # etcd is unpacked rather than installed, because installing it starts a server.
 packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
-packages_resolvers="bind9 dnsmasq-base resolvconf systemd-resolved network-manager libnss-mdns avahi-daemon"
+packages_resolvers="bind9 dnsmasq-base systemd-resolved network-manager libnss-mdns avahi-daemon"
 # Third-party programs used by the tests. They are unpacked because installing them starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
     postgresql patroni python3-etcd nats-server"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
+# This conflicts with systemd-resolved, which has a program of the same name, so it is unpacked separately and later.
+packages_unpacked_last="resolvconf"
 # make check-engines, on Debian 12. They are unpacked because installing Docker starts it.
 packages_engines="docker.io docker-compose containerd runc podman conmon netavark aardvark-dns slirp4netns iptables
     golang-github-containers-common golang-github-containers-image busybox-static"
@@ -42,7 +44,8 @@ packages_engines="docker.io docker-compose containerd runc podman conmon netavar
 # list $1. Their names differ between releases.
 # The C library is left out, because it works only with its own dynamic loader.
 packages_libraries() {
-    echo "$1" | xargs apt-get install --simulate --no-install-recommends |
+    plan=$(echo "$1" | xargs apt-get install --simulate --no-install-recommends) || return 1
+    echo "$plan" |
         awk '$1 == "Inst" && $2 ~ /^lib|-libs$|^python3-|^postgresql-[0-9]+$/ &&
             $2 !~ /^lib(c6|c-|js-)|-(dev|perl)$/ { print $2 }'
 }
@@ -50,7 +53,9 @@ packages_libraries() {
 # Downloads the packages of the list $2 and their libraries, and unpacks them into the directory $1. Does not need root.
 packages_unpack() {
     mkdir -p "$1/archives" && cd "$1/archives" || return 1
-    echo "$2 $(packages_libraries "$2")" | xargs apt-get download -q &&
+    rm -f ./*.deb
+    libraries=$(packages_libraries "$2") || return 1
+    echo "$2 $libraries" | xargs apt-get download -q &&
         printf '%s\n' ./*.deb | xargs -I ARCHIVE dpkg -x ARCHIVE ..
 }
 

@@ -77,8 +77,6 @@ class Laptop:
         self.server.wait_log("event=upstreams_kept")  # A server that misses the switch cannot recognise a VPN.
 
     def close(self):
-        if self.vpn:
-            self.stop_vpn_resolver()
         with self.router:
             self.isp.close()
         for host in (self.host, self.router, self.container):
