@@ -13,7 +13,7 @@
 struct resolve_callbacks {
     /* The result depends on the service with this normalised name, which need not exist. */
     int (*on_service)(void *arg, const char *service);
-    /* The result includes a name outside the local domains. Must set *out to its addresses, as far as they are known. */
+    /* The result includes a name outside the local domains. Must set *out to its known addresses. */
     int (*on_external)(void *arg, const char *name, const struct host_addresses **out);
     /* Returns the name in the server's domains that an external name is known to be a CNAME for, or NULL. */
     const struct dns_name *(*local_name_of)(void *arg, const char *name);

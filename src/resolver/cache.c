@@ -335,8 +335,8 @@ static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
     return is_unknown && now_ms - *confirmed_ms < HOST_CACHE_STALE_MS;
 }
 
-/* Replaces the host's local name; a length of 0 removes it. Returns true if it has changed. If memory runs out, the host
- * has none until its next lookup. */
+/* Replaces the host's local name; a length of 0 removes it. Returns true if it has changed. If memory runs out, the
+ * host has none until its next lookup. */
 static bool store_local_name(struct host *host, const struct dns_name *name)
 {
     if (host->local_name == NULL && name->len == 0)

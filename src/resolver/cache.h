@@ -22,9 +22,9 @@
 #include "spec/address.h"
 
 #define HOST_CACHE_RUNNING_MAX    128
-#define HOST_CACHE_IDLE_MAX       1024 /* Maximum number of cached names without subscribers. */
-#define HOST_CACHE_TTL_MIN_MS     5000 /* Minimum cache time; also applies to entries from /etc/hosts. */
-#define HOST_CACHE_CLUSTER_MS     1000 /* The refresh interval for the names of remote clusters, also after a failure. */
+#define HOST_CACHE_IDLE_MAX       1024          /* Maximum number of cached names without subscribers. */
+#define HOST_CACHE_TTL_MIN_MS     5000          /* Minimum cache time; also applies to entries from /etc/hosts. */
+#define HOST_CACHE_CLUSTER_MS     1000          /* Refresh interval for remote clusters' names, also after a failure. */
 #define HOST_CACHE_TTL_MAX_MS     (3600 * 1000) /* Maximum cache time; longer TTLs are capped. */
 #define HOST_CACHE_BACKOFF_MAX_MS (60 * 1000)   /* The retry delay doubles from the minimum TTL up to this. */
 /* How long stale addresses are kept while lookups fail (RFC 8767 section 5). */

@@ -177,7 +177,7 @@ static void requeue(struct target *target)
         list_push(&target->owner->pending, &target->pending);
 }
 
-/* Resolves the target's name and replaces its inputs. Adds the work to *cost. On ERR_NOMEM the target is queued again. */
+/* Resolves the target's name and replaces its inputs. Adds the work to *cost. On ERR_NOMEM it is queued again. */
 static int resolve_target(struct host_instances *r, struct target *target, uint64_t now_ms, size_t *cost)
 {
     struct resolution resolution = {.target = target, .now_ms = now_ms};

@@ -14,7 +14,8 @@
 
 struct host_instances;
 
-/* Creates the tracker; `key` seeds its hash tables. The resolver cache and the publisher must outlive it. Returns 0 or ERR_NOMEM. */
+/* Creates the tracker; `key` seeds its hash tables. The resolver cache and the publisher must outlive it.
+ * Returns 0 or ERR_NOMEM. */
 int host_instances_new(struct host_cache *hosts, const struct publisher *p, uint64_t key,
                        struct host_instances **out) MUST_CHECK;
 void host_instances_free(struct host_instances *r); /* Accepts NULL. Does not access the instances. */

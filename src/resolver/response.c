@@ -1,4 +1,5 @@
-/* c-ares has parsers for address records, but they drop the owner names, and the CNAME records of an NXDOMAIN response. */
+/* c-ares has parsers for address records, but they drop the owner names, and the CNAME records of an NXDOMAIN
+ * response. */
 #include "resolver/response.h"
 
 #include "base/minmax.h"

@@ -87,8 +87,8 @@ bool spec_has_health_check(const struct instance_spec *d, const struct check_spe
     return false;
 }
 
-/* Builds a copy of `d` that has this address and the check tags `tags`, which may be NULL. `attributes` is the result of
- * spec_text_write for `d`, and is parsed in place. */
+/* Builds a copy of `d` that has this address and the check tags `tags`, which may be NULL. `attributes` is the result
+ * of spec_text_write for `d`, and is parsed in place. */
 static int rebuild_spec(const struct instance_spec *d, char *attributes, const char *address, const char *tags,
                         struct instance_spec **out)
 {

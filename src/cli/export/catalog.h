@@ -46,8 +46,8 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
 /* Copies the message of a REPLY_ERROR to `e`. Returns ERR_NOAUTH or ERR_UNAVAILABLE. */
 int catalog_reply_error(const struct reply *r, struct err *e) MUST_CHECK;
 
-/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`, and catalog_instance for `ordinal`. The caller owns out->spec. Returns 0,
- * ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
+/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`, and catalog_instance for
+ * `ordinal`. The caller owns out->spec. Returns 0, ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
 int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,
                   struct err *e) MUST_CHECK;
 
