@@ -315,6 +315,20 @@ static void query_that_discovers_a_later_loop_succeeds(void **state)
     assert_true(forward_health(u.forward, 0).is_loop);
 }
 
+static void probes_to_a_closed_port_do_not_fail_the_first_query(void **state)
+{
+    setup();
+    u.servers[0] = (struct upstream){.is_closed = true};
+    u.o.table.routes[0].servers = 1;
+    u.o.table.routes[0].fallback = 2;
+    upstreams_configure(&u);
+    upstreams_run(&u, 20);
+    assert_int_equal(upstreams_counter(&u, unreachable), 4);
+    u.servers[0] = (struct upstream){.delay_ms = 1, .ttl_s = 60};
+    upstreams_resolve(&u, "one A", 10);
+    assert_non_null(strstr(upstreams_response_text(&u), "NOERROR rd ra | one"));
+}
+
 static void errors_start_at_most_one_probe_per_second(void **state)
 {
     setup_fallback();
@@ -450,6 +464,7 @@ int main(void)
         TEST(query_in_flight_moves_to_the_fallback),
         TEST(timeouts_and_errors_do_not_start_the_fallback),
         TEST(query_that_discovers_a_later_loop_succeeds),
+        TEST(probes_to_a_closed_port_do_not_fail_the_first_query),
         TEST(errors_start_at_most_one_probe_per_second),
         TEST(fallback_ends_when_a_probe_is_answered_and_leaves_nothing_cached),
         TEST(returning_probe_proves_a_loop_whatever_the_response),
