@@ -75,6 +75,8 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
         f->compact_s = atoll(value);
     else if (strcmp(name, "compaction_failing") == 0)
         snprintf(f->compaction_error, sizeof(f->compaction_error), "%s", value);
+    else if (strcmp(name, "relay") == 0)
+        snprintf(f->relay, sizeof(f->relay), "%s", value);
     return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
 }
 
@@ -155,6 +157,12 @@ static bool has_restricted_member(const struct cluster_summary *f)
 
 void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg)
 {
+    if (f->relay[0] != '\0') {
+        char text[INFO_ITEM_TEXT_MAX + 100];
+        snprintf(text, sizeof(text),
+                 "this node cannot use etcd; it rejects writes, and receives changes through the node %s", f->relay);
+        callback(arg, text);
+    }
     if (f->compact_s == 0)
         callback(arg,
                  "etcd compaction is disabled ([etcd] compact = 0); the database will exceed its quota unless etcd "

@@ -39,6 +39,10 @@ libcluster_a_SOURCES = \
 	src/cluster/store/proxy.c \
 	src/cluster/store/record.c \
 	src/cluster/store/record.h \
+	src/cluster/store/relay.c \
+	src/cluster/store/relay.h \
+	src/cluster/store/relay_codec.c \
+	src/cluster/store/relay_server.c \
 	src/cluster/store/replica.c \
 	src/cluster/store/replica.h \
 	src/cluster/store/settings.c \

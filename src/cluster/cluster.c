@@ -208,6 +208,8 @@ void cluster_receive(struct cluster *c, const struct proxy_request *q)
     const struct node *from = node_find(c->membership, q->from);
     if (from == NULL || c->health == NULL || q->kind == PEER_PING)
         return;
+    if (cluster_store_receive(c->store, from, q))
+        return;
     if (q->kind == PEER_FAILED)
         heartbeat_receive(c->membership, q);
     else

@@ -138,6 +138,7 @@ struct cluster_status {
     uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
     char partition[ERR_TEXT_MAX];        /* Names an instance that recently only other nodes could reach, or is "". */
     const char *leader;                  /* Name of the leader, or NULL if there is none. */
+    const char *relay;                   /* Name of the peer through which this node reads etcd, or NULL. */
     char error[ERR_TEXT_MAX];            /* Current etcd error, or "" if etcd is healthy. */
     char compaction_error[ERR_TEXT_MAX]; /* Why this node, as the leader, cannot compact etcd, or "". */
 };

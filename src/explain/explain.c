@@ -393,6 +393,18 @@ static void describe_balancing(struct explanation *x, const char *name)
     add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
 }
 
+/* Says where the data comes from on a cluster node that has lost etcd. */
+static void describe_outage(struct explanation *x)
+{
+    const struct node_list *nodes = x->rq->nodes;
+    if (nodes == NULL || !nodes->lacks_etcd)
+        return;
+    if (nodes->relay != NULL)
+        add_sentence(x, "This node cannot use etcd, and receives changes through the node %s.", nodes->relay->name);
+    else
+        add_sentence(x, "This node cannot use etcd and has found no peer that can, so its data may be out of date.");
+}
+
 /* Writes the member "explanation". Needs the counts from write_instances. */
 static void write_sentences(struct explanation *x, const char *full_name, const char *const notes[2])
 {
@@ -407,6 +419,7 @@ static void write_sentences(struct explanation *x, const char *full_name, const 
         describe_balancing(x, full_name);
     if (x->n_registered > ROWS_MAX || x->n_expired > ROWS_MAX)
         add_sentence(x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
+    describe_outage(x);
     for (size_t k = 0; k < 2; k++)
         if (notes[k] != NULL)
             writer_text(x->w, NULL, notes[k]);

@@ -14,6 +14,7 @@ struct explain_request {
     const struct alert_tracker *alerts;
     const struct access_client *client;
     const struct loop_time *time;
+    const struct node_list *nodes; /* NULL on a standalone server. */
 };
 
 /* Writes why the name `text` does or does not resolve: its instances, an explanation and warnings. They complete an

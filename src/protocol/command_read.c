@@ -171,13 +171,13 @@ static enum command_outcome list_vanished(struct command_call *call)
 enum command_outcome command_explain(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    const struct explain_request request = {.registry = s->registry,
-                                            .publisher = s->publisher,
-                                            .host_instances = s->host_instances,
-                                            .changelog = s->changelog,
-                                            .alerts = s->alerts,
-                                            .client = &call->client->access,
-                                            .time = s->time};
+    struct explain_request request = {.registry = s->registry,
+                                      .publisher = s->publisher,
+                                      .host_instances = s->host_instances,
+                                      .changelog = s->changelog,
+                                      .alerts = s->alerts,
+                                      .client = &call->client->access,
+                                      .time = s->time};
     const char *const no_notes[2] = {NULL, NULL};
     size_t reply_at = call->reply.out->len;
     struct resp_backend backend;
@@ -185,6 +185,8 @@ enum command_outcome command_explain(struct command_call *call)
 
     if (call->argc == 1)
         return list_vanished(call);
+    if (s->cluster != NULL)
+        request.nodes = s->cluster->nodes;
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);
     if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0) /* It closes the map. */

@@ -32,6 +32,11 @@ enum peer_kind {
     PEER_STAND_IN, /* like PEER_STATE, from a node that runs the checks in place of an unresponsive owner */
     PEER_PING,     /* has no effect */
     PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
+    /* Reading etcd through a peer (cluster/store/relay.h). Bytes in `id` are in hexadecimal. */
+    PEER_FIND_RELAY, /* requests an empty response from a node that can use etcd */
+    PEER_WATCH,      /* requests the events from the etcd revision `value` on */
+    PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
+    PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
     PEER_KINDS
 };
 

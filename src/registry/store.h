@@ -73,9 +73,11 @@ struct node_list {
     const struct owner *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
     /* Returns false for a node that operators no longer see, because it has left the cluster. */
     bool (*report)(const struct node_list *list, const struct owner *node, struct node_report *out);
-    uint64_t version;  /* Increases when the address or a flag of a node changes. */
-    uint64_t revision; /* The revision at which that last happened. */
-    bool is_one_host;  /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
+    uint64_t version;          /* Increases when the address or a flag of a node changes. */
+    uint64_t revision;         /* The revision at which that last happened. */
+    bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
+    bool lacks_etcd;           /* This node has lost etcd. */
+    const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
 };
 
 struct store_op {

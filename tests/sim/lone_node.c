@@ -99,6 +99,8 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");
         break;
+    case PEER_FIND_RELAY: /* The simulated clusters cover relays. */
+        break;
     default:
         trace(&n->trace, TOPIC_PING, "%s", to->node);
     }

@@ -18,7 +18,7 @@ struct simulated_call {
     uint64_t request;
     struct node *from, *to; /* `to` is NULL if no node has the destination address. */
     unsigned to_process_id; /* Process that ran on the destination node when the request was sent. */
-    char service[64], id[64], note[TEXT_MAX];
+    char service[64], note[TEXT_MAX];
     /* Mutual authentication: the request carries the receiver's token, and the reply carries the sender's token as
      * `proof`. */
     char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
@@ -32,6 +32,7 @@ struct simulated_call {
     int code;
     uint32_t lease_ms;
     char text[ERR_TEXT_MAX];
+    char id[];
 };
 
 static uint64_t latency_us(struct nodes *all)
@@ -159,14 +160,14 @@ static void node_peers_send(struct peers *p, const struct peer_address *to, cons
 {
     struct node *from = ((struct node_peers *)(void *)p)->node;
     struct nodes *all = from->all;
-    struct simulated_call *call = calloc(1, sizeof(*call));
+    struct simulated_call *call = calloc(1, sizeof(*call) + strlen(request->id) + 1);
     must(call != NULL);
     call->request = PROXIED_BIT | ++all->n_peer_calls;
     call->from = from;
     call->to = find_node(all, to->address);
     call->to_process_id = call->to != NULL ? call->to->process_id : 0;
     snprintf(call->service, sizeof(call->service), "%s", request->service);
-    snprintf(call->id, sizeof(call->id), "%s", request->id);
+    strcpy(call->id, request->id);
     snprintf(call->note, sizeof(call->note), "%s", request->note != NULL ? request->note : "");
     snprintf(call->token, sizeof(call->token), "%s", to->token);
     call->has_note = request->note != NULL;

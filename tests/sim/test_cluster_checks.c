@@ -324,7 +324,7 @@ static void large_cluster(struct fixture *f)
     etcd_model_set_quorum(f->t.nodes.etcd, false);
     run(f, 5); /* Each new subscriber causes one extra round. */
     uint64_t n_calls = count_messages(f);
-    must(serves_after(f, 20, ALL) && count_messages(f) - n_calls <= NODES_MAX * 30);
+    must(serves_after(f, 20, ALL) && count_messages(f) - n_calls <= NODES_MAX * (30 + 20));
     etcd_model_partition(f->t.nodes.node[1]->etcd, true, true);
     etcd_model_set_quorum(f->t.nodes.etcd, true);
     run(f, RESUME_S);

@@ -43,6 +43,8 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
         {"node_left", "node", "reason"},
         {"node_silent", "node", "reason"},
         {"node_down", "node", "impact"},
+        {"relay_started", "node", "impact"},
+        {"relay_ended", "node", "reason"},
         {"session_lost", "node", "reason"},
         {"invalid_etcd_value", "key", "reason"},
         {"sync_completed", "instances", NULL},
@@ -267,7 +269,8 @@ static void log_staleness(struct local_node *n)
         if (st.age_ms == UINT64_MAX)
             age = "unknown";
         log_event(LOG_LEVEL_WARN, "stale", "age_ms", age, "reason", node_outage_reason(&st), "impact",
-                  "DNS is served from the last known data; this node rejects registrations and suspends lease expiry",
+                  "DNS is served from the last known data, which a peer with etcd keeps up to date; "
+                  "this node rejects registrations and suspends lease expiry",
                   NULL);
     } else {
         log_event(LOG_LEVEL_INFO, "fresh", "stale_ms", LOG_NUM(n->time->mono_ms - n->stale_since_ms), NULL);

@@ -135,6 +135,10 @@ static bool update_flags(struct membership *m, struct node *n, bool has_etcd)
 
 void liveness_begin(struct membership *m, struct replica_progress replica)
 {
+    m->node_list.lacks_etcd = replica.lacks_etcd;
+    m->node_list.relay = NULL;
+    if (replica.relay != NULL)
+        m->node_list.relay = &replica.relay->owner;
     bool has_etcd = !replica.is_paused && session_fence(m) != 0 && m->ctx->full_ms == 0;
     LIST_FOR_EACH (struct node, n, &m->nodes, link)
         if (update_flags(m, n, has_etcd))

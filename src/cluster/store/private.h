@@ -5,6 +5,7 @@
  *
  *     store.c       lifecycle, `store_cluster` and status
  *     replica.c     a full read of the prefix at one revision (resync), then a watch from the next revision
+ *     relay.c       the same through a peer, while this node cannot use etcd (relay.h)
  *     events.c      interprets each key change
  *     keys.c        the revision and owner of each instance key
  *     record.c      the value of an instance key
@@ -36,6 +37,7 @@
 #include "cluster/store/freshness.h"
 #include "cluster/store/keys.h"
 #include "cluster/store/record.h"
+#include "cluster/store/relay.h"
 #include "cluster/store/replica.h"
 #include "cluster/store/settings.h"
 #include "cluster/store/store.h"
@@ -97,6 +99,7 @@ struct cluster_store {
     void *failure_arg;
 
     struct cluster_replica replica;
+    struct relay relay;
     struct epoch epoch;
     struct etcd_history history;
     struct key_table keys;

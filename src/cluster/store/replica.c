@@ -13,9 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PAGE     5000
-#define PAGE_MIN 100  /* This many of the largest records fit in the etcd client's buffer. */
-#define PAGE_MS  5000 /* Timeout for reading one page. */
+#define PAGE    5000
+#define PAGE_MS 5000 /* Timeout for reading one page. */
 
 void replica_end_watch(struct cluster_store *s)
 {
@@ -178,14 +177,8 @@ static void retry_resync(struct cluster_store *s, int etcd_code)
     retry_later(s->ctx, &replica->retry);
 }
 
-/* Receives one page of a resync and applies it. The first page must have a usable epoch, and fixes the revision of the
- * others. After any failure, the resync starts over. */
-static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
+void replica_receive_page(struct cluster_store *s, int code, const struct etcd_range_result *page)
 {
-    struct cluster_store *s = arg;
-    s->replica.is_pending = false;
-    context_wake(s->ctx);
-    context_record_outcome(s->ctx, code, reason);
     if (code != 0) {
         retry_resync(s, code);
         return;
@@ -198,6 +191,15 @@ static void on_page(void *arg, int code, const char *reason, const struct etcd_r
     }
     if (apply_page(s, page) != 0)
         retry_resync(s, 0);
+}
+
+static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
+{
+    struct cluster_store *s = arg;
+    s->replica.is_pending = false;
+    context_wake(s->ctx);
+    context_record_outcome(s->ctx, code, reason);
+    replica_receive_page(s, code, page);
 }
 
 /* Requests the first page of a resync, or the next one at the revision of the first. */
@@ -262,10 +264,7 @@ static void start_watch(struct cluster_store *s)
         context_wake(s->ctx); /* Queued writes may be waiting for the watch. */
 }
 
-/* Returns true if the next page of a resync may be requested. The registry must have received all queued events. This
- * process must also have written its node key or failed to open a session, because a load before the key is written
- * must be repeated. */
-static bool may_read_page(const struct cluster_store *s)
+bool replica_may_read_page(const struct cluster_store *s)
 {
     const struct session_status *session = session_status(s->membership);
     bool is_delivered = list_is_empty(&s->updates.events) && s->updates.delivering == NULL;
@@ -278,7 +277,7 @@ void replica_begin(struct cluster_store *s)
     bool has_key_since_load = session_status(s->membership)->had_key && !replica->had_node_key;
     if (has_key_since_load)
         replica_resync(s, "this process took over the node name and must load the node's instances");
-    if (replica->watcher != NULL || replica->is_pending)
+    if (replica->watcher != NULL || replica->is_pending || s->relay.peer != NULL)
         return;
     if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
         return;
@@ -288,6 +287,6 @@ void replica_begin(struct cluster_store *s)
         history_check(s);
     else if (!replica->needs_resync)
         start_watch(s);
-    else if (may_read_page(s))
+    else if (replica_may_read_page(s))
         read_page(s);
 }

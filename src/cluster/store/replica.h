@@ -5,6 +5,8 @@
 
 #include "cluster/store/store.h"
 
+#define PAGE_MIN 100 /* This many of the largest records fit in the etcd client's buffer. */
+
 enum format_state {
     FORMAT_UNVERIFIED,
     FORMAT_ACCEPTED, /* etcd has data in ETCD_FORMAT, or none. */
@@ -59,6 +61,13 @@ bool replica_is_watching(const struct cluster_store *s); /* The replica is loade
 bool replica_is_generation(const struct cluster_store *s, uint32_t generation);
 /* Cancels the watch. replica_begin starts a new one, after checking that etcd was not restored meanwhile. */
 void replica_end_watch(struct cluster_store *s);
+/* Returns true if the next page of a resync may be requested. The registry must have received all queued events. This
+ * process must also have written its node key or failed to open a session, because a load before the key is written
+ * must be repeated. */
+bool replica_may_read_page(const struct cluster_store *s);
+/* Applies one page of a resync, or the error `code` of its read. The first page must have a usable epoch, and fixes the
+ * revision of the others. After any failure, the resync starts over. */
+void replica_receive_page(struct cluster_store *s, int code, const struct etcd_range_result *page);
 
 /* ── events.c ── */
 /* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */

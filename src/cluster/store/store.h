@@ -29,6 +29,9 @@ void cluster_store_run_tasks(struct cluster_store *s);
 void cluster_store_cancel_backoffs(struct cluster_store *s); /* For use when etcd has recovered. */
 void cluster_store_pause(struct cluster_store *s);           /* Acknowledges nothing until it is fresh again. */
 
+/* Handles a peer's message about reading etcd through another node. Returns false for any other kind. */
+bool cluster_store_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q);
+
 /* ── the replica ── */
 
 /* Returns true if etcd is known to hold no data in another format. Until then, the node must write nothing. */

@@ -94,7 +94,8 @@ static enum http_outcome explain(struct http_call *call, const char *const notes
                                             .changelog = deps->changelog,
                                             .alerts = call->server->alert_events,
                                             .client = &call->access,
-                                            .time = call->server->time};
+                                            .time = call->server->time,
+                                            .nodes = call->server->nodes};
     struct writer w = writer_json(j);
     struct err e;
     switch (explain_name(&request, name, notes, &w, &e)) {

@@ -4,11 +4,11 @@ import json
 import signal
 import socket
 import subprocess
-import threading
 
 import pytest
 from cli_process import CliProcess
 from ports import free_port
+from tcp_proxy import TcpProxy
 from waiting import TIMEOUT_S, lasts, sometimes, wait_until
 
 
@@ -152,7 +152,7 @@ def test_watch_from_a_revision(server):
 def test_watch_resumes_after_reconnecting(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
-    relay = Relay((s.registry_host, s.registry_port))
+    relay = TcpProxy((s.registry_host, s.registry_port))
     with relay, CliProcess(s, "watch", "--json", registry=relay.address) as cli:
         cli.wait_line("present")
         s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
@@ -162,52 +162,6 @@ def test_watch_resumes_after_reconnecting(server):
         s.call("REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
         cli.wait_line("registered", count=2)
         assert [json.loads(line)["id"][:8] for line in cli.lines()] == ["10-0-0-1", "10-0-0-2", "10-0-0-3"]
-
-
-class Relay:
-    """A TCP proxy that can drop its connections while it keeps listening."""
-
-    def __init__(self, server):
-        self.server, self.pairs = server, []
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.listener.close()
-        self.cut()
-
-    def accept(self):
-        while True:
-            try:
-                ours = self.listener.accept()[0]
-            except OSError:
-                return
-            theirs = socket.create_connection(self.server)
-            self.pairs += [ours, theirs]
-            for a, b in ((ours, theirs), (theirs, ours)):
-                threading.Thread(target=self.copy, args=(a, b), daemon=True).start()
-
-    @staticmethod
-    def copy(a, b):
-        try:
-            while data := a.recv(65536):
-                b.sendall(data)
-            b.shutdown(socket.SHUT_RDWR)
-        except OSError:
-            pass
-
-    def cut(self):
-        for s in self.pairs:
-            try:
-                s.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass
-            s.close()
-        self.pairs.clear()
 
 
 @pytest.mark.parametrize("command", [["ls"], ["watch"]])

@@ -1,0 +1,148 @@
+/* Reads etcd through a peer while this node cannot reach it.
+ *
+ * The node asks random peers until one with a current replica responds. It then has one request at a time with that
+ * peer: for the events after its revision or, during a resync, for the next page. Meanwhile replica.c sends nothing,
+ * and the freshness reads and the session notice when etcd is back. If the peer fails, the search starts again. If no
+ * node can use etcd, the search is all that happens. */
+#include "cluster/store/private.h"
+
+#include <stdlib.h>
+
+#define SEARCH_MS   2000                      /* Interval between the attempts to find a peer. */
+#define RESPONSE_MS (RELAY_WAIT_MS + CALL_MS) /* A peer that takes longer to respond is given up. */
+
+bool relay_is_needed(const struct cluster_store *s)
+{
+    const struct session_status *session = session_status(s->membership);
+    if (!session->had_key || session->has_left || !s->freshness.is_ready || !cluster_store_knows_format(s))
+        return false;
+    return context_is_etcd_failing(s->ctx) && !freshness_is_fresh(s);
+}
+
+/* Returns a new request, which replaces the previous one. */
+static struct proxy_request new_request(struct relay *relay, enum peer_kind kind)
+{
+    relay->pending = kind;
+    relay->serial++;
+    buf_reset(&relay->response);
+    return (struct proxy_request){.kind = kind, .service = "", .id = "", .serial = relay->serial};
+}
+
+/* Stops using the peer, if there is one, and ignores any further response. */
+static void stop(struct cluster_store *s, const char *reason)
+{
+    struct relay *relay = &s->relay;
+    if (relay->peer != NULL)
+        context_log(s->ctx, LOG_LEVEL_INFO, "relay_ended", relay->peer->name, reason);
+    relay->peer = NULL;
+    relay->pending = PEER_LEASE;
+    buf_fini(&relay->response);
+}
+
+/* Asks the peer for the next events or the next page, once the registry has received the previous ones. */
+static void send_request(struct cluster_store *s)
+{
+    const struct cluster_replica *replica = &s->replica;
+    char first_key[2 * KEY_MAX + 1];
+    struct proxy_request q;
+    if (replica->is_pending || !replica_may_read_page(s))
+        return;
+    if (replica->needs_resync) {
+        if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
+            return;
+        q = new_request(&s->relay, PEER_RANGE);
+        q.value = (uint64_t)replica->resync_revision;
+        if (replica->resync_revision != 0) {
+            relay_to_hex(replica->next, replica->next_len, first_key);
+            q.id = first_key;
+        }
+    } else {
+        q = new_request(&s->relay, PEER_WATCH);
+        q.value = (uint64_t)replica->received + 1;
+    }
+    s->relay.due_ms = context_schedule_in(s->ctx, RESPONSE_MS);
+    message_send(s->membership, s->relay.peer, q);
+}
+
+void relay_begin(struct cluster_store *s)
+{
+    struct relay *relay = &s->relay;
+    if (!relay_is_needed(s)) {
+        stop(s, "this node no longer needs it");
+        return;
+    }
+    if (relay->peer != NULL && relay->pending == PEER_LEASE) {
+        send_request(s);
+        return;
+    }
+    if (!context_due_or_schedule(s->ctx, relay->due_ms))
+        return;
+    stop(s, "it has stopped responding, or cannot use etcd either");
+    relay->due_ms = context_schedule_in(s->ctx, SEARCH_MS);
+    (void)message_send_to_witnesses(s->membership, new_request(relay, PEER_FIND_RELAY));
+}
+
+/* ── responses ── */
+
+static void start(struct cluster_store *s, const struct node *peer)
+{
+    s->relay.peer = peer;
+    replica_end_watch(s);
+    retry_reset(&s->replica.retry);
+    context_log(s->ctx, LOG_LEVEL_INFO, "relay_started", peer->name, "DNS follows the changes that this peer reads");
+}
+
+/* A current peer has verified that etcd was not restored within its epoch, which replaces the check of history.c. */
+static void apply_events(struct cluster_store *s, const struct relay_response *r)
+{
+    if (r->epoch != s->epoch.offset)
+        replica_resync(s, "the revision epoch changed");
+    else if (r->is_unavailable)
+        replica_resync(s, "etcd cannot deliver the missed changes");
+    else if (r->n > 0)
+        events_received(s, &r->header, r->events, r->n);
+}
+
+static void apply_page(struct cluster_store *s, const struct relay_response *r)
+{
+    struct etcd_kv *kvs = calloc(r->n + 1, sizeof(*kvs)); /* A size of 0 could give NULL. */
+    if (kvs == NULL)
+        return; /* The page is requested again. */
+    for (size_t i = 0; i < r->n; i++)
+        kvs[i] = r->events[i].kv;
+    const struct etcd_range_result page = {.header = r->header, .kvs = kvs, .n = r->n, .more = r->has_more};
+    bool has_epoch_changed = s->replica.resync_revision != 0 && r->epoch != s->epoch.offset;
+    bool must_start_over = r->is_unavailable || has_epoch_changed;
+    replica_receive_page(s, must_start_over ? ERR_NOTFOUND : 0, &page);
+    free(kvs);
+}
+
+static void apply_response(struct cluster_store *s, const struct node *from, const struct relay_response *r)
+{
+    enum peer_kind request = s->relay.pending;
+    if (r->epoch < s->epoch.offset)
+        return; /* The peer reads an etcd that has been replaced. */
+    s->relay.pending = PEER_LEASE;
+    if (request == PEER_FIND_RELAY)
+        start(s, from);
+    else if (request == PEER_WATCH)
+        apply_events(s, r);
+    else
+        apply_page(s, r);
+    context_wake(s->ctx);
+}
+
+/* After a lost or invalid part, the request times out. */
+void relay_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
+{
+    struct relay *relay = &s->relay;
+    struct relay_response response;
+    bool is_next_part = q->serial == relay->serial && q->value == relay->response.len;
+    if (relay->pending == PEER_LEASE || !is_next_part)
+        return;
+    relay_from_hex(q->id, &relay->response);
+    if (relay->response.failed || relay_decode(relay->response.data, relay->response.len, &response) != 0)
+        return;
+    apply_response(s, from, &response);
+    free(response.events);
+}

@@ -1,0 +1,63 @@
+/* Keeps the replica up to date through a peer while this node cannot use etcd (rule 9).
+ *
+ *     relay.c          finds a peer that can use etcd, and reads through it
+ *     relay_server.c   reads etcd for such a node
+ *     relay_codec.c    the format of the responses
+ *
+ * The peer passes on etcd's own events and pages, never its replica, so they are applied like those from etcd. They do
+ * not make the node fresh. */
+#ifndef CLUSTER_STORE_RELAY_H
+#define CLUSTER_STORE_RELAY_H
+
+#include "base/buf.h"
+#include "cluster/store/store.h"
+
+#define RELAY_WAIT_MS      1000          /* A peer waits this long for events, and then responds without any. */
+#define RELAY_CHUNK        (64 * 1024)   /* Bytes of a response per message. In hexadecimal, they must fit a request. */
+#define RELAY_RESPONSE_MAX (1536 * 1024) /* Bytes. In hexadecimal, they must fit PEERS_OUTPUT_MAX. */
+
+struct relay {
+    const struct node *peer; /* The node through which this one reads, or NULL. */
+    enum peer_kind pending;  /* The latest request, or PEER_LEASE if no response is awaited. */
+    uint64_t serial;         /* Of that request. */
+    uint64_t due_ms;         /* When the peer is given up or, without one, when the search continues. */
+    struct buf response;     /* The part that has arrived. */
+    struct list clients;     /* The nodes for which this one has read etcd (relay_server.c). */
+};
+
+/* ── relay.c ── */
+/* Returns true if this node has been a member with a loaded replica, and has lost etcd for max_staleness_ms. */
+bool relay_is_needed(const struct cluster_store *s);
+/* Looks for a peer, sends it the next request, or stops using it. */
+void relay_begin(struct cluster_store *s);
+/* Handles PEER_RELAYED, and applies the response once it is complete. */
+void relay_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q);
+
+/* ── relay_server.c ── */
+/* Handles PEER_FIND_RELAY, PEER_WATCH and PEER_RANGE. A node whose replica is not current ignores them. */
+void relay_serve(struct cluster_store *s, const struct node *from, const struct proxy_request *q);
+void relay_server_begin(struct cluster_store *s); /* Ends the watches that have had no event for RELAY_WAIT_MS. */
+void relay_server_free(struct cluster_store *s);
+
+/* ── relay_codec.c ── */
+
+struct relay_response {
+    uint64_t epoch;            /* The peer's offset of public revisions. */
+    struct etcd_header header; /* Without the member. */
+    bool is_unavailable;       /* etcd has compacted the revision, or its response was too large. */
+    bool has_more;             /* The page is not the last. */
+    struct etcd_event *events; /* The events, or the keys of a page. */
+    size_t n;
+};
+
+/* Appends a response to `out`, which must be empty. */
+void relay_encode(const struct relay_response *r, struct buf *out);
+/* Parses an untrusted response. Returns 0, ERR_MORE if it is incomplete, ERR_FORMAT or ERR_NOMEM. After a success, the
+ * caller frees out->events, which point into `data`. */
+int relay_decode(const uint8_t *data, size_t len, struct relay_response *out) MUST_CHECK;
+/* Writes `len` bytes as 2 x `len` hexadecimal digits and a NUL, because a message cannot contain every byte. */
+void relay_to_hex(const void *data, size_t len, char *out);
+/* Appends the bytes that `hex` stands for. Sets out->failed if it is invalid. */
+void relay_from_hex(const char *hex, struct buf *out);
+
+#endif

@@ -1,0 +1,75 @@
+"""A TCP proxy on loopback that can refuse its clients or slow them down."""
+
+import socket
+import threading
+import time
+
+
+class TcpProxy:
+    def __init__(self, server):
+        """`server` is a pair of address and port."""
+        self.server, self.sockets = server, []
+        self.is_blocked = False
+        self.bytes_per_s = None  # Limits what each client sends.
+        self.lock = threading.Lock()
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.listener.close()
+        self.block()
+
+    def cut(self):
+        """Drops the current connections."""
+        with self.lock:
+            for s in self.sockets:
+                try:
+                    s.shutdown(socket.SHUT_RDWR)
+                except OSError:
+                    pass
+                s.close()
+            self.sockets.clear()
+
+    def block(self):
+        """Drops the current connections, and all new ones until unblock()."""
+        self.is_blocked = True
+        self.cut()
+
+    def unblock(self):
+        self.is_blocked = False
+
+    def _accept(self):
+        while True:
+            try:
+                client = self.listener.accept()[0]
+            except OSError:
+                return
+            with self.lock:
+                self._connect(client)
+
+    def _connect(self, client):
+        if self.is_blocked:
+            client.close()
+            return
+        try:
+            server = socket.create_connection(self.server)
+        except OSError:
+            client.close()
+            return
+        self.sockets += [client, server]
+        threading.Thread(target=self._copy, args=(client, server, True), daemon=True).start()
+        threading.Thread(target=self._copy, args=(server, client, False), daemon=True).start()
+
+    def _copy(self, source, sink, is_from_client):
+        try:
+            while data := source.recv(4096):
+                if is_from_client and self.bytes_per_s is not None:
+                    time.sleep(len(data) / self.bytes_per_s)
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_WR)
+        except OSError:
+            pass
