@@ -77,6 +77,8 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
         snprintf(f->compaction_error, sizeof(f->compaction_error), "%s", value);
     else if (strcmp(name, "relay") == 0)
         snprintf(f->relay, sizeof(f->relay), "%s", value);
+    else if (strcmp(name, "partition") == 0)
+        snprintf(f->partition, sizeof(f->partition), "%s", value);
     return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
 }
 
@@ -161,6 +163,11 @@ void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void
         char text[INFO_ITEM_TEXT_MAX + 100];
         snprintf(text, sizeof(text),
                  "this node cannot use etcd; it rejects writes, and receives changes through the node %s", f->relay);
+        callback(arg, text);
+    }
+    if (f->partition[0] != '\0') {
+        char text[INFO_ITEM_TEXT_MAX + 100];
+        snprintf(text, sizeof(text), "network partition: %s; check the firewalls and routes", f->partition);
         callback(arg, text);
     }
     if (f->compact_s == 0)

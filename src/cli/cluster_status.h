@@ -20,8 +20,9 @@ struct cluster_summary {
     struct info_item_list members;
     long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
     char compaction_error[INFO_ITEM_TEXT_MAX];
-    char relay[INFO_ITEM_TEXT_MAX]; /* the peer through which the node reads etcd, or "" */
-    bool failed;                    /* out of memory, so the lists are incomplete */
+    char relay[INFO_ITEM_TEXT_MAX];     /* the peer through which the node reads etcd, or "" */
+    char partition[INFO_ITEM_TEXT_MAX]; /* what the node cannot reach, or "" */
+    bool failed;                        /* out of memory, so the lists are incomplete */
 };
 
 void cluster_summary_init(struct cluster_summary *f);

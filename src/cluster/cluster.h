@@ -136,7 +136,7 @@ struct cluster_status {
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
     uint64_t writes, transactions, conflicts, unknown_outcomes; /* Counters since startup. */
     uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
-    char partition[ERR_TEXT_MAX];        /* Names an instance that recently only other nodes could reach, or is "". */
+    char partition[ERR_TEXT_MAX];        /* Names a node or instance that this node alone cannot reach, or is "". */
     const char *leader;                  /* Name of the leader, or NULL if there is none. */
     const char *relay;                   /* Name of the peer through which this node reads etcd, or NULL. */
     char error[ERR_TEXT_MAX];            /* Current etcd error, or "" if etcd is healthy. */

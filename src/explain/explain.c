@@ -7,6 +7,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/nearest.h"
+#include "registry/cluster/host.h"
 #include "registry/port_set.h"
 
 #define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
@@ -97,6 +98,8 @@ static const char *reason_of(const struct explanation *x, const struct instance 
         return "standby, because another instance has a lower priority value";
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
+    if (instance_has_lost_address(i, i->spec))
+        return LOST_ADDRESS_REASON;
     const char *limit = host_instances_limit(x->rq->host_instances, i);
     if (limit != NULL && i->state == STATE_PASSING)
         return incomplete_reason_of(limit, buffer);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "dns/wire.h"
+#include "registry/cluster/host.h"
 
 /* ── names ── */
 
@@ -141,11 +142,20 @@ static bool is_own_address(const struct publisher *p, const struct instance_spec
     spec_target(d, NULL, address);
     if (strcasecmp(address, p->nodes->self->name) == 0)
         return true;
-    if (p->own_addresses->len == 0)
+    return address_list_has(p->own_addresses, d);
+}
+
+/* Returns true if a bound instance is to leave DNS when its node loses the address. That applies only to an address
+ * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
+ * knows nothing about any other address, such as that of a container or a NAT router. */
+static bool has_node_address(const struct publisher *p, const struct instance_spec *d, const struct instance *old)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (host_is_loopback(spec_target(d, NULL, address)))
         return false;
-    char item[ADDRESS_TEXT_MAX + 2];
-    size_t len = (size_t)snprintf(item, sizeof(item), ",%s,", address);
-    return memmem(p->own_addresses->data, p->own_addresses->len, item, len) != NULL;
+    if (old != NULL && attribute_count(old->spec, ATTRIBUTE_OWN_ADDRESS) > 0)
+        return true;
+    return address_list_has(p->own_addresses, d);
 }
 
 /* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
@@ -201,6 +211,8 @@ bool pub_infer_node(const struct publisher *p, const char *service, const struct
     bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
     if (needs_binding(p, d, fallback, is_local))
         in->bound = ATTRIBUTE_FLAG_SET;
+    if (in->bound != NULL && has_node_address(p, d, has_same_endpoint ? old : NULL))
+        in->own_address = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
 

@@ -105,8 +105,8 @@ uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses) MUST_CHECK;
 
 /* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
- * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE and BOUND are inferred
- * unless `in` names a node, or "" for none. May modify `in`. */
+ * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE, BOUND and OWN_ADDRESS
+ * are inferred unless `in` names a node, or "" for none. May modify `in`. */
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
                      struct err *e) MUST_CHECK;
 

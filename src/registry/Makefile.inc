@@ -6,6 +6,8 @@ libregistry_a_SOURCES = \
 	src/registry/changelog.h \
 	src/registry/check.c \
 	src/registry/check.h \
+	src/registry/cluster/host.c \
+	src/registry/cluster/host.h \
 	src/registry/cluster/proxy.c \
 	src/registry/cluster/proxy.h \
 	src/registry/cluster/replica.c \

@@ -180,9 +180,10 @@ const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
     return out;
 }
 
-/* The patterns omit an initial whose case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES
- * and a local firewall rule as EPERM. */
-bool check_output_is_unreachable(const char *output)
+/* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. The patterns
+ * omit an initial whose case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES and a local
+ * firewall rule as EPERM. */
+static bool is_unreachable(const char *output)
 {
     static const char *const signs[] = {"timeout",          "timed out",    "no response",    "route to host",
                                         "unreachable",      "is down",      "cannot resolve", "nvalid argument",
@@ -206,7 +207,7 @@ bool check_is_reachable_again(const char *previous_output, const char *output)
 enum failure_kind check_failure_kind(const char *output)
 {
     char text[CHECK_OUTPUT_MAX];
-    if (check_output_is_unreachable(output))
+    if (is_unreachable(output))
         return FAILURE_TIMEOUT;
     if (output != NULL && strstr(check_output_public(output, text), "connection refused") != NULL)
         return FAILURE_REFUSED;

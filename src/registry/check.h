@@ -23,7 +23,8 @@ enum failure_kind {
 struct check_state {
     enum check_status status : 8; /* CHECK_NONE until the first result */
     bool is_external;             /* The registration states the status (META_RESULT), which never expires. */
-    bool is_unconfirmed;          /* No second node has confirmed that the target is unreachable. Suspends `remove=`. */
+    bool is_unconfirmed;          /* No second node has confirmed the failure. Suspends `remove=`. */
+    bool is_refuted;              /* The latest success was that of a peer, in place of a failure on this node. */
     uint16_t rise, fall;          /* Current number of consecutive successes and failures. */
     uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
@@ -63,8 +64,6 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 /* Returns a check's output, which may be NULL, without the HTTP body or gRPC message that the target sent. Only clients
  * with write access to the service may see those. The result is `output` or `out`. */
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
-/* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. */
-bool check_output_is_unreachable(const char *output);
 /* Compares the outputs of two consecutive probes, either of which may be NULL. Returns true if the previous probe timed
  * out while connecting, and the current one connected and timed out afterwards. */
 bool check_is_reachable_again(const char *previous_output, const char *output);

@@ -40,6 +40,8 @@ struct registry {
     bool has_gap;   /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
     uint64_t stored_revision, local_revision; /* Latest revision from the store, and latest one issued locally. */
     uint64_t resumed_ms;                      /* Lease clock time at which the last pause ended, or 0. */
+    const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
+    const struct buf *addresses;
 };
 
 #endif

@@ -113,7 +113,8 @@ struct event {
             enum check_status status;
             const char *output;   /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
             uint32_t duration_ms; /* From the start of the probe until this event is submitted. */
-            bool is_unconfirmed;  /* See struct check_state. */
+            bool is_unconfirmed;  /* See struct check_state. On a success, it means that a peer has probed. */
+            bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
         } probe;
         struct override_request override;
         enum instance_state overlay;

@@ -101,7 +101,8 @@ struct store_op {
     uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
     bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on protection mode. */
     uint8_t status;        /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
-    bool prefers_takeover; /* For STORE_PROXY: fail if this node could take ownership instead. */
+    bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
+    bool has_lost_address; /* See instance_has_lost_address. */
     const char *actor;
     const char *note;  /* The note of a proxied REPORT, or NULL. */
     const char *check; /* The check that a proxied REPORT selects, or NULL. */

@@ -1,6 +1,7 @@
 /* Describes instances with their health checks, and overrides. */
 #include "base/minmax.h"
 #include "publish/publish.h"
+#include "registry/cluster/host.h"
 #include "registry/override/override.h"
 #include "render/render.h"
 #include "resolver/instances.h"
@@ -147,6 +148,8 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_text(w, "host_drain", instance_drain_reason(i));
     if (instance_is_overdue(i))
         writer_text(w, "overdue", checks_reason(i->checks, reason));
+    if (instance_has_lost_address(i, i->spec))
+        writer_text(w, "address_lost", LOST_ADDRESS_REASON);
     if (i->spec->has_host)
         write_resolution(w, context, i);
 }

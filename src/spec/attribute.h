@@ -49,7 +49,9 @@
         .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
     ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
         "without checks, leave DNS after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
-        .type = ATTR_NUMBER, .max = 86400)
+        .type = ATTR_NUMBER, .max = 86400) \
+    ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
+        "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \

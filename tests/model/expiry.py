@@ -59,6 +59,7 @@ def count_down(ticks):
 class ExpiryModel:
     INVARIANT = "an acknowledged lease does not expire early"
     SAFEGUARDS = {
+        "restart": "rule 2",
         "freshness": "rule 3",
         "slack": "rule 4",
         "swap": "rule 5",
@@ -99,7 +100,7 @@ class ExpiryModel:
 
     def node_steps(self, state, i):
         node = state.nodes[i]
-        yield f"node {i} confirms its view", state.with_node(i, self.confirm_view(node))
+        yield f"node {i} confirms its view", state.with_node(i, self.confirm_view(node, state.owner == i))
         if state.sessions[i] is None:
             yield f"node {i} opens a new session", self.change_node_key(state, i, SESSION)
         else:
@@ -122,6 +123,8 @@ class ExpiryModel:
             yield f"node {i} acknowledges a renewal from memory", acknowledged.with_node(i, renewed)
         elif self.can_write(state, i):
             yield f"node {i} writes itself as owner and acknowledges a renewal", self.write_instance(acknowledged, i)
+            if state.owner != i:
+                yield f"node {i} rewrites the instance and acknowledges a renewal", self.rewrite(acknowledged)
 
     def can_write(self, state, i):
         """Returns whether a write by node i passes both comparisons of rule 5."""
@@ -135,15 +138,23 @@ class ExpiryModel:
         state = state._replace(owner=i, nodes=nodes, delete=None if "swap" in self.enabled else state.delete)
         return state.with_node(i, Node(self.full_lease, nodes[i].view_age))
 
+    def rewrite(self, state):
+        """Gives the instance key a new revision and keeps its owner."""
+        node = state.nodes[state.owner]
+        state = state._replace(delete=None if "swap" in self.enabled else state.delete)
+        return state.with_node(state.owner, node and node._replace(is_outdated=True))
+
     def change_node_key(self, state, i, session):
         """Writes or removes the key of node i, which invalidates a pending delete from that node."""
         if "fence" in self.enabled and state.delete and state.delete.sender == i:
             state = state._replace(delete=None)
         return state.with_session(i, session)
 
-    def confirm_view(self, node):
-        if node.is_outdated or node.deadline is None:  # the other node is the owner
+    def confirm_view(self, node, is_owner):
+        if not is_owner or node.deadline is None:
             return Node(None)
+        if node.is_outdated and "restart" in self.enabled:
+            return Node(self.full_lease)
         if node.is_fresh:
             return Node(node.deadline)
         return Node(max(node.deadline, LEASE // 2 + self.slack))

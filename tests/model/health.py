@@ -38,9 +38,9 @@ class ConfirmationModel:
         if s.cut_off != s.owner:
             yield "the probe passes", s._replace(is_critical=False)
         elif self.without == "confirmation":
-            yield "the probe times out", s._replace(is_critical=True, is_wrong=not s.is_isolated)
+            yield "the probe fails", s._replace(is_critical=True, is_wrong=not s.is_isolated)
         else:
-            yield "the probe times out", s._replace(is_confirming=True)
+            yield "the probe fails", s._replace(is_confirming=True)
 
     def verdicts(self, s):
         s = s._replace(is_confirming=False, is_critical=s.is_isolated, is_unconfirmed=True)

@@ -17,8 +17,9 @@
 struct fixture {
     struct simulation t;
     unsigned dead, refusing,
-        cut[NODES_MAX]; /* Backends that time out, refuse connections, or are cut off from a node. */
-    unsigned required;  /* Backends that no node may drop even briefly. */
+        cut[NODES_MAX];           /* Backends that time out, refuse connections, or are cut off from a node. */
+    unsigned required;            /* Backends that no node may drop even briefly. */
+    unsigned rejected[NODES_MAX]; /* Backends that seem to refuse the connections of a node. */
     unsigned n_probes[NODES_MAX];
     const char *refusal; /* Probe output of a refusing backend. */
 };
@@ -28,7 +29,11 @@ static const char *on_probe(void *arg, const struct node *n, const struct probe_
     struct fixture *f = arg;
     unsigned bit = 1U << (job->spec->port - 1);
     f->n_probes[n->index]++;
-    return (f->dead | f->cut[n->index]) & bit ? PROBE_TIMEOUT : f->refusing & bit ? f->refusal : NULL;
+    if (((f->dead | f->cut[n->index]) & bit) != 0)
+        return PROBE_TIMEOUT;
+    if (((f->refusing | f->rejected[n->index]) & bit) != 0)
+        return f->refusal;
+    return NULL;
 }
 
 static void on_change(void *arg, struct node *n, const struct effect *x)
@@ -108,14 +113,74 @@ static void isolate(struct fixture *f, bool is_on)
 
 /* ── confirmation ── */
 
-static void healthy_and_refusing_backends_cause_no_messages(struct fixture *f)
+static void healthy_backends_cause_no_messages(struct fixture *f)
 {
     uint64_t n_calls = count_messages(f);
     begin(f, PLAIN);
+    must(serves_after(f, 20, ALL) && count_messages(f) == n_calls);
+}
+
+static void expect_rejection(struct fixture *f, const char *check, const char *output)
+{
+    begin(f, check);
+    f->refusal = output;
+    f->required = f->rejected[0] = ALL;
+    must(serves_after(f, 20, ALL) && view(f, 0).owned == 0);
+    f->required = ALL - 1;
     f->refusing = 1;
-    must(serves_after(f, 20, ALL - 1) && count_messages(f) == n_calls);
-    f->refusal = "HTTP 504: upstream timeout";
-    must(serves_after(f, 20, ALL - 1) && count_messages(f) == n_calls);
+    must(serves_after(f, 4, ALL - 1));
+    must(serves_after(f, 7, ALL - 1) && view(f, 0).registered == ALL - 1);
+}
+
+static void a_firewall_rejects_one_node(struct fixture *f)
+{
+    expect_rejection(f, "tcp://:80 remove=5s", "connection refused");
+}
+
+static void a_proxy_denies_one_node(struct fixture *f)
+{
+    expect_rejection(f, "http://:80/ interval=1s fall=1 remove=5s", "HTTP 403: denied");
+}
+
+static void a_proxy_intercepts_tls(struct fixture *f)
+{
+    expect_rejection(f, "https://:443/ interval=1s remove=5s", "certificate is not trusted");
+}
+
+/* The backends start to listen between the owner's probe and those of its peers. */
+static void a_recovery_is_no_partition(struct fixture *f)
+{
+    f->refusing = ALL;
+    register_all(f, PLAIN);
+    while (f->n_probes[0] < N_BACKENDS)
+        must(vtime_step(&f->t.time, f->t.time.now_us + SECOND));
+    f->refusing = 0;
+    must(serves_after(f, 5, ALL) && view(f, 0).owned == ALL);
+    struct cluster_status status;
+    cluster_status(f->t.nodes.node[0]->cluster, &status);
+    must(status.refuted == N_BACKENDS && status.partition[0] == '\0');
+}
+
+static bool reports_partition(const struct fixture *f, unsigned node)
+{
+    struct cluster_status status;
+    cluster_status(f->t.nodes.node[node]->cluster, &status);
+    return status.partition[0] != '\0';
+}
+
+static void a_partition_is_reported_but_a_crash_is_not(struct fixture *f)
+{
+    begin(f, PLAIN);
+    isolate(f, true);
+    run(f, 12);
+    must(reports_partition(f, 0) && reports_partition(f, 1));
+    isolate(f, false);
+    run(f, 3);
+    node_kill(f->t.nodes.node[0]);
+    for (unsigned s = 0; s < 30; s++) {
+        must(!reports_partition(f, 1));
+        run(f, 1);
+    }
 }
 
 static void loopback_checks_stay_local(struct fixture *f)
@@ -349,7 +414,12 @@ static void watchers_keep_their_history(struct fixture *f)
 int main(int argc, char **argv)
 {
     static void (*const scenarios[])(struct fixture *) = {
-        healthy_and_refusing_backends_cause_no_messages,
+        healthy_backends_cause_no_messages,
+        a_firewall_rejects_one_node,
+        a_proxy_denies_one_node,
+        a_proxy_intercepts_tls,
+        a_recovery_is_no_partition,
+        a_partition_is_reported_but_a_crash_is_not,
         loopback_checks_stay_local,
         takeover_and_hold_down,
         tags_are_confirmed_and_taken_over,

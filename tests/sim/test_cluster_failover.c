@@ -15,7 +15,7 @@
 #define OTHER_HOST NODES_MAX /* A host without a node. */
 #define RENEW_MS   2500      /* As in `rollcall run`. */
 
-enum kind { CHECKED, TAGGED, BOUND, RENEWED };
+enum kind { CHECKED, TAGGED, BOUND, RENEWED, CHECKED_AND_RENEWED };
 
 struct fixture {
     struct simulation t;
@@ -23,6 +23,7 @@ struct fixture {
     unsigned node[N_BACKENDS]; /* The node that the backend's client uses. */
     unsigned renewing;         /* Backends whose clients are running. */
     uint64_t renew_us;
+    const char *check; /* For CHECKED_AND_RENEWED. */
     unsigned hanging, refusing;
     bool is_cut[OTHER_HOST + 1];
     unsigned loss_permille;
@@ -77,6 +78,11 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
         in.bound = ATTRIBUTE_FLAG_SET;
     } else if (kind == RENEWED) {
         in.lease_ms = 30000;
+        in.renew_timeout = "10";
+    } else if (kind == CHECKED_AND_RENEWED) {
+        check = f->check;
+        in.n_checks = 1;
+        in.lease_ms = 10000;
         in.renew_timeout = "10";
     }
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
@@ -395,6 +401,61 @@ static void cut_host_returns(struct fixture *f)
     must(serves_after(f, 3000, ALL));
 }
 
+/* ── nodes that reach etcd but not each other ── */
+
+/* Renews every backend once per second, each time at the next node. */
+static void renew_in_turn(struct fixture *f, unsigned seconds)
+{
+    for (unsigned s = 0; s < seconds; s++) {
+        for (unsigned k = 0; k < N_BACKENDS; k++) {
+            f->node[k] = (f->node[k] + 1) % f->t.nodes.n;
+            send_register(f, k, CHECKED_AND_RENEWED);
+        }
+        run(f, 1000);
+    }
+}
+
+static void part_all_nodes(struct fixture *f, const char *check)
+{
+    f->check = check;
+    for (unsigned k = 0; k < N_BACKENDS; k++)
+        f->host[k] = OTHER_HOST;
+    renew_in_turn(f, 5);
+    for (unsigned a = 0; a < f->t.nodes.n; a++)
+        for (unsigned b = 0; b < f->t.nodes.n; b++)
+            f->t.nodes.is_blocked[a][b] = a != b;
+    f->required = ALL;
+    renew_in_turn(f, 30);
+    f->required = ALL - 3;
+}
+
+static void renewals_are_spread_over_parted_nodes(struct fixture *f)
+{
+    part_all_nodes(f, "tcp://");
+    f->hanging = 1;
+    renew_in_turn(f, 6);
+    must(serves_after(f, 0, ALL - 1));
+    f->refusing = 2;
+    renew_in_turn(f, 2);
+    must(serves_after(f, 0, ALL - 3));
+    f->hanging = f->refusing = 0;
+    renew_in_turn(f, 4);
+    must(serves_after(f, 0, ALL));
+    f->required = 0;
+    must(serves_after(f, 14000, 0)); /* The leases still end. */
+}
+
+static void slow_checks_outlast_spread_renewals(struct fixture *f)
+{
+    part_all_nodes(f, "tcp:// interval=10s timeout=5s fall=3 rise=2");
+    f->hanging = 1;
+    renew_in_turn(f, 38);
+    must(serves_after(f, 0, ALL - 1));
+    f->hanging = 0;
+    renew_in_turn(f, 40);
+    must(serves_after(f, 0, ALL));
+}
+
 /* ── clients without checks ── */
 
 static void client_falls_silent(struct fixture *f)
@@ -470,6 +531,8 @@ static const struct scenario {
     SCENARIO(node_is_cut_off),
     SCENARIO(one_link_fails),
     SCENARIO(cut_host_returns),
+    SCENARIO(renewals_are_spread_over_parted_nodes),
+    SCENARIO(slow_checks_outlast_spread_renewals),
     SCENARIO(client_falls_silent),
     SCENARIO(client_dies_with_its_node),
     SCENARIO(client_fails_over),

@@ -197,13 +197,14 @@ static void add_check_row(struct screen_table *t, const char *id, const char *st
     screen_cell(t, detail);
 }
 
-/* Adds a row for each of the instance's checks, after those for problems of its host name and an overdue renewal. */
+/* Adds a row for each of the instance's checks, after those for problems of its address and its lease. */
 static void add_check_rows(struct screen_table *t, const struct reply *instance)
 {
     const char *id = reply_field_text(instance, "id", "?");
     const char *unresolved = reply_field_text(instance, "unresolved", "");
     const char *incomplete = reply_field_text(instance, "incomplete", "");
     const char *overdue = reply_field_text(instance, "overdue", "");
+    const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
     if (unresolved[0] != '\0')
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
@@ -211,6 +212,8 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
         add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
     if (overdue[0] != '\0')
         add_check_row(t, id, "critical", "lease", overdue);
+    if (address_lost[0] != '\0')
+        add_check_row(t, id, "critical", "address", address_lost);
     for (size_t k = 0; k < checks->n; k++) {
         const struct reply *check = &checks->items[k];
         add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"),

@@ -1,14 +1,15 @@
-/* Confirms that an instance is unreachable before its check becomes critical.
+/* Has peers repeat a failed network probe before its check becomes critical. Any failure can be local to the owner: a
+ * firewall can drop, reject or reset, and a proxy can respond with an error status or a wrong certificate.
  *
  * The owner withholds the probe result and sends PEER_PROBE or PEER_TAKEOVER to two peers. The first successful verdict
- * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. Any
- * other kind of result from the owner's own probes cancels the confirmation.
+ * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. A
+ * success of the owner's own probes cancels the confirmation.
  *
- * An adaptive check has no time for that. The peers are asked at its first timeout and probe while the owner retries,
+ * An adaptive check has no time for that. The peers are asked at its first failure and probe while the owner retries,
  * so their failures are usually known when the deciding result arrives. An early success is ignored, because a single
- * timeout may be a lost packet.
+ * failure may be a lost packet.
  *
- * Every further failure is confirmed again, because only the peers can see a recovery while the owner is cut off. */
+ * Further failures are confirmed again, because only the peers can see a recovery while the owner is cut off. */
 #include "cluster/health/confirm.h"
 
 #include <stdio.h>
@@ -16,13 +17,14 @@
 
 #include "base/fair.h"
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "core/core.h"
 #include "registry/registry.h"
 
 #define RUNNING_MAX     512    /* Concurrent confirmations of one owner. */
 #define PEER_PROBES_MAX 1024   /* Concurrent probes on behalf of other nodes. */
 #define BATCH_MS        100    /* Also gives the peers time to receive an instance that has just registered. */
-#define BATCH_MAX       100    /* Confirmations started per BATCH_MS. */
+#define REPEATS_MAX     100    /* Confirmations per second of failures that have been confirmed before. */
 #define TRANSIT_MS      500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
 #define CONNECT_MS      1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
 #define EARLY_MS        3000   /* Lifetime of an early verdict. */
@@ -45,6 +47,7 @@ struct confirmation {
     uint32_t timeout_ms; /* Of the check. */
     unsigned n_awaited;  /* Verdicts that are outstanding. */
     bool may_move;       /* A peer that reaches the instance may take it over. */
+    bool is_suspect;     /* A peer's success would show a fault of this node, rather than a recovery. */
     bool is_early;       /* No result is withheld yet. */
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1], output[];
 };
@@ -70,6 +73,9 @@ struct confirmer {
     struct list confirmed; /* In order of expiry. */
     uint64_t batch_ms;     /* When confirm_begin next runs. */
     uint64_t serial;       /* Of the latest confirmation. */
+    uint64_t repeats_ms;   /* When the second ends for which n_repeats counts. */
+    unsigned n_repeats;
+    uint64_t lacked_etcd_ms; /* When the replica was last not current. */
     uint64_t n_started, n_refuted;
     char partition[ERR_TEXT_MAX]; /* The alert: a failure that a peer has refuted, or "". */
     uint64_t alert_until_ms;
@@ -148,7 +154,8 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     if (x == NULL)
         return;
     /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
-    bool is_repeated = i->checks->states[ev->u.probe.check].status == CHECK_CRITICAL;
+    const struct check_state *state = &i->checks->states[ev->u.probe.check];
+    bool is_repeated = state->status == CHECK_CRITICAL;
     x->share = fair_get(&c->queue, spec_token(i->spec), is_repeated ? "" : ev->service);
     if (x->share == NULL) {
         free(x);
@@ -162,7 +169,9 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     x->serial = c->serial;
     x->is_early = is_early;
     x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
-    x->may_move = may_move(c, i);
+    /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. */
+    x->is_suspect = state->is_refuted || check_failure_kind(ev->u.probe.output) == FAILURE_TIMEOUT;
+    x->may_move = x->is_suspect && may_move(c, i);
     if (context_due_or_schedule(c->ctx, c->batch_ms))
         c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
     map_insert(&c->confirmations, &x->by_check, check_fingerprint);
@@ -178,14 +187,62 @@ static bool is_deciding(const struct confirmer *c, const struct instance *i, uin
     return next.status == CHECK_CRITICAL;
 }
 
-/* Sees each result of this node's own probes, and returns true to withhold it from the registry. It withholds an
- * "unreachable" result that would make the check critical, and queues a confirmation by peers, unless they have already
- * confirmed it or cannot run the check. Any other kind of result cancels the check's confirmation. */
+/* Returns true if `is_wanted` holds for any node. */
+static bool has_node(const struct confirmer *c, bool (*is_wanted)(const struct node *n))
+{
+    LIST_FOR_EACH (const struct node, n, membership_nodes(c->deps.membership), link)
+        if (is_wanted(n))
+            return true;
+    return false;
+}
+
+/* Submits a withheld failure to the registry. */
+static void submit_failure(struct confirmer *c, struct event failure)
+{
+    bool has_lacked_etcd = c->ctx->now_ms < c->lacked_etcd_ms + c->ctx->options.session_ms;
+    failure.u.probe.is_cut_off = failure.u.probe.is_unconfirmed && has_lacked_etcd;
+    core_event(c->deps.core, &failure, c->deps.time);
+}
+
+/* Returns false if the check is critical from a confirmed failure, and REPEATS_MAX such checks have been confirmed
+ * again in this second. Otherwise a mass failure would triple the load of probes for as long as it lasts. */
+static bool claim_confirmation(struct confirmer *c, const struct check_state *state)
+{
+    bool is_confirmed = state->status == CHECK_CRITICAL && state->fall > 0 && !state->is_unconfirmed;
+    if (!is_confirmed)
+        return true;
+    if (c->ctx->now_ms >= c->repeats_ms) {
+        c->repeats_ms = c->ctx->now_ms + 1000;
+        c->n_repeats = 0;
+    }
+    c->n_repeats++;
+    return c->n_repeats <= REPEATS_MAX;
+}
+
+/* Handles a failure that would make or keep its check critical, and has no confirmation yet. Returns true if the caller
+ * must not submit it. */
+static bool withhold(struct confirmer *c, struct instance *i, const struct event *ev, uint64_t check_fingerprint)
+{
+    if (!has_node(c, node_is_witness)) {
+        struct event failure = *ev;
+        failure.u.probe.is_unconfirmed = has_node(c, node_is_working_peer);
+        submit_failure(c, failure);
+        return true;
+    }
+    if (!claim_confirmation(c, &i->checks->states[ev->u.probe.check]))
+        return false;
+    queue_confirmation(c, i, ev, check_fingerprint, false);
+    return true;
+}
+
+/* Sees each result of this node's own probes, and returns true to withhold it from the registry. It withholds a failure
+ * that would make the check critical, and queues a confirmation by peers, unless they have already confirmed it or
+ * cannot run the check. A success cancels the check's confirmation. */
 static bool intercept(void *arg, const struct event *ev)
 {
     struct confirmer *c = arg;
-    bool is_unreachable = ev->u.probe.status == CHECK_CRITICAL && check_output_is_unreachable(ev->u.probe.output);
-    if (!is_unreachable && c->confirmations.len == 0)
+    bool has_failed = ev->u.probe.status == CHECK_CRITICAL;
+    if (!has_failed && c->confirmations.len == 0)
         return false;
     struct instance *i = registry_find(c->registry, ev->service, ev->id);
     const struct check_spec *spec = &i->checks->specs[ev->u.probe.check];
@@ -193,30 +250,28 @@ static bool intercept(void *arg, const struct event *ev)
     struct confirmation *x = find_confirmation(c, check_fingerprint);
     if (x != NULL) {
         bool has_check_restarted = x->result.u.probe.epoch != ev->u.probe.epoch;
-        if (!is_unreachable || has_check_restarted) {
+        if (!has_failed || has_check_restarted) {
             discard(c, x);
             x = NULL;
         }
     }
-    if (!is_unreachable || is_node_specific(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
+    if (!has_failed || is_node_specific(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
         return false;
 
     const struct check_result result = instance_probe_result(i, ev);
     if (!is_deciding(c, i, ev->u.probe.check, &result)) {
         bool decides_soon = spec->is_adaptive && result.may_fail_fast;
-        if (x == NULL && decides_soon) /* Ask the peers early, but let this result through. */
+        if (x == NULL && decides_soon && has_node(c, node_is_witness)) /* Ask early, but let this result through. */
             queue_confirmation(c, i, ev, check_fingerprint, true);
         return false;
     }
-    if (x == NULL) {
-        queue_confirmation(c, i, ev, check_fingerprint, false);
-        return true;
-    }
+    if (x == NULL)
+        return withhold(c, i, ev, check_fingerprint);
     if (x->stage == STAGE_CONFIRMED) {
         discard(c, x);
         return false;
     }
-    x->is_early = false; /* Its copy of an earlier timeout stands for this one. */
+    x->is_early = false; /* Its copy of an earlier failure stands for this one. */
     return true;
 }
 
@@ -225,7 +280,7 @@ static bool intercept(void *arg, const struct event *ev)
 static void finish(struct confirmer *c, struct confirmation *x)
 {
     if (!x->is_early) {
-        core_event(c->deps.core, &x->result, c->deps.time);
+        submit_failure(c, x->result);
         discard(c, x);
     } else if (x->result.u.probe.is_unconfirmed) {
         discard(c, x);
@@ -237,19 +292,28 @@ static void finish(struct confirmer *c, struct confirmation *x)
     }
 }
 
-/* Submits a peer's success to the registry in place of the withheld failure, and raises or prolongs the alert about a
- * network partition. A new alert is logged and suspends rebalancing. */
-static void refute(struct confirmer *c, struct confirmation *x, const struct proxy_request *verdict)
+/* Raises or prolongs the alert about a network partition. A new alert is logged and suspends rebalancing. */
+static void raise_alert(struct confirmer *c, const char *id, const char *reason)
 {
-    char output[CHECK_OUTPUT_MAX];
-    (void)snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can", c->ctx->options.node,
-                   x->service, x->id, verdict->from);
     if (c->partition[0] == '\0') {
-        (void)snprintf(c->partition, sizeof(c->partition), "%.*s", ERR_TEXT_MAX - 1, output);
-        context_log(c->ctx, LOG_LEVEL_WARN, "instance_unreachable", x->id, output);
+        (void)snprintf(c->partition, sizeof(c->partition), "%.*s", ERR_TEXT_MAX - 1, reason);
+        context_log(c->ctx, LOG_LEVEL_WARN, "instance_unreachable", id, reason);
         cluster_store_suspend_rebalancing(c->deps.store, true); /* The instances would only have to move back. */
     }
     c->alert_until_ms = c->ctx->now_ms + ALERT_MS;
+}
+
+/* Submits a peer's success to the registry in place of the withheld failure. */
+static void refute(struct confirmer *c, struct confirmation *x, const struct proxy_request *verdict)
+{
+    char output[CHECK_OUTPUT_MAX];
+    if (x->is_suspect) {
+        (void)snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can",
+                       c->ctx->options.node, x->service, x->id, verdict->from);
+        raise_alert(c, x->id, output);
+    } else {
+        (void)snprintf(output, sizeof(output), "reported by node %.64s", verdict->from);
+    }
     c->n_refuted++;
     x->result.u.probe.status = verdict->status;
     x->result.u.probe.output = output;
@@ -277,7 +341,7 @@ void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
 }
 
 /* Moves a queued confirmation to the running ones, and asks peers to repeat the probe; PEER_TAKEOVER also offers them
- * the instance. Without working peers, the failure counts as confirmed and applies in the next batch. */
+ * the instance. If no witness is left, the failure applies in the next batch. */
 static void start(struct confirmer *c, struct confirmation *x)
 {
     struct proxy_request q = {
@@ -288,7 +352,7 @@ static void start(struct confirmer *c, struct confirmation *x)
     x->due_ms = c->ctx->now_ms;
     if (x->n_awaited > 0)
         x->due_ms += x->timeout_ms + TRANSIT_MS;
-    x->result.u.probe.is_unconfirmed = x->n_awaited > 0;
+    x->result.u.probe.is_unconfirmed = true;
     c->n_started++;
     x->stage = STAGE_RUNNING;
     fair_start(x->share, &x->link);
@@ -302,6 +366,8 @@ void confirm_begin(struct confirmer *c)
         c->partition[0] = '\0';
         cluster_store_suspend_rebalancing(c->deps.store, false);
     }
+    if (!cluster_store_is_current(c->deps.store))
+        c->lacked_etcd_ms = now_ms;
     if (c->confirmations.len == 0)
         return;
     if (!context_due_or_schedule(c->ctx, c->batch_ms))
@@ -315,12 +381,39 @@ void confirm_begin(struct confirmer *c)
             break;
         discard(c, x);
     }
-    for (size_t n = 0; n < BATCH_MAX; n++) {
-        struct list *next = fair_peek(&c->queue);
-        if (next == NULL)
-            return;
+    for (struct list *next = fair_peek(&c->queue); next != NULL; next = fair_peek(&c->queue))
         start(c, CONTAINER_OF(next, struct confirmation, link));
+}
+
+/* Returns true if the node has kept its etcd session although it has not replied to this node for longer than a session
+ * lasts. Only a partition explains that. */
+static bool is_partitioned(const struct confirmer *c, const struct node *n)
+{
+    if (!node_has_session(n) || !n->heartbeat.has_failed)
+        return false;
+    uint64_t since_ms = MAX(n->heartbeat.failing_since_ms, n->joined_ms);
+    since_ms = MAX(since_ms, c->lacked_etcd_ms); /* Sessions start over after an etcd outage. */
+    uint64_t session_ms = c->ctx->options.session_ms;
+    return c->ctx->now_ms > since_ms + session_ms + session_ms / 2; /* So they do after an election in etcd. */
+}
+
+/* Describes a partition between this node and its peers in `out`, or leaves it unchanged if there is none. */
+static void describe_partition(const struct confirmer *c, char out[ERR_TEXT_MAX])
+{
+    const struct node *example = NULL;
+    unsigned n_nodes = 0;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(c->deps.membership), link) {
+        if (is_partitioned(c, n)) {
+            example = n;
+            n_nodes++;
+        }
     }
+    if (n_nodes == 1)
+        (void)snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach node %.64s, although both reach etcd",
+                       c->ctx->options.node, example->name);
+    else if (n_nodes > 1)
+        (void)snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach %u nodes that reach etcd, such as %.64s",
+                       c->ctx->options.node, n_nodes, example->name);
 }
 
 void confirm_status(const struct confirmer *c, struct cluster_status *out)
@@ -328,6 +421,7 @@ void confirm_status(const struct confirmer *c, struct cluster_status *out)
     out->confirmations = c->n_started;
     out->refuted = c->n_refuted;
     strcpy(out->partition, c->partition);
+    describe_partition(c, out->partition);
 }
 
 /* ── the peer ── */

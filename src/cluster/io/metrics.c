@@ -10,7 +10,7 @@ struct cluster_values {
     const struct cluster *cluster;
     struct cluster_status status;
     struct peers_counts peers;
-    const char *name, *error, *compaction_error;
+    const char *name, *error, *compaction_error, *partition;
     uint64_t revision, lag, quota, compact_s, nodes, live_nodes, members;
     bool is_ready;
 };
@@ -54,6 +54,7 @@ static const struct metric rows[] = {
     {"etcd_quota", NULL, "Value of [etcd] quota, in bytes.", AT(quota)},
     {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
     {"compaction_failing", NULL, "On the leader, why the latest compaction failed, or empty.", AT(compaction_error)},
+    {"partition", NULL, "A live node or a healthy instance that this node cannot reach, or empty.", AT(partition)},
     {"node<n>", NULL, "One line per node: name, address, live, leader, self and instances.", .emit = emit_nodes},
     {"nodes", NULL, "Known cluster nodes.", AT(nodes)},
     {NULL, "rollcall_cluster_nodes", "Live cluster nodes.", AT(live_nodes)},
@@ -83,6 +84,7 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     peers_counts(n->peers, &v.peers);
     v.error = v.status.error;
     v.compaction_error = v.status.compaction_error;
+    v.partition = v.status.partition;
     v.revision = (uint64_t)v.status.etcd_revision;
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;

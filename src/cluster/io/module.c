@@ -21,6 +21,7 @@
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "publish/publish.h"
+#include "registry/cluster/host.h"
 #include "store/options.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
@@ -146,18 +147,41 @@ static void set_identity(struct local_node *n)
         n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }
 
+static bool is_on_interface(const struct hostnet *h, const char *address)
+{
+    char text[ADDRESS_TEXT_MAX];
+    for (size_t i = 0; i < h->n_addresses; i++)
+        if (strcmp(hostnet_ip_text(&h->addresses[i].ip, text), address) == 0)
+            return true;
+    return false;
+}
+
+/* Adds a configured address, which may be NULL, to n->own_addresses if it seems to reach this host through NAT: no
+ * interface has it, or has had it. `seen` remembers the latter. */
+static void add_translated_address(struct local_node *n, const char *address, char seen[ADDRESS_TEXT_MAX])
+{
+    if (address == NULL)
+        return;
+    if (is_on_interface(n->deps.hostnet, address))
+        snprintf(seen, ADDRESS_TEXT_MAX, "%s", address);
+    if (strcmp(seen, address) != 0)
+        buf_printf(&n->own_addresses, "%s,", address);
+}
+
 /* Lists the addresses of this host in n->own_addresses, each between commas. */
 static void read_own_addresses(struct local_node *n)
 {
-    const char *configured = n->server_config->registry.services_address;
-    if (configured == NULL)
-        configured = "";
     buf_reset(&n->own_addresses);
-    buf_printf(&n->own_addresses, ",%s,%s,", cluster_nodes(n->cluster)->self->host, configured);
+    buf_putc(&n->own_addresses, ',');
+    add_translated_address(n, cluster_nodes(n->cluster)->self->host, n->seen_node_address);
+    add_translated_address(n, n->server_config->registry.services_address, n->seen_services_address);
     for (size_t i = 0; i < n->deps.hostnet->n_addresses; i++) {
         char text[ADDRESS_TEXT_MAX];
         buf_printf(&n->own_addresses, "%s,", hostnet_ip_text(&n->deps.hostnet->addresses[i].ip, text));
     }
+    if (n->own_addresses.failed) /* An incomplete list would make instances critical. */
+        buf_reset(&n->own_addresses);
+    n->has_new_addresses = true;
 }
 
 /* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0 or the
@@ -347,6 +371,9 @@ static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
     update_nodes(n);
+    if (n->has_new_addresses)
+        registry_set_host(core_deps(n->late.core)->registry, n->name, &n->own_addresses, n->time->now_ms);
+    n->has_new_addresses = false;
     if (cluster_is_superseded(n->cluster)) {
         log_name_conflict(n);
         n->deps.daemon.shut_down(n->deps.daemon.arg, STOP_SUPERSEDED);

@@ -65,7 +65,10 @@ struct local_node {
     struct outage_reporter reporter;
     struct local_snapshot snapshot;
     struct buf own_addresses; /* See publish_nodes. */
-    uint64_t nodes_version;   /* The version of the node list that DNS and the modules have. */
+    bool has_new_addresses;   /* The registry has yet to learn of a change of own_addresses. */
+    /* The configured address of the node, and that of its services, where it has been seen on an interface. */
+    char seen_node_address[ADDRESS_TEXT_MAX], seen_services_address[ADDRESS_TEXT_MAX];
+    uint64_t nodes_version; /* The version of the node list that DNS and the modules have. */
     char address[LISTEN_TEXT_MAX], ip[LISTEN_TEXT_MAX];
     char name[HOST_NAME_SIZE];
 };

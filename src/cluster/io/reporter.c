@@ -126,8 +126,8 @@ static void check_compaction(struct local_node *n, const struct cluster_status *
     alerting_report(n->late.alerting, &condition);
 }
 
-/* Raises an alert if recently only other nodes could reach an instance. Otherwise resolves it, by reporting no
- * reason. */
+/* Raises an alert if this node cannot reach a live node, or recently only other nodes could reach an instance.
+ * Otherwise resolves it, by reporting no reason. */
 static void check_partition(struct local_node *n, const struct cluster_status *status)
 {
     char subject[SUBJECT_MAX];

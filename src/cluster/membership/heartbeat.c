@@ -88,6 +88,8 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     struct heartbeat *beat = &n->heartbeat;
     struct cluster_context *ctx = n->membership->ctx;
     beat->is_pending = false;
+    if (!beat->has_failed)
+        beat->failing_since_ms = ctx->now_ms;
     beat->has_failed = !peer_has_replied(code);
     /* If this node is overloaded, reports to all nodes would only add to that. */
     bool is_late = ctx->now_ms - beat->sent_ms > PING_MS + LATE_MS;

@@ -20,6 +20,7 @@ struct membership;
 /* What this node knows from pinging another one. */
 struct heartbeat {
     uint64_t sent_ms;
+    uint64_t failing_since_ms;         /* If has_failed, when the first of the failed pings in a row ended. */
     uint64_t unreachable_since_ms;     /* Since when the host has left connection attempts unanswered, or 0. */
     uint64_t reported_until_ms;        /* Expiry of the latest PEER_FAILED. */
     uint64_t reported_silent_until_ms; /* Expiry of the latest one that called the host silent. */
@@ -163,7 +164,9 @@ void heartbeat_receive(struct membership *m, const struct proxy_request *q);
 
 /* Sends a health message. Does nothing if `to` is this node or its address is unknown. */
 void message_send(struct membership *m, const struct node *to, struct proxy_request q);
-/* Sends a message to up to MESSAGE_WITNESSES random working peers, and returns their number. */
+/* Returns true for a working peer that has not failed this node's latest ping, if it had one. */
+bool node_is_witness(const struct node *n);
+/* Sends a message to up to MESSAGE_WITNESSES random witnesses, and returns their number. */
 unsigned message_send_to_witnesses(struct membership *m, struct proxy_request q);
 /* Returns the number of health messages that have been sent and have neither been acknowledged nor failed. */
 size_t messages_unanswered(const struct membership *m);

@@ -36,16 +36,21 @@ void message_send(struct membership *m, const struct node *to, struct proxy_requ
     request(to, q, REPLY_MS, on_reply, m);
 }
 
+bool node_is_witness(const struct node *n)
+{
+    return node_is_working_peer(n) && !n->heartbeat.has_failed;
+}
+
 /* Selection sampling: each peer is chosen with the probability (messages still to send) / (peers left). */
 unsigned message_send_to_witnesses(struct membership *m, struct proxy_request q)
 {
     unsigned n_left = 0;
     unsigned n_sent = 0;
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)
-        if (node_is_working_peer(n))
+        if (node_is_witness(n))
             n_left++;
     LIST_FOR_EACH (const struct node, n, &m->nodes, link) {
-        if (!node_is_working_peer(n))
+        if (!node_is_witness(n))
             continue;
         if (rng_below(&m->ctx->rng, n_left) < MESSAGE_WITNESSES - n_sent) {
             message_send(m, n, q);

@@ -1,6 +1,6 @@
 /* Proxies renewals and check reports to the instance's owner. If the owner is unreachable or has no node key, the
- * request fails, and the registry makes this node the owner before it acknowledges (rule 2). The request also fails on
- * purpose if this node should take over the instance. */
+ * request fails, and the registry writes the instance before it acknowledges (rule 2). The request fails on purpose,
+ * with ERR_MOVED, if this node should take over the instance. */
 #include "cluster/store/private.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 #define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
 
 /* Completes a proxied request for the registry: with UPDATE_DONE and the owner's reply, or with UPDATE_FAILED if the
- * owner is unavailable, which makes the registry take over. A host-bound instance gets an error reply instead. */
+ * owner is unavailable, which makes the registry write instead. A host-bound instance gets an error reply instead. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct item *i = arg;
@@ -70,7 +70,7 @@ int proxy_submit(struct cluster_store *s, const struct store_op *op)
     if (!i->is_bound)
         takes_over = decide_takeover(s, op, owner);
     if (takes_over)
-        item_complete(s, i, UPDATE_FAILED, ERR_UNAVAILABLE, "this node takes over the lease");
+        item_complete(s, i, UPDATE_FAILED, ERR_MOVED, "this node takes over the lease");
     else
         send_request(s, op, owner, i);
     return 0;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cluster/fields.h"
+#include "registry/cluster/host.h"
 #include "registry/registry.h"
 
 #define NUMBER_SIZE sizeof("65535")
@@ -97,6 +98,8 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
     };
     if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
         h.reason = NODE_DOWN_REASON;
+    else if (op->state == STATE_CRITICAL && op->has_lost_address)
+        h.reason = LOST_ADDRESS_REASON;
     else if (op->checks != NULL)
         h.reason = checks_reason(op->checks, reason);
     if (spec->n_check_tags > 0)

@@ -295,6 +295,7 @@ static void set_origin(const struct consul_draft *d, const struct http_server *s
         /* Adding or removing a check can change whether the instance is bound to its host. */
         in->node = NULL;
         in->bound = NULL;
+        in->own_address = NULL;
     }
 }
 

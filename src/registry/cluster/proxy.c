@@ -2,7 +2,7 @@
  * (STORE_PROXY), whose reply is relayed to the client. Other requests are ordinary writes.
  *
  * A request is restarted against the current state, up to TRIES_MAX times, in these cases:
- * - The owner is unreachable. This node takes ownership by rewriting the instance.
+ * - The owner is unreachable. This node rewrites the instance, and takes ownership unless that would disturb checks.
  * - The owner denies ownership, or the instance is unknown. The local replica may be stale, so STORE_SYNC waits for all
  *   earlier commits before the client gets "no such instance".
  * - A write from another node committed first (replica.c).
@@ -22,6 +22,7 @@
 #include "registry/entry.h"
 #include "registry/health/check_tags.h"
 #include "registry/health/checks.h"
+#include "registry/health/protection.h"
 #include "registry/health/results.h"
 #include "registry/lease/overdue.h"
 #include "registry/private.h"
@@ -70,6 +71,38 @@ static bool needs_rewrite(const struct op *op)
         return false;
     bool has_session = op->binding != NULL; /* Only this node sees the connection close. */
     return has_session || e->pub.owner == op->unreachable;
+}
+
+/* Returns whether a renewal that needs a rewrite leaves the instance with its owner, which has a session and runs its
+ * checks. A takeover would discard their running probes and counts, so a client that alternates between nodes could
+ * keep a dead instance in DNS. A critical instance may move now and then, in case its owner is at fault. */
+static bool keeps_owner(const struct op *op, uint64_t now_ms)
+{
+    const struct instance *i = &op->entry->pub;
+    bool has_checks = spec_has_health_check(i->spec, i->service->policy.check);
+    if (i->owner == NULL || !i->owner->is_live || !has_checks)
+        return false;
+    if (op->must_take_over || op->binding != NULL || op->cause == OP_REPORT)
+        return false;
+    enum instance_state state = instance_stored_state(i);
+    if (state == STATE_LOST)
+        return false;
+    bool is_held_down = i->checks != NULL && now_ms < i->checks->movable_ms;
+    return state != STATE_CRITICAL || is_held_down;
+}
+
+/* Renews another node's lease through the store: writes the instance unchanged, upon which its owner restarts the
+ * lease. */
+static void renew_through_store(struct registry *r, struct op *op, struct effects *out)
+{
+    const struct instance *i = &op->entry->pub;
+    if (op->spec != NULL) { /* That of a REGISTER is equal, but lacks the check tags. */
+        spec_unref(op->spec);
+        op->spec = spec_ref(i->spec);
+    }
+    op->state = instance_stored_state(i);
+    op->is_draining = i->is_draining;
+    op_persist(r, op, STORE_STATE, out);
 }
 
 /* Returns whether the request must first wait for the replica to catch up (STORE_SYNC), because its reply would depend
@@ -168,6 +201,10 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     }
     if (!entry_is_registered(e) || !is_renewal(op))
         return request_start(r, op, now_ms, out);
+    if (needs_rewrite(op) && keeps_owner(op, now_ms)) {
+        renew_through_store(r, op, out);
+        return 0;
+    }
     if (needs_rewrite(op))
         return put_rewrite(r, op, now_ms, out);
     if (is_owned_here)
@@ -178,6 +215,18 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
 
 /* ── completing operations ── */
 
+/* Acknowledges a request that the lease owner has handled or will handle. */
+static void reply_for_owner(struct registry *r, struct op *op, uint32_t lease_ms, struct effects *out)
+{
+    struct effect *at = reply_ok(r, out, op->request);
+    if (op->cause != OP_REPORT)
+        at->u.reply.lease_ms = lease_ms;
+    if (op->cause == OP_REGISTER) {
+        at->u.reply.spec = r->dead_spec = op->spec; /* Keeps the spec alive until the next registry step. */
+        op->spec = NULL;
+    }
+}
+
 /* Relays the lease owner's reply to the client of a proxied request, and returns false. If the owner is unreachable or
  * lacks the lease, it notes that in `op` instead, and returns true: the request must be restarted. */
 static bool handle_owner_reply(struct registry *r, struct op *op, const struct store_update *update,
@@ -185,6 +234,7 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
 {
     if (update->kind != UPDATE_DONE) {
         op->unreachable = op->entry->pub.owner;
+        op->must_take_over = update->code == ERR_MOVED;
         return true;
     }
     if (update->code == ERR_MOVED || update->code == ERR_NOLEASE) {
@@ -195,13 +245,7 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
         reply_error(r, out, op->request, update->code, "%s", update->text);
         return false;
     }
-    struct effect *at = reply_ok(r, out, op->request);
-    if (op->cause != OP_REPORT)
-        at->u.reply.lease_ms = update->lease_ms;
-    if (op->cause == OP_REGISTER) {
-        at->u.reply.spec = r->dead_spec = op->spec; /* Keeps the spec alive until the next registry step. */
-        op->spec = NULL;
-    }
+    reply_for_owner(r, op, update->lease_ms, out);
     return false;
 }
 
@@ -288,6 +332,24 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     return must_restart;
 }
 
+/* Applies the write of renew_through_store, and reports it as the other nodes do. Returns true, without a reply, if the
+ * request must be restarted because this node is paused. */
+static bool commit_renewal(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                           struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    entry_set_state(r, e, op->state);
+    revision_advance(r, update->revision);
+    change_add(r, out, e, CHANGE_STATE, old)->u.change.old_spec = e->pub.spec;
+    protection_state_changed(r, e, old, now_ms, out);
+    if (r->is_paused)
+        return true;
+    r->counts.renews++;
+    reply_for_owner(r, op, e->pub.spec->lease_ms, out);
+    return false;
+}
+
 /* Applies a committed write and records its revision. Returns true if the request must be restarted. */
 static bool handle_commit(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                           struct effects *out)
@@ -298,6 +360,8 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     replica_advance_revision(r, update->revision);
     if (op->kind == STORE_PUT)
         must_restart = commit_put(r, op, update, now_ms, out);
+    else if (op->cause == OP_RENEW || op->cause == OP_REGISTER)
+        must_restart = commit_renewal(r, op, update, now_ms, out);
     else
         apply_committed(r, op, update, false, now_ms, out);
     bool has_record = op->kind != STORE_DELETE || op->hold_ms > 0;

@@ -111,6 +111,14 @@ static void set_overlay(struct registry *r, struct entry *e, enum instance_state
     e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
 }
 
+/* Returns whether another node may have acknowledged a renewal of this node's lease with the write (rule 2). A resync
+ * shows only the latest write, so any write counts. */
+static bool may_be_renewal(const struct replica_update *c)
+{
+    const struct instance *i = &c->entry->pub;
+    return i->owner == NULL && !c->starts_lease && c->rec->state != STATE_LOST;
+}
+
 /* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, reports the
  * change, and updates the service's protection mode. */
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
@@ -129,6 +137,8 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     entry_set_state(r, e, (enum instance_state)c->rec->state);
     if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
         set_overlay(r, e, STATE_CRITICAL);
+    if (may_be_renewal(c))
+        e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     struct effect *change = change_add(r, out, e, c->kind, old);
     change->u.change.old_spec = old_spec;
     change->u.change.reason = c->rec->health_reason;

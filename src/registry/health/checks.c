@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "registry/cluster/host.h"
 #include "registry/entry.h"
 #include "registry/health/fail_fast.h"
 #include "registry/health/flap.h"
@@ -123,6 +124,8 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
             return STATE_STARTING; /* The owner runs the checks and will report the actual state. */
         return STATE_PASSING;
     }
+    if (instance_has_lost_address(&e->pub, e->pub.spec))
+        return STATE_CRITICAL;
     enum instance_state state = health_state(e->pub.checks);
     if (state != STATE_STARTING && entry_is_suppressed(e, now_ms))
         return STATE_HELD;

@@ -28,8 +28,9 @@ enum instance_state check_health(const struct check_state *c); /* Maps a check's
 /* Returns STATE_CRITICAL if the renewal is overdue, STATE_STARTING if a health check has no result yet, and otherwise
  * the worst state. Checks with a tag do not count, and no checks means passing. Accepts NULL. */
 enum instance_state health_state(const struct instance_checks *checks);
-/* Returns the state that results from the entry's health checks and flap suppression. If another node owns the
- * instance, it is critical while that node is down, and otherwise starting, or passing if it has no health check. */
+/* Returns the state that results from the entry's health checks, flap suppression and a lost address. If another
+ * node owns the instance, it is critical while that node is down, and otherwise starting, or passing if it has no
+ * health check. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
 /* Returns the state that the instance should have now: lost if it already is, or if its lease has expired and
  * protection mode retains it; else draining if it is drained; else the result of entry_health. */

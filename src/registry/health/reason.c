@@ -4,6 +4,8 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "registry/cluster/host.h"
+
 /* Returns the index of the first health check with the worst status, or -1. */
 static int find_worst(const struct instance_checks *checks)
 {
@@ -45,6 +47,8 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
+    else if (instance_has_lost_address(i, i->spec))
+        snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
     else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
     else if (has_only_remote_checks)

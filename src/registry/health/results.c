@@ -21,8 +21,8 @@ struct check_result instance_probe_result(const struct instance *i, const struct
         result.kind = check_failure_kind(ev->u.probe.output);
         result.is_reachable_again = check_is_reachable_again(previous_output, ev->u.probe.output);
         bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
-        /* A node that hears from no peer is more likely to be cut off than the instance. */
-        result.may_fail_fast = can_spare && !ev->u.probe.is_unconfirmed;
+        bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
+        result.may_fail_fast = can_spare && !is_own_fault;
     }
     return result;
 }
@@ -66,8 +66,11 @@ void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t
 {
     const struct check_result result = instance_probe_result(&e->pub, ev);
     apply_result(e, ev->u.probe.check, &result, output, now_ms);
+    struct check_state *c = &e->pub.checks->states[ev->u.probe.check];
     if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
-        e->pub.checks->states[ev->u.probe.check].is_unconfirmed = ev->u.probe.is_unconfirmed;
+        c->is_unconfirmed = ev->u.probe.is_unconfirmed;
+    if (ev->u.probe.status != CHECK_CRITICAL)
+        c->is_refuted = ev->u.probe.is_unconfirmed;
 }
 
 /* ── REPORT and TTL check expiry ── */

@@ -7,6 +7,7 @@
 
 #include "base/minmax.h"
 #include "registry/change.h"
+#include "registry/cluster/host.h"
 #include "registry/entry.h"
 #include "registry/health/checks.h"
 #include "registry/health/flap.h"
@@ -115,6 +116,8 @@ enum instance_state entry_state_with(const struct entry *e, struct instance_spec
 {
     if (e->pub.is_draining)
         return STATE_DRAINING;
+    if (instance_has_lost_address(&e->pub, spec))
+        return STATE_CRITICAL;
     const struct instance_spec *check_owner = check_owner_for(e, spec);
     if (check_owner == NULL)
         return STATE_PASSING;

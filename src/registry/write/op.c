@@ -6,6 +6,7 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "registry/cluster/host.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
 #include "registry/health/checks.h"
@@ -109,6 +110,15 @@ struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kin
     return at;
 }
 
+/* Returns whether the request is a REGISTER whose RENEW_TIMEOUT applies. The owner must then be the node that the
+ * client uses, or it would mistake that node's downtime for silence. */
+static bool is_timed_renewal(const struct op *op)
+{
+    if (op->cause != OP_REGISTER || renew_timeout_ms(op->spec) == 0)
+        return false;
+    return !spec_has_health_check(op->spec, op->entry->pub.service->policy.check);
+}
+
 /* Fills in the cluster fields of a write: the data that other nodes need, and the compare-and-swap revision. */
 static void add_cluster_fields(const struct op *op, struct store_op *to)
 {
@@ -124,8 +134,8 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
         to->actor = op->actor;
     to->note = op->note;
     to->check = op->check;
-    /* The owner must be the node that the client uses, or it would mistake that node's downtime for silence. */
-    to->prefers_takeover = op->kind == STORE_PROXY && op->cause == OP_REGISTER && renew_timeout_ms(op->spec) > 0;
+    to->has_lost_address = instance_has_lost_address(i, to->spec);
+    to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
         to->checks = i->checks;
 }

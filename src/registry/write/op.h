@@ -67,6 +67,7 @@ struct op {
     uint64_t since_ms; /* Submission time on the lease clock. */
     enum op_sync sync;
     struct owner *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
+    bool must_take_over;       /* That node may be reachable, but the store wants the instance to move. */
 };
 
 static inline bool entry_has_waiting(const struct entry *e)

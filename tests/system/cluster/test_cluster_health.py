@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import socket
 
 import pytest
@@ -40,7 +41,19 @@ def owners(node):
     return [pairs(row).get("owner") for row in node.call("LIST", "web")]
 
 
-@pytest.mark.parametrize("fault", ["drop", "unreachable", "blackhole", "prohibit"])
+FIREWALL_RULES = {"reject": "reject", "reset": "reject with tcp reset",
+                  "admin-prohibited": "reject with icmpx type admin-prohibited"}
+
+
+def reject(host, address, ports, rule):
+    """Applies an nftables rule to the host's connections to these ports."""
+    if shutil.which("nft") is None:
+        pytest.skip("apt-get install nftables")
+    host.run("nft", "add table inet test; add chain inet test out { type filter hook output priority 0; }; "
+             f"add rule inet test out ip daddr {address} tcp dport {{ {', '.join(map(str, ports))} }} {rule}")
+
+
+@pytest.mark.parametrize("fault", ["drop", "unreachable", "blackhole", "prohibit", *FIREWALL_RULES])
 def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fault):
     c = cluster(nodes=0, hosts=[network[0]])
     for name, host in (("a", network[1]), ("b", network[0])):
@@ -49,17 +62,19 @@ def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fa
     a, b = c
     target = network[2].address
     with network[2]:
-        backends = [listen(target) for _ in range(4)]
+        backends = [listen(target) for _ in range(6)]
     for backend in backends[1:]:
         register(a, backend, "fall=1 remove=1s")
-    wait_until(lambda: len(b.query_records(b.name("all", "web"), "SRV")) == 3)
+    wait_until(lambda: len(b.query_records(b.name("all", "web"), "SRV")) == 5)
     a.wait_log("event=node_joined node=b")
     if fault == "drop":
         network.part(1, 2)
+    elif fault in FIREWALL_RULES:
+        reject(network[1], target, [backend.getsockname()[1] for backend in backends], FIREWALL_RULES[fault])
     else:
         network[1].run("ip", "route", "add", fault, target)
     register(a, backends[0], "remove=1s")
-    wait_until(lambda: owners(a) == ["b"] * 4 and len(a.query_records(a.name("all", "web"), "SRV")) == 4)
+    wait_until(lambda: owners(a) == ["b"] * 6 and len(a.query_records(a.name("all", "web"), "SRV")) == 6)
     wait_until(lambda: "node a cannot reach web/" in str(a.call("EVENTS")))
     if fault == "drop":
         network.cut(2)

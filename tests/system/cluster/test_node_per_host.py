@@ -1,6 +1,7 @@
 """One node on each host, where a host is a network namespace. etcd and the test itself run on a fourth host."""
 
 import concurrent.futures
+import itertools
 import json
 import signal
 import socket
@@ -124,6 +125,82 @@ def test_dead_host_leaves_dns_and_returns(fleet):
     fleet.wait_answer("web", ADDRESSES)
     for service in bound:
         fleet.wait_answer(service, ADDRESSES[2:])
+
+
+def states(node, service):
+    return {instance["address"]: instance["state"] for instance in get(node, f"services/{service}")["instances"]}
+
+
+def test_rebuilt_host_serves_only_its_new_address(fleet):
+    fleet.start_nodes(SHORT)
+    old, new, translated = ADDRESSES[2], f"{hosts.NETWORK}66", "192.0.2.7"
+    with fleet.network[2]:
+        fleet[2].cli("register", "web", old, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
+        fleet[2].cli("register", "nat", translated, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
+        fleet[2].cli("register", "local", "127.0.0.1", 9001, "--ttl=0", "--check", "tcp://")
+        fleet[2].cli("register", "bare", old, 1, "--ttl=0")
+    for name, address in (("explicit", {"Address": old}), ("default", {})):
+        assert fleet.local(2, "agent/service/register", {"Name": name, "Check": LOCALHOST, **address}) == 200
+    for service in ("web", "bare", "explicit", "default"):
+        fleet.wait_answer(service, [old])
+
+    fleet[2].kill()
+    fleet.wait_answer("web", [])
+    fleet.network[2].run("ip", "address", "delete", f"{old}/24", "dev", "eth0")
+    fleet.network[2].run("ip", "address", "add", f"{new}/24", "dev", "eth0")
+    fleet.network[2].address = new
+    rebuilt = fleet.add_host(2)
+    with fleet.network[2]:
+        rebuilt.cli("register", "web", new, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
+    for service, address in (("nat", translated), ("local", "127.0.0.1"), ("default", new)):
+        fleet.wait_answer(service, [address])
+    wait_until(lambda: [i["checks"][0]["status"] for i in get(rebuilt, "services/web")["instances"]] == ["passing"] * 2)
+    assert "no longer has its address" in rebuilt.cli("ls", "web").stdout
+    wait_until(lambda: states(rebuilt, "web") == {old: "critical", new: "passing"})
+    for service, addresses in (("web", [new]), ("bare", []), ("explicit", [])):
+        fleet.wait_answer(service, addresses)
+    assert nodes_of(rebuilt, "explicit", "passing") == nodes_of(fleet[0], "explicit", "passing") == []
+
+
+def test_bound_instance_follows_the_addresses_of_a_running_node(fleet):
+    fleet.start_nodes()
+    second = "10.78.0.3"
+
+    def register():
+        with fleet.network[2]:
+            fleet[2].cli("register", "web", second, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
+        return get(fleet[2], "services/web")["instances"][0]["own_address"]
+
+    fleet.network[2].run("ip", "address", "add", f"{second}/24", "dev", "eth0")
+    wait_until(register, what="the node has seen the address")
+    fleet.wait_answer("web", [second])
+    fleet.network[2].run("ip", "address", "delete", f"{second}/24", "dev", "eth0")
+    fleet.wait_answer("web", [])
+    assert register() and states(fleet[2], "web") == {second: "critical"}, "a repeated registration changes nothing"
+    fleet.network[2].run("ip", "address", "add", f"{second}/24", "dev", "eth0")
+    fleet.wait_answer("web", [second])
+
+
+def test_dead_backend_leaves_while_renewals_are_spread_over_parted_nodes(fleet):
+    fleet.start_nodes()
+    address = fleet.network[3].address
+    with socket.create_server((address, 9002), backlog=4096):
+        fleet[0].call("REGISTER", "web", address, 9002, "ID", "x", "TTL", 60, "CHECK", "tcp:// interval=2s fall=4")
+        fleet.wait_answer("web", [address])
+        fleet.network.part(0, 1, 2)
+    nodes = itertools.cycle(fleet.nodes)
+
+    def has_left():
+        next(nodes).call("RENEW", "web", "x")
+        return states(fleet[0], "web") == {address: "critical"}
+
+    wait_until(has_left)
+    fleet.wait_answer("web", [])
+    for node in fleet:
+        warning = f"warning: network partition: node {node.node} cannot reach 2 nodes"
+        wait_until(lambda: warning in node.cli("status").stdout)
+    fleet.network.heal()
+    wait_until(lambda: "warning: network partition" not in fleet[0].cli("status").stdout)
 
 
 def test_silent_host_leaves_dns_before_its_session_ends(fleet):

@@ -13,8 +13,8 @@ from waiting import wait_until
 SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
            "PORT": ["stats", "9/udp"],
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
-           "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"]}
-VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served")
+           "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"], "OWN_ADDRESS": []}
+VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served", "address_lost")
 
 
 def register(s, without=None):

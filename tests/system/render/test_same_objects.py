@@ -20,7 +20,7 @@ subnets = 10.2.0.0/16
 """
 RICH = """web 10.1.0.1,2001:db8::1 80 ID rich TTL 1h WEIGHT 3 PRIORITY 2 TAG blue TAG "a b" META k v META ports 1
     META "quo\\"te" "é" PORT stats 9/udp PORT admin 81 CHECK "ttl 1h" CHECK "ttl 2h tag=primary" AUTHOR remote:app
-    REGION eu ADDR us 203.0.113.7 NODE n0 BOUND CLIENT 10.0.0.9 RENEW_TIMEOUT 3000"""
+    REGION eu ADDR us 203.0.113.7 NODE n0 BOUND CLIENT 10.0.0.9 RENEW_TIMEOUT 3000 OWN_ADDRESS"""
 SETUP = ["REGISTER " + " ".join(RICH.split()), "REPORT web rich PASSING fine", "REPORT web rich PASSING CHECK primary",
          "OVERRIDE web rich WEIGHT 7", "OVERRIDE web ANSWER all",
          "REGISTER web 10.2.0.2 80 ID plain TTL 0",
