@@ -35,6 +35,8 @@ libcluster_a_SOURCES = \
 	src/cluster/store/keys.c \
 	src/cluster/store/keys.h \
 	src/cluster/store/kv.c \
+	src/cluster/store/pace.c \
+	src/cluster/store/pace.h \
 	src/cluster/store/private.h \
 	src/cluster/store/proxy.c \
 	src/cluster/store/record.c \

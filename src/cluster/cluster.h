@@ -134,7 +134,7 @@ struct cluster_status {
     bool is_full;               /* etcd rejects writes for lack of space. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
-    uint64_t writes, transactions, conflicts, unknown_outcomes; /* Counters since startup. */
+    uint64_t writes, transactions, conflicts, unknown_outcomes, refused; /* Counters since startup. */
     uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
     char partition[ERR_TEXT_MAX];        /* Names a node or instance that this node alone cannot reach, or is "". */
     const char *leader;                  /* Name of the leader, or NULL if there is none. */

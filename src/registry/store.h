@@ -141,7 +141,7 @@ typedef int store_record_fn(const struct store_record *rec, void *arg);
 
 enum store_update_kind {
     UPDATE_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
-    UPDATE_FAILED, /* Nothing was written. For STORE_PROXY, the owning node is unreachable or paused. */
+    UPDATE_FAILED, /* Nothing was written; ERR_LIMIT means overload. For STORE_PROXY, the owner is unavailable. */
     /* The remaining kinds occur only in a cluster. */
     UPDATE_OUTCOME_UNKNOWN, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
     /* `record` is the new stored value of an instance or setting, from another node or from a write that this node had

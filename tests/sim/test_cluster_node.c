@@ -293,6 +293,7 @@ static void run_counters(void)
     print_count(&text, s.transactions, "transactions");
     print_count(&text, s.conflicts, "conflicts");
     print_count(&text, s.unknown_outcomes, "unknown");
+    print_count(&text, s.refused, "refused");
     print_count(&text, s.proxied, "proxied");
     print_count(&text, s.taken_over, "taken_over");
     print_count(&text, s.adopted, "adopted");

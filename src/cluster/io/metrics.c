@@ -64,6 +64,7 @@ static const struct metric rows[] = {
     {"cluster_transactions", NULL, "Write transactions, each with one or more changes.", AT(status.transactions)},
     {"cluster_write_conflicts", NULL, "Write conflicts.", AT(status.conflicts)},
     {"cluster_unknown_outcomes", NULL, "Writes with an unknown outcome.", AT(status.unknown_outcomes)},
+    {"cluster_writes_refused", NULL, "Writes refused because etcd could not keep up.", AT(status.refused)},
     {"cluster_proxied", NULL, "Requests proxied to the lease owner.", AT(status.proxied)},
     {"cluster_taken_over", NULL, "Instances taken over from a live node.", AT(status.taken_over)},
     {"cluster_adopted", NULL, "Instances adopted from a node that left or failed.", AT(status.adopted)},

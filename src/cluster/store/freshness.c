@@ -94,6 +94,9 @@ static void on_read(void *arg, int code, const char *reason, const struct etcd_r
     }
     read->stage = READ_ANSWERED;
     read->response_ms = s->ctx->now_ms;
+    uint64_t duration_ms = read->response_ms - read->sent_ms;
+    if (!read->is_behind_writes || duration_ms < s->freshness.round_trip_ms)
+        s->freshness.round_trip_ms = duration_ms;
     read->revision = 0;
     if (result->n > 0)
         read->revision = result->kvs[0].mod_revision;
@@ -127,6 +130,7 @@ static void start_read(struct cluster_store *s)
     read->received = s->replica.received;
     read->last_write = s->replica.last_write;
     read->sent_ms = s->ctx->now_ms;
+    read->is_behind_writes = s->writes.n_batches > 0;
     if (!writes_has_abandoned(s)) /* STORE_SYNC requests wait until abandoned writes are resolved (rule 10). */
         list_splice(&read->syncs, &s->freshness.syncs);
     char key[KEY_MAX];

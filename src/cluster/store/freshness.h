@@ -19,8 +19,9 @@ struct freshness_read {
     uint32_t generation;          /* Of the replica at send time. A later resync invalidates the result. */
     int64_t received, last_write; /* Of the replica at send time. */
     uint64_t sent_ms, response_ms;
-    int64_t revision;  /* The result: etcd revision of the latest instance change. */
-    struct list syncs; /* STORE_SYNC requests (struct item) that wait for this read. */
+    bool is_behind_writes; /* Transactions were in flight at send time. */
+    int64_t revision;      /* The result: etcd revision of the latest instance change. */
+    struct list syncs;     /* STORE_SYNC requests (struct item) that wait for this read. */
 };
 
 struct freshness {
@@ -28,6 +29,7 @@ struct freshness {
     struct freshness_read reads[READS_MAX];
     uint64_t read_ms;       /* When the next periodic read is due. */
     uint64_t fresh_ms;      /* Time as of which the registry is known to be complete, or 0 if never. */
+    uint64_t round_trip_ms; /* How long a read takes that does not wait behind this node's writes. */
     int64_t etcd_revision;  /* etcd's revision in the latest read. */
     int64_t last_write;     /* That of the key `last` in the same read. */
     bool is_paused;         /* The node must not acknowledge requests or expire leases. */

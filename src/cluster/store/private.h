@@ -11,6 +11,7 @@
  *     record.c      the value of an instance key
  *     settings.c    the paths of settings, and their recovery after an etcd restore
  *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
+ *     pace.c        the rate at which etcd commits them
  *     updates.c     delivers updates to the registry in order
  *     freshness.c   the age of the replica, and STORE_SYNC
  *     proxy.c       STORE_PROXY
@@ -88,7 +89,8 @@ struct cluster_kv {
 
 /* Counters since startup; see struct cluster_status. */
 struct store_counters {
-    uint64_t writes, transactions, conflicts, unknown_outcomes, proxied, taken_over, adopted, resyncs, repaired;
+    uint64_t writes, transactions, conflicts, unknown_outcomes, refused, proxied, taken_over, adopted, resyncs,
+        repaired;
 };
 
 struct cluster_store {

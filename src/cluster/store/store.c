@@ -236,6 +236,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
     out->transactions = s->counts.transactions;
     out->conflicts = s->counts.conflicts;
     out->unknown_outcomes = s->counts.unknown_outcomes;
+    out->refused = s->counts.refused;
     out->proxied = s->counts.proxied;
     out->taken_over = s->counts.taken_over;
     out->adopted = s->counts.adopted;

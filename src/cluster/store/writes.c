@@ -18,21 +18,28 @@
  *
  * After WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
  * arrives later, it is delivered like a change by another node. Its batch is in doubt until it is resolved. Meanwhile,
- * no other batch is sent and STORE_SYNC waits, so that the write cannot take effect after a later request (rule 10). */
+ * no other batch is sent and STORE_SYNC waits, so that the write cannot take effect after a later request (rule 10).
+ *
+ * Overload must not lead there, because etcd would then do work that is never acknowledged. The measured rate of
+ * commits (pace.h) therefore limits the writes in flight, and writes that would time out are refused while queued. */
 #include "cluster/store/private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "cluster/fields.h"
 
-#define WRITE_MS    4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
-#define BATCH_OPS   100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
-#define BATCHES_MAX 8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
-#define SCAN_MAX    1000         /* Maximum queued writes examined to fill one batch. */
-#define BATCH_BYTES (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
+#define WRITE_MS     4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
+#define BATCH_OPS    100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
+#define BATCHES_MAX  8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
+#define SCAN_MAX     1000         /* Maximum queued writes examined to fill one batch. */
+#define BATCH_BYTES  (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
+#define PIPELINE_MAX 1024         /* As many writes as one connection can have outstanding. */
+#define MARGIN_MS    500 /* A queued write is refused unless it is expected to commit this long before its timeout. */
 
+static const char overload_message[] = "etcd cannot keep up with the writes; nothing has changed, try again later";
 static const char timeout_message[] = "timeout before etcd accepted the change";
 static const char unknown_message[] = "etcd request timed out; the change may or may not have been applied";
 
@@ -176,6 +183,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
         w->value = memcpy(w->key + key_len + 1, value, value_len);
     w->value_len = value_len;
     w->base = op->base;
+    w->is_forced = op->is_forced;
     w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
     w->item.update.ticket = op->ticket;
     if (op->actor != NULL) {
@@ -246,6 +254,52 @@ int writes_submit_setting(struct cluster_store *s, const struct store_op *op)
     return 0;
 }
 
+/* ── overload ── */
+
+/* Returns the time for which the writes in flight may occupy etcd. The freshness reads queue behind them, and neither
+ * those nor the transactions may come close to their limits. */
+static size_t flight_ms(const struct cluster_store *s)
+{
+    return MIN(s->ctx->options.max_staleness_ms, CALL_MS) * 3 / 8;
+}
+
+/* Returns true if another batch may be sent. The limit starts at one full batch, plus one write per millisecond of
+ * the round trip to a distant etcd. It grows as long as etcd commits within flight_ms. */
+static bool has_room_in_flight(struct cluster_store *s)
+{
+    struct write_queue *q = &s->writes;
+    size_t limit = pace_per_s(&q->pace, s->ctx->now_ms) * flight_ms(s) / 1000;
+    size_t least = BATCH_OPS + (size_t)s->freshness.round_trip_ms;
+    return q->n_batches < BATCHES_MAX && q->n_in_flight < MAX(limit, least);
+}
+
+/* Refuses the queued writes that it is too late to send, and those that would time out even at twice the current rate,
+ * which fluctuates. One pipeline's worth, and the node's own expiries and health changes, are exempt from the latter. */
+static void refuse_excess(struct cluster_store *s)
+{
+    struct write_queue *q = &s->writes;
+    uint64_t now_ms = s->ctx->now_ms;
+    if (!pace_is_saturated(&q->pace, now_ms) || now_ms < q->review_ms)
+        return;
+    q->review_ms = now_ms + PACE_SLOT_MS;
+    size_t per_s = pace_per_s(&q->pace, now_ms); /* Not 0, because a batch has just been counted. */
+    uint64_t next_batch_ms = MIN((q->n_in_flight + BATCH_OPS) * 1000 / per_s, CALL_MS);
+    size_t n_ahead = q->n_in_flight;
+    LIST_FOR_EACH_SAFE (struct write, w, &q->queued, item.link) {
+        uint64_t needed_ms = next_batch_ms;
+        bool keeps_place = n_ahead < PIPELINE_MAX || w->is_forced;
+        if (!keeps_place)
+            needed_ms = MAX(needed_ms, (uint64_t)n_ahead * 1000 / (2 * per_s));
+        if (now_ms + needed_ms + MARGIN_MS <= w->item.deadline_ms) {
+            n_ahead++;
+            continue;
+        }
+        unlink_write(s, w);
+        item_complete(s, &w->item, UPDATE_FAILED, ERR_LIMIT, overload_message);
+        s->counts.refused++;
+    }
+}
+
 /* ── the outcome of a batch ── */
 
 static const struct record_field last_rows[] = {
@@ -284,6 +338,7 @@ static void resolve_batch(struct cluster_store *s, struct batch *b)
     b->is_resolved = true;
     list_remove(&b->link);
     s->writes.n_batches--;
+    s->writes.n_in_flight -= b->n_sent;
     if (b->has_response)
         free(b);
     else
@@ -333,10 +388,14 @@ void batch_committed(struct cluster_store *s, uint64_t number)
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         if (w->compared != expected_revision(s, w))
             move_to_queue(s, w);
+    size_t n_sent = b->n_sent;
     bool has_missed_event = !list_is_empty(&b->writes);
     fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message); /* Normally no write is left to fail. */
     if (has_missed_event)
         replica_resync(s, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
+    bool has_backlog = s->writes.by_path.len >= s->writes.n_in_flight + BATCH_OPS;
+    pace_record(&s->writes.pace, s->ctx->now_ms, n_sent, has_backlog);
+    refuse_excess(s);
 }
 
 /* Handles etcd's response to a batch, and frees the batch if it is already resolved. After a success, the watch
@@ -448,7 +507,6 @@ static void complete_needless_delete(struct cluster_store *s, struct write *w)
  * which the key `last` records. */
 static void fill_batch(struct cluster_store *s, struct batch *b)
 {
-    size_t n_writes = 0;
     size_t n_scanned = 0;
     size_t n_bytes = 0;
     LIST_FOR_EACH_SAFE (struct write, w, &s->writes.queued, item.link) {
@@ -465,12 +523,12 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
         bool has_other_reason = w->reason != 0 && b->reason != 0 && w->reason != b->reason;
         if (has_other_reason)
             continue;
-        bool is_too_large = n_writes > 0 && n_bytes + w->value_len > BATCH_BYTES;
-        if (n_writes == BATCH_OPS || is_too_large)
+        bool is_too_large = b->n_sent > 0 && n_bytes + w->value_len > BATCH_BYTES;
+        if (b->n_sent == BATCH_OPS || is_too_large)
             return;
         if (w->reason != 0)
             b->reason = w->reason;
-        n_writes++;
+        b->n_sent++;
         n_bytes += w->value_len;
         w->batch = b;
         list_remove(&w->item.link);
@@ -554,7 +612,7 @@ void writes_send(struct cluster_store *s)
     int64_t fence = session_fence(s->membership);
     if (fence == 0 || !replica_is_watching(s) || has_batch_in_doubt(q))
         return;
-    while (!list_is_empty(&q->queued) && q->n_batches < BATCHES_MAX) {
+    while (!list_is_empty(&q->queued) && has_room_in_flight(s)) {
         struct batch *b = malloc(sizeof(*b));
         if (b == NULL)
             return; /* Later event loop iterations retry until the writes time out. */
@@ -568,6 +626,7 @@ void writes_send(struct cluster_store *s)
         }
         list_push(&q->batches, &b->link);
         q->n_batches++;
+        q->n_in_flight += b->n_sent;
         send_batch(s, b);
     }
 }

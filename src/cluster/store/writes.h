@@ -3,6 +3,7 @@
 #define CLUSTER_STORE_WRITES_H
 
 #include "cluster/store/keys.h"
+#include "cluster/store/pace.h"
 #include "cluster/store/updates.h"
 
 struct write {
@@ -14,6 +15,7 @@ struct write {
     struct key_owner *owner; /* Owner to write, or NULL for a delete. */
     uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
     uint8_t reason;          /* Reason for a delete (enum change_kind), otherwise 0. */
+    bool is_forced;          /* An expiry or a health change. */
     enum key_binding binding;
     const char *path, *value; /* A NULL value deletes the key. */
     size_t key_len, value_len;
@@ -26,6 +28,7 @@ struct batch {
     struct list link; /* In write_queue.batches until its outcome is resolved, then in write_queue.resolved. */
     struct list writes;
     uint64_t number;
+    size_t n_sent; /* The number of writes in its transaction. */
     int64_t fence;
     uint8_t reason;                 /* Of all its deletes, or 0. */
     bool is_in_doubt;               /* The outcome of one of its writes has been reported as unknown. */
@@ -39,7 +42,10 @@ struct write_queue {
     struct list batches;
     struct list resolved; /* Resolved batches that still await etcd's response. */
     size_t n_batches;     /* The length of `batches`. */
-    uint64_t last_batch;  /* The latest batch number. */
+    size_t n_in_flight;   /* The sum of their n_sent. */
+    struct pace pace;
+    uint64_t review_ms;  /* The earliest time of the next search for excess writes. */
+    uint64_t last_batch; /* The latest batch number. */
 };
 
 /* Value of the etcd key `last`, which identifies the writer of the latest instance transaction. */
@@ -60,7 +66,7 @@ int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK
 /* Queues a put or delete of a setting for writes_send. Cancels an earlier pending write to the same key. Returns 0 or
  * ERR_NOMEM. */
 int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
-/* Sends the queued writes in batches, up to a limit of batches in flight. Does nothing unless this node holds its node
+/* Sends the queued writes in batches, as far as etcd keeps up with them. Does nothing unless this node holds its node
  * key, the watch is running and no batch is in doubt. */
 void writes_send(struct cluster_store *s);
 /* Ends the writes that have timed out: a queued one is reported as failed, and one in flight as having an unknown
@@ -82,7 +88,8 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
 struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Resolves this node's batch `number` after its watch events were applied; does nothing if it is not in flight. Writes
  * that are still in the batch had no event, so they failed their comparison. Each is requeued if the revision to
- * compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. */
+ * compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. Also refuses the queued
+ * writes that etcd is too slow for. */
 void batch_committed(struct cluster_store *s, uint64_t number);
 /* Handles an event for this node's key. If the key has changed, requeues all in-flight writes, because their
  * transactions can no longer commit. */

@@ -249,27 +249,29 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
     return false;
 }
 
-static const char *failure_message(const struct op *op, enum store_update_kind kind)
+static const char *failure_message(const struct op *op, const struct store_update *update)
 {
     if (op->kind == STORE_SYNC)
         return sync_failed_message;
-    if (kind == UPDATE_OUTCOME_UNKNOWN)
+    if (update->kind == UPDATE_OUTCOME_UNKNOWN)
         return "the store did not confirm the write, which may have been applied or may be applied later; try again";
     if (op->cause == OP_REPORT)
         return "cannot write the new state to the store yet; the server will retry";
+    if (update->code == ERR_LIMIT)
+        return update->text;
     return "cannot write the change to the store; nothing has changed, try again";
 }
 
 /* Handles an operation that the cluster store has failed or not confirmed: replies with an error, and delays the
  * entry's own next write by RETRY_MS. An unconfirmed delete is remembered, because it may still commit. */
-static void handle_failure(struct registry *r, const struct op *op, enum store_update_kind kind, uint64_t now_ms,
+static void handle_failure(struct registry *r, const struct op *op, const struct store_update *update, uint64_t now_ms,
                            struct effects *out)
 {
     struct entry *e = op->entry;
-    if (kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE)
+    if (update->kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE)
         e->is_delete_in_doubt = true;
     e->retry_ms = now_ms + RETRY_MS;
-    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
+    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, update));
 }
 
 /* Starts the checks of an instance that this node has taken over, from the spec and the state that it had before. If
@@ -377,7 +379,7 @@ bool proxy_op_complete(struct registry *r, struct op *op, const struct store_upd
     if (op->kind == STORE_PROXY)
         return handle_owner_reply(r, op, update, out);
     if (update->kind != UPDATE_DONE) {
-        handle_failure(r, op, update->kind, now_ms, out);
+        handle_failure(r, op, update, now_ms, out);
         return false;
     }
     if (op->kind == STORE_SYNC) {
