@@ -60,48 +60,73 @@ class Result(NamedTuple):
 
 class Outage(NamedTuple):
     is_writable: bool = True
+    is_owner_up: bool = True
+    is_reachable: bool = True          # from the peer
     stored: Result = Result(1, True)
-    is_healthy: bool = True             # according to the owner's checks
-    announced: Optional[Result] = None  # the owner's overlay
+    is_healthy: bool = True            # Otherwise the instance, which is the last of its service, refuses connections.
     in_flight: frozenset = frozenset()
-    received: Optional[Result] = None   # the peer's overlay
+    reported: Optional[Result] = None  # the owner's result at the peer
+    probed: Optional[str] = None       # the outcome of the peer's own probe
 
 
 class OverlayModel:
-    INVARIANT = "the overlay never hides a newer write, and ends with the latest result in etcd and at the peer"
-    SAFEGUARDS = {"void": "a write of the instance voids earlier results",
-                  "lifetime": "results expire once etcd accepts writes",
-                  "write-back": "the owner compares its checks with the stored state, not with the overlay"}
+    INVARIANT = "the overlay never hides a newer write, and a node ends up serving what it can know to be healthy"
+    SAFEGUARDS = {"void": "a write of the instance voids earlier reports",
+                  "lifetime": "reports expire once etcd accepts writes",
+                  "stand-in": "a node that cannot rely on etcd probes the instance itself",
+                  "last-instance": "a timeout does not remove the last instance of a service"}
     initial = Outage()
 
     def __init__(self, without=None):
         self.without = without
 
-    def view(self, s, result):
-        return result if result and (result.revision >= s.stored.revision or self.without == "void") else s.stored
+    def report_or_stored(self, s):
+        if s.reported and (s.reported.revision >= s.stored.revision or self.without == "void"):
+            return s.reported
+        return s.stored
+
+    def is_served(self, s):
+        if s.probed is None:
+            return self.report_or_stored(s).is_healthy
+        if s.probed == "timeout":
+            return s.stored.is_healthy and self.without != "last-instance"
+        return s.probed == "passing"
 
     def steps(self, s):
         yield "etcd fails or recovers", s._replace(is_writable=not s.is_writable)
-        yield "the owner restarts", s._replace(announced=None)
+        yield "the owner dies or is replaced", s._replace(is_owner_up=not s.is_owner_up)
+        yield "the peer's route to the instance changes", s._replace(is_reachable=not s.is_reachable)
         yield "messages are lost", s._replace(in_flight=frozenset())
         if s.stored.revision < MAX_REVISION:
             yield "the instance fails or recovers", s._replace(is_healthy=not s.is_healthy)
-        if s.announced or not s.is_writable:
-            result = Result(s.stored.revision, s.is_healthy)
-            yield "the owner announces its result", s._replace(announced=result, in_flight=s.in_flight | {result})
+        if s.is_owner_up and not s.is_writable:
+            yield "the owner reports", s._replace(in_flight=s.in_flight | {Result(s.stored.revision, s.is_healthy)})
         yield from self.inevitable_steps(s)
+
+    def probe(self, s):
+        """Returns what the peer's probe would find, or None if it does not stand in."""
+        if (s.is_writable and s.is_owner_up) or self.without == "stand-in":
+            return None
+        if not s.is_reachable:
+            return "timeout"
+        return "passing" if s.is_healthy else "refused"
 
     def inevitable_steps(self, s):
         for result in s.in_flight:
-            yield "a result arrives", s._replace(received=result, in_flight=s.in_flight - {result})
-        known = self.view(s, s.announced) if self.without == "write-back" else s.stored
-        if s.is_writable and known.is_healthy != s.is_healthy:
-            yield "the owner writes", s._replace(stored=Result(s.stored.revision + 1, s.is_healthy))
-        if s.is_writable and s.received and self.without != "lifetime":
-            yield "the peer's result expires", s._replace(received=None)
+            yield "a report arrives", s._replace(reported=result, in_flight=s.in_flight - {result})
+        if s.probed != self.probe(s):
+            yield "the peer probes, or stops probing", s._replace(probed=self.probe(s))
+        if s.is_writable and s.is_owner_up and s.stored.is_healthy != s.is_healthy:
+            yield "the owner writes", s._replace(stored=Result(s.stored.revision + 1, s.is_healthy), probed=None)
+        if s.is_writable and s.reported and self.without != "lifetime":
+            yield "the report expires", s._replace(reported=None)
 
     def is_violation(self, s):
-        shown = self.view(s, s.received)
-        is_settled = s.is_writable and not any(self.inevitable_steps(s))
-        return shown.revision < s.stored.revision or (
-            is_settled and not shown.is_healthy == s.stored.is_healthy == s.is_healthy)
+        if self.report_or_stored(s).revision < s.stored.revision:
+            return True
+        if any(self.inevitable_steps(s)):
+            return False
+        can_know = s.is_reachable or (s.is_writable and s.is_owner_up)
+        if can_know:
+            return self.is_served(s) != s.is_healthy
+        return s.is_healthy and s.stored.is_healthy and not self.is_served(s)
