@@ -520,6 +520,20 @@ static bool needs_registry(const struct snapshot *snap, const struct answer_item
     return reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q);
 }
 
+/* Records the time of a query for a service, a tag or a named port. It writes at most once a second, because all
+ * workers share the cache line. */
+static void record_query(const struct answer_batch *b, const struct pending *p)
+{
+    const struct parsed_query *q = &p->q;
+    const struct answer_node *node = table_find(&b->resp.snapshot->table, p->hash, q->loose, q->exact, q->name_len);
+    if (node == NULL || node_template(node) != &template_registered)
+        return;
+    struct member_name *service = node_members(node)->service;
+    uint32_t now_s = (uint32_t)(b->resp.rq->now_ms / 1000);
+    if (atomic_load_explicit(&service->queried_s, memory_order_relaxed) != now_s)
+        atomic_store_explicit(&service->queried_s, now_s, memory_order_relaxed);
+}
+
 /* Applies the freshness of the registry data to the batch's name lookups. Marks them as stale unless no data is loaded
  * (VIEW_NONE), and diverts those for local names to answer_not_ready while the registry is loading. */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
@@ -529,6 +543,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
         struct pending *p = &b->pending[i];
         if (p->kind != PENDING_NAME)
             continue;
+        record_query(b, p);
         if (b->view != VIEW_NONE)
             p->q.extras |= QUERY_STALE;
         if (is_loading && needs_registry(b->resp.snapshot, &b->items[i], &p->q))

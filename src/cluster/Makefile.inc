@@ -15,6 +15,8 @@ libcluster_a_SOURCES = \
 	src/cluster/health/health.h \
 	src/cluster/health/overlay.c \
 	src/cluster/health/overlay.h \
+	src/cluster/health/stand_in.c \
+	src/cluster/health/stand_in.h \
 	src/cluster/membership/heartbeat.c \
 	src/cluster/membership/leader.c \
 	src/cluster/membership/liveness.c \

@@ -48,15 +48,13 @@ static int on_node_reached(void *arg, const struct node *n)
     return cluster_store_save_reached(c->store, n);
 }
 
-/* Called for an instance that was critical in the local snapshot, and whose record in etcd is no newer. Keeps it
- * critical and returns true, or returns false if the shared health checks are not running. */
-static bool on_saved_failure(void *arg, const struct store_record *r)
+/* Implements cluster_store_failure_fn. Returns false if the shared health checks are not running. */
+static bool on_saved_failure(void *arg, const struct store_record *r, bool was_critical)
 {
     struct cluster *c = arg;
     if (c->health == NULL)
         return false;
-    shared_health_restore_failure(c->health, r);
-    return true;
+    return shared_health_keep_failure(c->health, r, was_critical);
 }
 
 /* ── lifecycle ── */
@@ -189,8 +187,13 @@ void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_
     if (c->health == NULL)
         return; /* Out of memory: the next iteration tries again. */
     shared_health_confirm(c->health);
-    if (!cluster_store_is_ready(c->store) || session_status(c->membership)->has_left)
+    if (session_status(c->membership)->has_left)
         return;
+    if (!cluster_store_is_ready(c->store)) {
+        if (cluster_store_has_preloaded(c->store))
+            shared_health_run_overlay(c->health, false);
+        return;
+    }
     bool have_nodes_changed = heartbeat_begin(c->membership);
     shared_health_run_overlay(c->health, have_nodes_changed);
 }

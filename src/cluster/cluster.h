@@ -79,8 +79,8 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us);
 uint64_t cluster_next_ms(const struct cluster *c);
 
 /* Runs confirmations and the overlay for the core's health checks. Call it after each core_begin. The first call
- * creates their state, which borrows the arguments until cluster_stop_checks. The heartbeats and the overlay run only
- * after the initial load, and until the node leaves. */
+ * creates their state, which borrows the arguments until cluster_stop_checks. The heartbeats and the overlay run
+ * from the initial load until the node leaves, and the overlay also for a local snapshot. */
 void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_time *time);
 /* Frees the state of cluster_run_checks. It must follow the last callback of a probe or a peer. Accepts NULL. */
 void cluster_stop_checks(struct cluster *c);

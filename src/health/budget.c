@@ -1,7 +1,6 @@
 #include "health/budget.h"
 
-#define COST_PER_S 1000 /* the budget, in plain probes per second */
-#define MS_PER_S   1000
+#define MS_PER_S 1000
 
 enum budget_class budget_class_of(const struct check_spec *spec)
 {
@@ -14,11 +13,11 @@ enum budget_class budget_class_of(const struct check_spec *spec)
 
 uint32_t budget_min_interval_ms(const struct probe_budget *b)
 {
-    uint64_t round_ms = (b->cost[BUDGET_ADAPTIVE] + b->cost[BUDGET_DEFAULT]) * MS_PER_S / COST_PER_S;
+    uint64_t round_ms = (b->cost[BUDGET_ADAPTIVE] + b->cost[BUDGET_DEFAULT]) * MS_PER_S / BUDGET_COST_PER_S;
     if (round_ms >= CHECK_DEFAULT_INTERVAL_MS)
         return (uint32_t)round_ms;
     /* The slower checks keep their interval, and the adaptive ones share the rest. */
-    uint64_t left_per_s = COST_PER_S - b->cost[BUDGET_DEFAULT] * MS_PER_S / CHECK_DEFAULT_INTERVAL_MS;
+    uint64_t left_per_s = BUDGET_COST_PER_S - b->cost[BUDGET_DEFAULT] * MS_PER_S / CHECK_DEFAULT_INTERVAL_MS;
     return (uint32_t)(b->cost[BUDGET_ADAPTIVE] * MS_PER_S / left_per_s);
 }
 

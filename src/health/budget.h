@@ -7,6 +7,8 @@
 
 #include "spec/check_spec.h"
 
+#define BUDGET_COST_PER_S 1000 /* the budget, in plain probes per second */
+
 enum probe_cost {
     PROBE_COST_PLAIN = 1,      /* a TCP probe, or a request on an open connection */
     PROBE_COST_CONNECTION = 2, /* a request on a new connection */

@@ -57,6 +57,7 @@ struct slot {
     uint8_t cost;                   /* what the slot has added to the budget */
     uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
     uint8_t last_cost;              /* the enum probe_cost of the previous probe */
+    bool is_stand_in;               /* `cost` is in stand_in_budget. */
     bool has_timed_out;             /* The next probe is to confirm a timeout. */
 };
 
@@ -89,7 +90,8 @@ struct health {
     struct list plans;
     struct map runs, groups;
     struct probe_budget budget;
-    struct active_probe *last; /* last completed probe; the event from health_done points into it */
+    struct probe_budget stand_in_budget; /* for other nodes' instances, so that they do not slow down this node's */
+    struct active_probe *last;           /* last completed probe; the event from health_done points into it */
     struct rng rng;
     uint64_t seed;
     uint64_t first_us, early_us; /* pacing clocks for the first probes of new checks, and for early probes */
@@ -172,11 +174,19 @@ static uint64_t endpoint_hash(const struct health *h, const struct instance_spec
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
-/* Replaces the slot's contribution to the probe budget with `cost`. */
+static struct probe_budget *budget_of(struct health *h, const struct slot *s)
+{
+    if (s->is_stand_in)
+        return &h->stand_in_budget;
+    return &h->budget;
+}
+
+/* Replaces the slot's contribution to the probe budget with `cost`. After an adoption, it moves to the other budget. */
 static void slot_set_cost(struct health *h, struct slot *s, uint8_t cost)
 {
-    h->budget.cost[s->budget_class] -= s->cost;
-    h->budget.cost[s->budget_class] += cost;
+    budget_of(h, s)->cost[s->budget_class] -= s->cost;
+    s->is_stand_in = s->plan->instance->owner != NULL;
+    budget_of(h, s)->cost[s->budget_class] += cost;
     s->cost = cost;
 }
 
@@ -477,11 +487,11 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 
 /* Counts a probe of the slot, and returns whether it must use a new connection. Only an adaptive check ever must, once
  * in every few probes. */
-static bool count_connection_probe(const struct health *h, struct slot *s)
+static bool count_connection_probe(struct health *h, struct slot *s)
 {
     if (s->budget_class != BUDGET_ADAPTIVE)
         return false;
-    bool is_busy = budget_min_interval_ms(&h->budget) > CHECK_ADAPTIVE_INTERVAL_MS;
+    bool is_busy = budget_min_interval_ms(budget_of(h, s)) > CHECK_ADAPTIVE_INTERVAL_MS;
     unsigned limit = is_busy ? CONNECTION_PROBES_BUSY : CONNECTION_PROBES;
     s->n_connection_probes++;
     if (s->n_connection_probes < limit)
@@ -511,7 +521,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.running++;
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
-        count_late(h, late_ms, budget_interval_ms(&h->budget, run->check_spec));
+        count_late(h, late_ms, budget_interval_ms(budget_of(h, s), run->check_spec));
         bool must_reconnect = count_connection_probe(h, s);
         out[n++] = (struct probe_job){
             .probe = run->probe,
@@ -557,7 +567,10 @@ static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 /* Returns when the check's next regular probe is due: one interval after the start of `run`, with random jitter. */
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 {
-    uint32_t interval_ms = budget_interval_ms(&h->budget, run->check_spec);
+    const struct slot *s = run->slot;
+    uint32_t interval_ms = budget_interval_ms(budget_of(h, s), run->check_spec);
+    if (s->is_stand_in)
+        interval_ms = MAX(interval_ms, s->plan->instance->checks->min_interval_ms);
     uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
     uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
     if (run->check_spec->is_adaptive)

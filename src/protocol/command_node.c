@@ -74,7 +74,8 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
     message.status = (uint8_t)check_status_parse(argv[8].text);
-    message.is_fast_failure = failure_kind_parse(argv[9].text, &message.failure);
+    if (!failure_kind_parse(argv[9].text, &message.failure))
+        message.failure = FAILURE_TIMEOUT; /* The kind with the least effect. */
     call->server->cluster->receive(call->server->cluster->arg, &message);
     resp_int(&call->reply, 0);
     return COMMAND_REPLIED;

@@ -26,10 +26,7 @@ enum peer_kind {
     PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
     PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
     PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
-    PEER_STATE,    /* the current `status` of an instance whose stored revision is `value` */
-    PEER_BEHIND,   /* the sender's replica has stopped at revision `value` */
-    PEER_AHEAD,    /* answers PEER_BEHIND: some node has reached revision `value` */
-    PEER_STAND_IN, /* like PEER_STATE, from a node that runs the checks in place of an unresponsive owner */
+    PEER_STATE,    /* the owner's `status` of an instance at revision `value`; `serial` is 1 for a fast failure */
     PEER_PING,     /* has no effect */
     PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
     /* Reading etcd through a peer (cluster/store/relay.h). Bytes in `id` are in hexadecimal. */
@@ -46,13 +43,11 @@ struct proxy_request {
     const char *note;  /* the REPORT's note, or NULL */
     const char *check; /* the check that the REPORT selects, or NULL */
     enum peer_kind kind;
-    const char *from; /* the node that sends a health message */
-    uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
-    uint64_t value;   /* see enum peer_kind */
-    /* For PEER_STATE and PEER_STAND_IN: the status applies only while instance_may_fail_fast allows this `failure`. */
-    bool is_fast_failure;
-    enum failure_kind failure;
-    const char *actor; /* the client that sent the request (ACTOR_MAX), or NULL */
+    const char *from;          /* the node that sends a health message */
+    uint64_t serial;           /* identifies the confirmation that a probe or a verdict belongs to */
+    uint64_t value;            /* see enum peer_kind */
+    enum failure_kind failure; /* the kind of a critical PEER_STATE */
+    const char *actor;         /* the client that sent the request (ACTOR_MAX), or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

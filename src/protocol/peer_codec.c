@@ -13,9 +13,8 @@
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
 #define MS_PER_S       1000
 
-const char *const peer_kind_names[PEER_KINDS] = {"",          "PROBE", "TAKEOVER", "VERDICT", "STATE",
-                                                 "BEHIND",    "AHEAD", "STANDIN",  "PING",    "FAILED",
-                                                 "FINDRELAY", "WATCH", "RANGE",    "RELAYED"};
+const char *const peer_kind_names[PEER_KINDS] = {"",       "PROBE",     "TAKEOVER", "VERDICT", "STATE",  "PING",
+                                                 "FAILED", "FINDRELAY", "WATCH",    "RANGE",   "RELAYED"};
 
 void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {
@@ -60,7 +59,7 @@ static void write_health(struct resp_writer *w, uint32_t number, const struct pr
     write_number(w, q->serial);
     write_number(w, q->value);
     resp_text(w, check_status_name(q->status));
-    resp_text(w, q->is_fast_failure ? failure_kind_name(q->failure) : "none");
+    resp_text(w, failure_kind_name(q->failure));
 }
 
 static void write_report(struct resp_writer *w, uint32_t number, const struct proxy_request *q)

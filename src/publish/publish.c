@@ -257,6 +257,14 @@ uint64_t publish_visits(const struct publisher *p)
     return p->visits;
 }
 
+uint64_t publish_queried_ms(const struct service *s)
+{
+    const struct pub_name *head = s->publish;
+    if (head == NULL)
+        return 0;
+    return (uint64_t)atomic_load_explicit(&head->shared.queried_s, memory_order_relaxed) * 1000;
+}
+
 uint64_t publish_name_count(const struct publisher *p)
 {
     return p->names.len;

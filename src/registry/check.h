@@ -24,7 +24,8 @@ struct check_state {
     enum check_status status : 8; /* CHECK_NONE until the first result */
     bool is_external;             /* The registration states the status (META_RESULT), which never expires. */
     bool is_unconfirmed;          /* No second node has confirmed the failure. Suspends `remove=`. */
-    bool is_refuted;              /* The latest success was that of a peer, in place of a failure on this node. */
+    bool is_refuted : 1;          /* The latest success was that of a peer, in place of a failure on this node. */
+    bool has_succeeded : 1;       /* A probe from this node has succeeded at least once. */
     uint16_t rise, fall;          /* Current number of consecutive successes and failures. */
     uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */

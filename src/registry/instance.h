@@ -74,8 +74,9 @@ struct instance_checks {
     uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
     uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
-    bool is_overdue; /* RENEW_TIMEOUT has ended, which makes the instance critical. */
-    void *health;    /* Private to the probe scheduler, which clears it when the instance is removed. */
+    uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */
+    bool is_overdue;          /* RENEW_TIMEOUT has ended, which makes the instance critical. */
+    void *health;             /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
 

@@ -118,7 +118,10 @@ struct event {
         } probe;
         struct override_request override;
         enum instance_state overlay;
-        bool stands_in;
+        struct {
+            bool is_on;
+            uint32_t min_interval_ms; /* See struct instance_checks. */
+        } stand_in;
         struct {
             uint64_t session;
         } closed;

@@ -85,16 +85,9 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
         trace(&n->trace, TOPIC_SEND, "%s: verdict %s, serial %" PRIu64, to->node, status, q->serial);
         break;
     case PEER_STATE:
-    case PEER_STAND_IN:
-        trace(&n->trace, TOPIC_SEND, "%s: %s %s/%s %s at %s, fast failure %s", to->node,
-              q->kind == PEER_STATE ? "state" : "stand-in", q->service, q->id, status,
-              lone_node_format_revision(n, q->value, text),
-              q->is_fast_failure ? failure_kind_name(q->failure) : "none");
-        break;
-    case PEER_BEHIND:
-    case PEER_AHEAD:
-        trace(&n->trace, TOPIC_SEND, "%s: %s at %s", to->node, q->kind == PEER_BEHIND ? "behind" : "ahead",
-              lone_node_format_revision(n, q->value, text));
+        trace(&n->trace, TOPIC_SEND, "%s: state %s/%s %s at %s%s%s%s", to->node, q->service, q->id, status,
+              lone_node_format_revision(n, q->value, text), q->status == CHECK_CRITICAL ? ", " : "",
+              q->status == CHECK_CRITICAL ? failure_kind_name(q->failure) : "", q->serial != 0 ? ", fast" : "");
         break;
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");

@@ -261,7 +261,8 @@ static void an_isolated_node_removes_nothing(struct fixture *f)
     isolate(f, true);
     f->cut[0] = 3;
     f->refusing = 12;
-    must(serves_after(f, 60, 0) && view(f, 1).registered == ALL);
+    run(f, 60);
+    must(view(f, 0).served == 0 && view(f, 1).served == 3 && view(f, 1).registered == ALL);
     isolate(f, false);
     f->refusing = 8;
     must(serves_after(f, 40, 7) && view(f, 1).registered == 7);
@@ -382,14 +383,98 @@ static void one_node_loses_etcd(struct fixture *f)
         must(serves_after(f, DETECT_S, ALL - f->refusing));
 }
 
-/* Runs on NODES_MAX nodes, so the owner is not a neighbour of node 1. */
-static void large_cluster(struct fixture *f)
+static void the_last_node_filters_for_dead_owners(struct fixture *f)
 {
     begin(f, PLAIN);
     etcd_model_set_quorum(f->t.nodes.etcd, false);
-    run(f, 5); /* Each new subscriber causes one extra round. */
+    node_kill(f->t.nodes.node[0]);
+    node_kill(f->t.nodes.node[1]);
+    f->dead = 1;
+    f->refusing = 2;
+    f->required = ALL - 3;
+    must(serves_after(f, 2 * DETECT_S, ALL - 3));
+    f->refusing = 0;
+    must(serves_after(f, DETECT_S, ALL - 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    for (unsigned s = 0; s < 2 * RESUME_S; s++)
+        must(serves_after(f, 1, ALL - 1));
+    must(view(f, 2).overlaid == 0 && view(f, 2).owned == ALL);
+}
+
+static void refusals_empty_a_service(struct fixture *f)
+{
+    begin_overlay(f, PLAIN);
+    f->refusing = ALL;
+    must(serves_after(f, DETECT_S, 0));
+    node_kill(f->t.nodes.node[0]);
+    f->refusing = ALL - 2;
+    must(serves_after(f, DETECT_S, 2));
+}
+
+static void a_firewall_removes_nothing(struct fixture *f)
+{
+    begin(f, PLAIN);
+    f->cut[1] = f->required = ALL;
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    must(serves_after(f, 40, ALL));
+    node_kill(f->t.nodes.node[0]);
+    must(serves_after(f, 40, ALL));
+}
+
+/* Node 1 has never reached the backends, and at the end no peer can tell it that they work. */
+static void a_rejecting_firewall_does_not_empty_a_service(struct fixture *f)
+{
+    begin(f, PLAIN);
+    f->rejected[1] = ALL;
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    must(serves_after(f, 20, ALL));
+    node_kill(f->t.nodes.node[0]);
+    node_kill(f->t.nodes.node[2]);
+    must(serves_after(f, 40, ALL));
+}
+
+/* Node 1 owns as many adaptive checks as its budget allows, and stands in for as many again. */
+static void own_checks_keep_their_interval(struct fixture *f)
+{
+    const char *check = "tcp://";
+    for (unsigned k = 0; k < 2 * 1400; k++) {
+        struct node *n = f->t.nodes.node[k % 2];
+        char id[16];
+        snprintf(id, sizeof(id), "%u", k);
+        const struct spec_input in = {.id = id, .address = "10.0.0.1", .port = "1", .checks = &check, .n_checks = 1};
+        struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
+        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
+        n->host.on_wake(&n->host);
+        core_event(n->core, &ev, &n->time);
+        spec_unref(ev.u.reg.spec);
+    }
+    run(f, 3);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    run(f, 5);
+    struct health_counts counts;
+    health_counts(f->t.nodes.node[1]->health, &counts);
+    must(counts.checks == 2 * 1400 && counts.interval_ms == CHECK_ADAPTIVE_INTERVAL_MS);
+}
+
+static void loopback_checks_during_an_outage(struct fixture *f)
+{
+    begin(f, "tcp://127.0.0.1:80 interval=1s");
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    f->cut[0] = 1;
+    must(serves_after(f, DETECT_S, ALL - 1));
+}
+
+/* Runs on NODES_MAX nodes. An outage causes few messages, and about ten probes of a backend per second. */
+static void large_cluster(struct fixture *f)
+{
+    begin(f, "tcp://:80 interval=200ms");
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    run(f, 5);
     uint64_t n_calls = count_messages(f);
-    must(serves_after(f, 20, ALL) && count_messages(f) - n_calls <= NODES_MAX * (30 + 20));
+    unsigned n_probes = f->n_probes[1];
+    must(serves_after(f, 20, ALL) && count_messages(f) - n_calls <= NODES_MAX * 20);
+    n_probes = f->n_probes[1] - n_probes;
+    must(n_probes > 0 && n_probes * NODES_MAX <= 11 * 20 * N_BACKENDS);
     etcd_model_partition(f->t.nodes.node[1]->etcd, true, true);
     etcd_model_set_quorum(f->t.nodes.etcd, true);
     run(f, RESUME_S);
@@ -434,6 +519,12 @@ int main(int argc, char **argv)
         the_owner_restarts,
         ttl_checks_during_an_outage,
         one_node_loses_etcd,
+        the_last_node_filters_for_dead_owners,
+        refusals_empty_a_service,
+        a_firewall_removes_nothing,
+        a_rejecting_firewall_does_not_empty_a_service,
+        own_checks_keep_their_interval,
+        loopback_checks_during_an_outage,
         watchers_keep_their_history,
         large_cluster,
     };
@@ -448,6 +539,7 @@ int main(int argc, char **argv)
             o.n_nodes = scenarios[k] == large_cluster ? NODES_MAX : N_NODES;
             simulation_init(&f->t, &o, seed);
             f->t.nodes.registry.allow_permanent = true;
+            f->t.nodes.registry.max_instances = 3000;
             f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .probe = on_probe};
             simulation_start(&f->t);
             run(f, 3);

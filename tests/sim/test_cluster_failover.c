@@ -384,6 +384,47 @@ static void node_is_cut_off(struct fixture *f)
     }
 }
 
+/* The only node that is left has nobody to confirm its timeouts, so they take the slow path. */
+static void expect_lone_survivor(struct fixture *f, enum kind kind)
+{
+    begin(f, kind, spread);
+    f->required = ALL - 3;
+    for (unsigned host = 0; host < f->t.nodes.n; host++)
+        if (host != 2)
+            kill_host(f, host);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    must(serves_after(f, 40000, ALL - 3) && keeps_serving(f, 10000, ALL - 3));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    must(keeps_serving(f, 40000, ALL - 3));
+}
+
+static void most_hosts_die(struct fixture *f)
+{
+    expect_lone_survivor(f, CHECKED);
+}
+
+static void most_bound_hosts_die(struct fixture *f)
+{
+    expect_lone_survivor(f, BOUND);
+}
+
+static void isolated_node_keeps_what_it_reaches(struct fixture *f)
+{
+    begin(f, CHECKED, spread);
+    cut(f, 0, true);
+    must(serves_after(f, 40000, ALL - 1) && served(f, 0) == 1);
+    cut(f, 0, false);
+    must(serves_after(f, 15000, ALL));
+}
+
+static void isolated_node_keeps_what_is_all_elsewhere(struct fixture *f)
+{
+    begin(f, CHECKED, (unsigned[]){1, 1, 2, 2});
+    f->required = ALL;
+    cut(f, 0, true);
+    must(serves_after(f, 60000, ALL) && served(f, 0) == ALL);
+}
+
 static void one_link_fails(struct fixture *f)
 {
     begin(f, BOUND, spread);
@@ -529,6 +570,10 @@ static const struct scenario {
     SCENARIO(host_pauses),
     SCENARIO(bound_host_pauses),
     SCENARIO(node_is_cut_off),
+    SCENARIO(most_hosts_die),
+    SCENARIO(most_bound_hosts_die),
+    SCENARIO(isolated_node_keeps_what_it_reaches),
+    SCENARIO(isolated_node_keeps_what_is_all_elsewhere),
     SCENARIO(one_link_fails),
     SCENARIO(cut_host_returns),
     SCENARIO(renewals_are_spread_over_parted_nodes),

@@ -740,8 +740,7 @@ static uint64_t fingerprint(struct names names, const char *check)
 
 static void run_from(void)
 {
-    static const char *const kinds[PEER_KINDS] = {"",       "probe", "takeover", "verdict", "state",
-                                                  "behind", "ahead", "stand-in", "ping",    "failed"};
+    static const char *const kinds[PEER_KINDS] = {"", "probe", "takeover", "verdict", "state", "ping", "failed"};
     struct proxy_request q = {.from = words[1], .service = "", .id = "", .serial = number_option("serial", 0)};
     while (!is_word(2, kinds[q.kind]))
         q.kind++;
@@ -750,8 +749,6 @@ static void run_from(void)
         q.status = (uint8_t)check_status_parse(words[3]);
         q.value = node.last_probe_request.value;
         q.serial = number_option("serial", node.last_probe_request.serial);
-    } else if (q.kind == PEER_BEHIND || q.kind == PEER_AHEAD) {
-        q.value = lone_node_parse_revision(&node, words[3]);
     } else if (q.kind == PEER_FAILED) {
         q.id = words[3];
         q.value = is_word(4, "silent");
@@ -760,7 +757,9 @@ static void run_from(void)
     } else {
         q.status = (uint8_t)check_status_parse(words[4]);
         q.value = lone_node_parse_revision(&node, words[5]);
-        q.is_fast_failure = failure_kind_parse(words[6], &q.failure);
+        if (!failure_kind_parse(words[6], &q.failure))
+            q.failure = FAILURE_TIMEOUT;
+        q.serial = is_word(7, "fast");
     }
     if (strchr(words[3], '/') != NULL) {
         q.service = names.service;
@@ -895,8 +894,8 @@ static const struct script_command {
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
-     *           state|stand-in PATH STATUS REVISION [error|refused|timeout] |
-     *           behind|ahead REVISION | failed NODE [silent] | ping; all with [serial= times=] */
+     *           state PATH STATUS REVISION [error|refused|timeout [fast]] |
+     *           failed NODE [silent] | ping; all with [serial= times=] */
     {"from", run_from, true},
 
     {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */

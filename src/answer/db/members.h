@@ -141,6 +141,7 @@ struct member_name {
     _Atomic uint64_t version;           /* Changes after `list`, and is never reused by any name. */
     _Atomic(struct member_list *) list; /* NULL until the name is first published. */
     struct member_name *service;        /* The name itself for NAME_SERVICE. */
+    _Atomic uint32_t queried_s;         /* For a service, see publish_queried_ms. Workers write it. */
     uint8_t kind;                       /* An enum member_name_kind. */
     char label[];                       /* The normalised service name, tag or port name. */
 };

@@ -52,13 +52,13 @@ void shared_health_receive(struct shared_health *h, const struct node *from, con
         confirm_probe(h->confirmer, from, q);
     else if (q->kind == PEER_VERDICT)
         confirm_verdict(h->confirmer, q);
-    else
-        overlay_receive(h->overlay, from, q);
+    else if (q->kind == PEER_STATE)
+        overlay_receive(h->overlay, q);
 }
 
-void shared_health_restore_failure(struct shared_health *h, const struct store_record *r)
+bool shared_health_keep_failure(struct shared_health *h, const struct store_record *r, bool was_critical)
 {
-    overlay_restore_failure(h->overlay, r);
+    return overlay_keep_failure(h->overlay, r, was_critical);
 }
 
 void shared_health_status(const struct shared_health *h, struct cluster_status *out)

@@ -1,5 +1,5 @@
 /* Shared health: what the nodes do together for health checks ("Health checks" in docs/design/lease-protocol.md).
- * confirm.c has peers confirm failed probes, and overlay.h shares check results while etcd cannot. This part uses the
+ * confirm.c has peers confirm failed probes, and overlay.h filters instances while etcd cannot. This part uses the
  * store and the membership, which do not know it. */
 #ifndef CLUSTER_HEALTH_HEALTH_H
 #define CLUSTER_HEALTH_HEALTH_H
@@ -22,14 +22,14 @@ struct shared_health *shared_health_new(const struct shared_health_deps *deps);
 void shared_health_free(struct shared_health *h); /* Must follow the last callback of a probe. Accepts NULL. */
 
 void shared_health_confirm(struct shared_health *h); /* Starts and ends the confirmations that are due. */
-/* Advances the scan that shares and applies the check results that etcd cannot deliver (the overlay). If
+/* Advances the scan that obtains and applies the check results that etcd cannot deliver (the overlay). If
  * `have_nodes_changed`, the result of heartbeat_begin, the next scan starts without the usual delay. */
 void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed);
 /* Passes a peer's probe request or verdict to the confirmer, and any other message to the overlay. The message must not
  * be a PEER_LEASE, PEER_PING or PEER_FAILED. */
 void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q);
-/* Keeps an instance critical as the local snapshot had it, although etcd has the record `r`. */
-void shared_health_restore_failure(struct shared_health *h, const struct store_record *r);
+/* Implements cluster_store_failure_fn. */
+bool shared_health_keep_failure(struct shared_health *h, const struct store_record *r, bool was_critical);
 /* Fills in `confirmations`, `refuted` and `partition`. */
 void shared_health_status(const struct shared_health *h, struct cluster_status *out);
 

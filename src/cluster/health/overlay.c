@@ -1,65 +1,61 @@
-/* A periodic scan of the registry sends the results of this node's instances to its peers, and makes each instance's
- * state follow the latest result. A result is void once the replica has a newer write of its instance. Messages are
- * repeated every REFRESH_MS, which also repairs allocation failures. No scan runs while all nodes are healthy.
+/* A periodic scan of the registry gives each instance the state that this node has the best evidence for. That comes
+ * from the node's own probes (stand_in.h), or from the owner, which reports the results that it cannot write.
  *
- * The scan also makes this node stand in for an unresponsive owner: it runs the checks of the instances that it would
- * adopt, and sends their results in the same way. */
+ * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS, which
+ * also repairs allocation failures. No scan runs while etcd and all nodes are healthy. */
 #include "cluster/health/overlay.h"
 
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
 #include "core/core.h"
 #include "registry/registry.h"
 
 #define SCAN_MS        250
 #define REFRESH_MS     2000
-#define BEHIND_MS      (3 * REFRESH_MS) /* Lifetime of a PEER_BEHIND. */
-#define NEIGHBOURS     3                /* Peers that get a PEER_BEHIND while no write is known to be missing. */
-#define SLICE          2000             /* Instances scanned per event loop iteration. */
-#define UNANSWERED_MAX 4096             /* The scan waits at this many messages, to leave room for proxied renewals. */
+#define CURRENT_MS     5000  /* A report outranks this node's probes for this long, so one repetition may be lost. */
+#define PAUSE_MS       500   /* A shorter pause, such as a resync at startup, starts no probes. */
+#define SILENCE_MS     27000 /* As long as timeouts must last if the service cannot spare the instance. */
+#define SLICE          2000  /* Instances scanned per event loop iteration. */
+#define UNANSWERED_MAX 4096  /* The scan waits at this many messages, to leave room for proxied renewals. */
 
-/* The latest check result of an instance, from this node or from a peer. */
-struct overlay_result {
-    struct map_node by_path;
-    uint64_t revision; /* Of the instance in the sender's replica. */
-    uint64_t received_ms;
-    enum check_status status;
-    bool is_from_stand_in;
-    bool is_fast_failure; /* It applies only if instance_may_fail_fast allows `kind`. */
+/* What is known about the health of an instance, apart from etcd. */
+struct finding {
+    enum check_status status; /* CHECK_NONE if nothing is. The other members describe CHECK_CRITICAL. */
     enum failure_kind kind;
-    char path[];
+    bool is_fast;     /* It applies only if instance_may_fail_fast allows `kind`. */
+    bool is_doubtful; /* This node has never reached the instance, so a firewall may be the cause. */
 };
 
-/* A peer that has sent PEER_BEHIND. */
-struct lagging_peer {
-    struct map_node by_name;
-    const struct node *node;
-    uint64_t revision; /* At which its replica has stopped. */
-    uint64_t until_ms; /* When the message expires. */
+/* The latest finding of an instance's owner, which may be this node. */
+struct report {
+    struct map_node by_path;
+    uint64_t revision; /* Of the instance in the owner's replica. */
+    uint64_t received_ms;
+    struct finding finding;
+    char path[];
 };
 
 struct overlay {
     struct shared_health_deps deps;
     struct cluster_context *ctx;
     struct registry *registry;
-    struct map results;
-    struct map lagging_peers;
-    uint64_t lagging_until_ms; /* The latest lagging_peer.until_ms. */
-    uint64_t newest_revision;  /* The latest instance write that any node is known to have. */
-    bool was_behind;           /* This node's replica was too old at the latest refresh. */
-    uint64_t scan_ms;          /* When the next scan is due. */
-    uint64_t refresh_ms;       /* When the next scan that repeats all messages is due. */
+    struct map reports;
+    struct stand_ins stand_ins;
+    uint64_t paused_since_ms; /* Since when the store has been paused, or 0 if it is not. */
+    uint64_t settled_ms;      /* When owners and adopters will have written the results of the latest outage. */
+    uint64_t scan_ms;         /* When the next scan is due. */
+    uint64_t refresh_ms;      /* When the next scan that repeats all reports is due. */
 
     /* The current or latest scan. */
     struct registry_cursor cursor;
     bool is_scanning;
     bool is_refresh;
-    bool has_survivor;         /* The cursor's service has a healthy instance. */
-    bool has_effects_to_undo;  /* A later scan must undo an overlaid state or the checks of a stand-in. */
-    uint64_t scan_revision;    /* Registry revision at the start of this scan. */
-    uint64_t scanned_revision; /* The same for the previous scan. */
+    bool is_isolated;         /* No peer replies to this node. */
+    bool has_survivor;        /* The cursor's service has a healthy instance. */
+    bool has_effects_to_undo; /* A later scan must undo an overlaid state or the checks of a stand-in. */
 };
 
 struct overlay *overlay_new(const struct shared_health_deps *deps)
@@ -70,9 +66,8 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
-    int results_rc = map_init(&o->results);
-    int peers_rc = map_init(&o->lagging_peers);
-    if (results_rc != 0 || peers_rc != 0) {
+    o->stand_ins.deps = &o->deps;
+    if (map_init(&o->reports) != 0) {
         overlay_free(o);
         return NULL;
     }
@@ -85,12 +80,9 @@ void overlay_free(struct overlay *o)
         return;
     if (o->is_scanning)
         registry_walk_end(&o->cursor);
-    MAP_FOR_EACH_SAFE (struct overlay_result, r, &o->results, by_path)
+    MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path)
         free(r);
-    MAP_FOR_EACH_SAFE (struct lagging_peer, peer, &o->lagging_peers, by_name)
-        free(peer);
-    map_fini(&o->results);
-    map_fini(&o->lagging_peers);
+    map_fini(&o->reports);
     free(o);
 }
 
@@ -99,231 +91,11 @@ static const struct node *owner_of(const struct overlay *o, const struct instanc
     return node_of_owner(o->deps.membership, i->owner);
 }
 
-/* Returns true if the instance is host-bound, so that no other node may own it. */
-static bool is_bound(const struct overlay *o, const struct instance *i)
+/* Returns the time that the cluster needs after an outage to store all results, including those of dead owners. */
+static uint64_t settling_ms(const struct overlay *o)
 {
-    return cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
+    return o->ctx->options.session_ms + 2 * REFRESH_MS;
 }
-
-/* ── results ── */
-
-static struct overlay_result *find_by_path(const struct overlay *o, const char *path)
-{
-    MAP_FOR_EACH_HASH (struct overlay_result, r, &o->results, by_path, context_hash(o->ctx, path))
-        if (strcmp(r->path, path) == 0)
-            return r;
-    return NULL;
-}
-
-/* Returns the recorded check result of the instance, even if it is outdated, or NULL. */
-static struct overlay_result *find_result(const struct overlay *o, const struct instance *i)
-{
-    char path[RECORD_PATH_MAX];
-    if (o->results.len == 0)
-        return NULL;
-    (void)record_path(i->service->name, i->spec->id, path);
-    return find_by_path(o, path);
-}
-
-/* Returns the instance's result, or NULL if there is none or a newer write has made it void. */
-static const struct overlay_result *find_valid_result(const struct overlay *o, const struct instance *i)
-{
-    const struct overlay_result *r = find_result(o, i);
-    if (r == NULL || cluster_revision_is_newer(i->revision, r->revision))
-        return NULL;
-    return r;
-}
-
-static void discard(struct overlay *o, struct overlay_result *r)
-{
-    map_remove(&o->results, &r->by_path);
-    free(r);
-}
-
-/* Stores the check result in a PEER_STATE or PEER_STAND_IN, and schedules a wakeup for the scan that applies it. Does
- * nothing if out of memory, or if the stored result is for a newer write of the instance than the revision q->value. */
-static void record_result(struct overlay *o, const struct proxy_request *q)
-{
-    char path[RECORD_PATH_MAX];
-    size_t len = record_path(q->service, q->id, path);
-    struct overlay_result *r = find_by_path(o, path);
-    if (r == NULL) {
-        r = calloc(1, sizeof(*r) + len + 1);
-        if (r == NULL)
-            return;
-        strcpy(r->path, path);
-        map_insert(&o->results, &r->by_path, context_hash(o->ctx, path));
-    }
-    if (cluster_revision_is_newer(r->revision, q->value))
-        return;
-    r->revision = q->value;
-    r->status = q->status;
-    r->is_fast_failure = q->is_fast_failure;
-    r->kind = q->failure;
-    r->is_from_stand_in = q->kind == PEER_STAND_IN;
-    r->received_ms = o->ctx->now_ms;
-    (void)context_schedule_in(o->ctx, SCAN_MS);
-}
-
-void overlay_restore_failure(struct overlay *o, const struct store_record *r)
-{
-    const struct proxy_request q = {
-        .kind = PEER_STATE, .service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
-    record_result(o, &q);
-}
-
-/* Discards the results that have not been repeated although etcd has been writable for a while. If the owner died,
- * another node has adopted the instance with its result by then. While etcd is not writable, the lifetime of every
- * result restarts instead. */
-static void expire_results(struct overlay *o)
-{
-    uint64_t lifetime_ms = o->ctx->options.session_ms + 2 * REFRESH_MS;
-    bool can_write = cluster_store_can_write(o->deps.store);
-    MAP_FOR_EACH_SAFE (struct overlay_result, r, &o->results, by_path)
-        if (!can_write)
-            r->received_ms = o->ctx->now_ms;
-        else if (o->ctx->now_ms >= r->received_ms + lifetime_ms)
-            discard(o, r);
-}
-
-/* ── nodes that are behind ── */
-
-static void send_revision(struct overlay *o, const struct node *to, enum peer_kind kind, uint64_t revision)
-{
-    message_send(o->deps.membership, to,
-                 (struct proxy_request){.kind = kind, .service = "", .id = "", .value = revision});
-}
-
-/* Tells up to `max` live peers that this node's replica has stopped at `revision`. Only peers whose names sort after
- * this node's qualify, or before it if `to_later_names` is false. Returns the number of messages sent. */
-static size_t send_behind(struct overlay *o, uint64_t revision, bool to_later_names, size_t max)
-{
-    size_t n_sent = 0;
-    LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link) {
-        bool is_live_peer = node_has_session(n) && !node_is_self(n);
-        bool is_later = strcmp(n->name, o->ctx->options.node) > 0;
-        if (n_sent < max && is_live_peer && is_later == to_later_names) {
-            send_revision(o, n, PEER_BEHIND, revision);
-            n_sent++;
-        }
-    }
-    return n_sent;
-}
-
-/* Asks peers for the results that this node cannot get from etcd. It asks all of them only once it has missed a write,
- * so that an outage of etcd does not create a full mesh. To spread the load, each node starts after its own name. */
-static void subscribe(struct overlay *o)
-{
-    uint64_t revision = cluster_store_delivered_revision(o->deps.store);
-    bool has_missed_write = o->newest_revision > revision;
-    size_t max = has_missed_write ? SIZE_MAX : NEIGHBOURS;
-    size_t n_sent = send_behind(o, revision, true, max);
-    (void)send_behind(o, revision, false, max - n_sent);
-}
-
-static struct lagging_peer *find_lagging_peer(const struct overlay *o, const struct node *n)
-{
-    MAP_FOR_EACH_HASH (struct lagging_peer, peer, &o->lagging_peers, by_name, n->name_hash)
-        if (peer->node == n)
-            return peer;
-    return NULL;
-}
-
-/* Handles a PEER_BEHIND: the replica of `from` has stopped at `revision`, so it gets this node's check results for the
- * next BEHIND_MS. Replies with PEER_AHEAD if a newer revision is known. */
-static void add_subscriber(struct overlay *o, const struct node *from, uint64_t revision)
-{
-    if (o->newest_revision > revision)
-        send_revision(o, from, PEER_AHEAD, o->newest_revision);
-    struct lagging_peer *peer = find_lagging_peer(o, from);
-    if (peer == NULL) {
-        peer = calloc(1, sizeof(*peer));
-        if (peer == NULL)
-            return;
-        peer->node = from;
-        map_insert(&o->lagging_peers, &peer->by_name, from->name_hash);
-    }
-    bool is_new = peer->until_ms <= o->ctx->now_ms;
-    if (is_new)
-        o->refresh_ms = 0; /* It needs all results. */
-    peer->revision = revision;
-    peer->until_ms = o->ctx->now_ms + BEHIND_MS;
-    o->lagging_until_ms = peer->until_ms;
-    context_wake(o->ctx);
-}
-
-/* Records a peer's check result for a known instance. A result from a stand-in, which runs the checks for an
- * unresponsive owner, counts only while this node cannot reach the owner either. */
-static void receive_result(struct overlay *o, const struct proxy_request *q)
-{
-    const struct instance *i = registry_find(o->registry, q->service, q->id);
-    if (i == NULL)
-        return;
-    if (q->kind == PEER_STAND_IN && !owner_of(o, i)->heartbeat.has_failed)
-        return;
-    record_result(o, q);
-}
-
-void overlay_receive(struct overlay *o, const struct node *from, const struct proxy_request *q)
-{
-    if (q->kind == PEER_AHEAD) {
-        o->newest_revision = MAX(o->newest_revision, q->value);
-        return;
-    }
-    uint64_t own_revision = cluster_store_last_write_revision(o->deps.store);
-    o->newest_revision = MAX(o->newest_revision, own_revision);
-    if (q->kind == PEER_BEHIND)
-        add_subscriber(o, from, q->value);
-    else
-        receive_result(o, q);
-}
-
-/* ── standing in ── */
-
-/* Returns true if one of the instance's checks is adaptive, that is, leaves its timing to the server so that a failure
- * is noticed fast. An instance without checks of its own has the service's default check. */
-static bool has_adaptive_check(const struct instance *i)
-{
-    if (i->spec->n_checks == 0)
-        return i->service->policy.check != NULL && i->service->policy.check->is_adaptive;
-    for (uint16_t k = 0; k < i->spec->n_checks; k++)
-        if (i->spec->more->checks[k].is_adaptive)
-            return true;
-    return false;
-}
-
-/* Returns true if this node should run the checks of an instance whose owner is unresponsive. The instance must be
- * movable and have an adaptive check, and this node must be the first in line to adopt it. */
-static bool should_stand_in(const struct overlay *o, const struct instance *i)
-{
-    const struct node *owner = owner_of(o, i);
-    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL; /* Not draining, held or lost. */
-    if (!owner->heartbeat.is_unresponsive || !follows_checks)
-        return false;
-    if (!has_adaptive_check(i) || is_bound(o, i))
-        return false;
-    return cluster_store_ranks_first(o->deps.store, owner, i->service->name, i->spec->id);
-}
-
-/* Starts or stops running the checks of another node's instance in place of its unresponsive owner. Once the owner
- * replies to pings again, discards the result of any stand-in. */
-static void update_stand_in(struct overlay *o, struct instance *i)
-{
-    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->spec->id};
-    ev.u.stands_in = should_stand_in(o, i);
-    bool stood_in = instance_n_checks(i) > 0;
-    if (ev.u.stands_in != stood_in)
-        core_event(o->deps.core, &ev, o->deps.time);
-    if (instance_n_checks(i) > 0)
-        o->has_effects_to_undo = true; /* A later scan must stop the checks. */
-    if (owner_of(o, i)->heartbeat.has_failed)
-        return;
-    struct overlay_result *r = find_result(o, i);
-    if (r != NULL && r->is_from_stand_in)
-        discard(o, r);
-}
-
-/* ── sending results ── */
 
 /* Returns the state that the check result `status` would give the instance, starting from its state in etcd. That
  * stored state remains for CHECK_NONE, for an instance that is draining or whose lease has expired, and for a failure
@@ -343,118 +115,227 @@ static enum instance_state state_with(const struct instance *i, enum check_statu
     return stored;
 }
 
-/* Returns the message for an instance to which this node's checks give `state`. It is a PEER_STAND_IN if another node
- * owns the instance, and a PEER_STATE otherwise. */
-static struct proxy_request result_message(const struct overlay *o, struct instance *i, enum instance_state state)
+/* Returns what the checks that this node runs have found. */
+static struct finding local_finding(const struct overlay *o, struct instance *i)
 {
-    struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
-    if (i->owner != NULL)
-        q.kind = PEER_STAND_IN;
+    uint64_t now_ms = o->deps.time->now_ms;
+    enum instance_state state = instance_checked_state(i, now_ms);
+    if (state == STATE_STARTING)
+        return (struct finding){.status = CHECK_NONE};
     if (state == STATE_PASSING)
-        q.status = CHECK_PASSING;
-    else if (state == STATE_WARNING)
-        q.status = CHECK_WARNING;
-    else
-        q.status = CHECK_CRITICAL;
-    q.is_fast_failure = instance_has_failed_fast(i, o->deps.time->now_ms, &q.failure);
-    return q;
-}
-
-/* Records the result `q` of this node's checks if it has changed or differs from etcd, except for a first result that a
- * write to etcd will deliver. `previous` is the instance's valid result, or NULL. Returns true if all peers need the
- * message, because the recorded result is new or changed, or because this scan repeats all messages. */
-static bool record_own_result(struct overlay *o, const struct instance *i, const struct overlay_result *previous,
-                              const struct proxy_request *q)
-{
-    bool differs_from_etcd = state_with(i, q->status) != instance_stored_state(i);
-    if (previous == NULL) {
-        bool will_be_saved = i->owner == NULL && cluster_store_can_write(o->deps.store);
-        if (!differs_from_etcd || will_be_saved)
-            return false;
-        record_result(o, q);
-        return true;
+        return (struct finding){.status = CHECK_PASSING};
+    if (state == STATE_WARNING)
+        return (struct finding){.status = CHECK_WARNING};
+    struct finding f = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT};
+    enum failure_kind fast_kind;
+    f.is_fast = instance_has_failed_fast(i, now_ms, &fast_kind);
+    for (uint16_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_state *c = &i->checks->states[k];
+        const struct check_spec *spec = &i->checks->specs[k];
+        bool has_failed_probe = c->status == CHECK_CRITICAL && c->fall > 0 && spec->type != CHECK_TTL;
+        if (!has_failed_probe || spec->has_tag || check_failure_kind(c->output) == FAILURE_TIMEOUT)
+            continue;
+        f.kind = check_failure_kind(c->output);
+        f.is_doubtful = i->owner != NULL && !c->has_succeeded;
     }
-    bool has_changed = previous->status != q->status;
-    if (has_changed || differs_from_etcd)
-        record_result(o, q);
-    return has_changed || o->is_refresh;
+    return f;
 }
 
-/* Returns true if node `n` should be sent the instance's check result. `is_for_all` covers every node that is live or
- * behind. Otherwise only a node whose replica lacks the instance's latest write needs it. */
-static bool needs_result(const struct overlay *o, const struct node *n, const struct instance *i, bool is_for_all)
+/* ── the owners' reports ── */
+
+static struct report *find_by_path(const struct overlay *o, const char *path)
 {
-    const struct lagging_peer *peer = find_lagging_peer(o, n);
-    if (peer == NULL || peer->until_ms <= o->ctx->now_ms)
-        return is_for_all && node_has_session(n);
-    /* A node that is behind cannot get newer instances from etcd. */
-    return is_for_all || cluster_revision_is_newer(i->revision, peer->revision);
+    MAP_FOR_EACH_HASH (struct report, r, &o->reports, by_path, context_hash(o->ctx, path))
+        if (strcmp(r->path, path) == 0)
+            return r;
+    return NULL;
 }
 
-/* Records the result of local checks if etcd lacks it, and sends it to the nodes that cannot get it from etcd. */
+/* Returns the instance's report, or NULL if there is none or a newer write has made it void. */
+static const struct report *find_report(const struct overlay *o, const struct instance *i)
+{
+    char path[RECORD_PATH_MAX];
+    if (o->reports.len == 0)
+        return NULL;
+    (void)record_path(i->service->name, i->spec->id, path);
+    const struct report *r = find_by_path(o, path);
+    if (r == NULL || cluster_revision_is_newer(i->revision, r->revision))
+        return NULL;
+    return r;
+}
+
+/* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if out of
+ * memory, or if the stored report is for a newer write of the instance. */
+static void record_report(struct overlay *o, const struct proxy_request *q)
+{
+    char path[RECORD_PATH_MAX];
+    size_t len = record_path(q->service, q->id, path);
+    struct report *r = find_by_path(o, path);
+    if (r == NULL) {
+        r = calloc(1, sizeof(*r) + len + 1);
+        if (r == NULL)
+            return;
+        strcpy(r->path, path);
+        map_insert(&o->reports, &r->by_path, context_hash(o->ctx, path));
+    }
+    if (cluster_revision_is_newer(r->revision, q->value))
+        return;
+    r->revision = q->value;
+    r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->serial != 0};
+    r->received_ms = o->ctx->now_ms;
+    (void)context_schedule_in(o->ctx, SCAN_MS);
+}
+
+void overlay_receive(struct overlay *o, const struct proxy_request *q)
+{
+    if (registry_find(o->registry, q->service, q->id) != NULL)
+        record_report(o, q);
+}
+
+bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool was_critical)
+{
+    const struct instance *i = registry_find(o->registry, r->service, r->id);
+    bool is_critical = was_critical;
+    if (i != NULL) /* This node's probes are more recent than the snapshot. */
+        is_critical = instance_own_state(i) == STATE_CRITICAL;
+    if (!is_critical)
+        return false;
+    struct proxy_request q = {.service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
+    q.failure = FAILURE_TIMEOUT;
+    record_report(o, &q);
+    return true;
+}
+
+/* Discards the reports that have not been repeated although etcd has been writable for a while. If the owner died,
+ * another node has adopted the instance with its result by then. */
+static void expire_reports(struct overlay *o)
+{
+    MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path) {
+        if (o->ctx->now_ms < MAX(o->settled_ms, r->received_ms + settling_ms(o)))
+            continue;
+        map_remove(&o->reports, &r->by_path);
+        free(r);
+    }
+}
+
+/* Reports the result of an instance that this node owns, to itself and to all peers. It starts when the result differs
+ * from etcd and cannot be written. From then on, it sends every change and every refresh, until the report ends. */
 static void announce(struct overlay *o, struct instance *i)
 {
-    enum instance_state state = instance_checked_state(i, o->deps.time->now_ms);
-    if (state == STATE_STARTING)
-        return; /* There is no result yet. */
-    const struct overlay_result *previous = find_valid_result(o, i);
+    const struct finding f = local_finding(o, i);
+    if (f.status == CHECK_NONE)
+        return;
+    const struct report *previous = find_report(o, i);
+    bool differs_from_etcd = state_with(i, f.status) != instance_stored_state(i);
+    bool can_write = cluster_store_can_write(o->deps.store);
+    if (previous == NULL && (!differs_from_etcd || can_write))
+        return;
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
-    const struct proxy_request q = result_message(o, i, state);
-    bool is_for_all = record_own_result(o, i, previous, &q);
-    bool is_written_since_last_scan = i->revision > o->scanned_revision;
-    if (!is_for_all && !o->is_refresh && !is_written_since_last_scan)
+    const struct proxy_request q = {.kind = PEER_STATE,
+                                    .service = i->service->name,
+                                    .id = i->spec->id,
+                                    .value = i->revision,
+                                    .status = (uint8_t)f.status,
+                                    .failure = f.kind,
+                                    .serial = f.is_fast};
+    bool has_changed = previous == NULL || previous->finding.status != f.status;
+    if (has_changed || differs_from_etcd)
+        record_report(o, &q);
+    if (!has_changed && !o->is_refresh)
         return;
     LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link)
-        if (needs_result(o, n, i, is_for_all))
+        if (node_has_session(n))
             message_send(o->deps.membership, n, q);
 }
 
-/* ── applying results ── */
+/* ── applying findings ── */
 
-/* Returns the state that the instance should have: critical if it is bound to a silent host, otherwise that of its
- * recorded result, or else its stored state. A silent host or a fast failure counts only if the service can spare the
- * instance. Each node decides that itself, because the senders of results do not know of each other's. */
-static enum instance_state latest_state(const struct overlay *o, const struct instance *i)
+/* Returns a timeout for a host-bound instance whose host ignores pings, which take the place of its probes. Without a
+ * peer that agrees, that starts to count only during an outage, and as late as the timeouts of an isolated node do. */
+static struct finding host_finding(const struct overlay *o, const struct instance *i)
 {
-    bool is_on_silent_host = owner_of(o, i)->heartbeat.is_silent && is_bound(o, i);
-    if (is_on_silent_host && instance_may_fail_fast(i, FAILURE_TIMEOUT))
-        return state_with(i, CHECK_CRITICAL);
-    const struct overlay_result *r = find_valid_result(o, i);
-    if (r == NULL)
-        return instance_stored_state(i);
-    if (r->is_fast_failure && !instance_may_fail_fast(i, r->kind))
-        return i->state;
-    return state_with(i, r->status);
+    const struct node *owner = owner_of(o, i);
+    bool is_long_silent = owner->owner.unreachable_ms >= SILENCE_MS;
+    if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
+        is_long_silent = is_long_silent || owner->owner.is_down;
+    else
+        is_long_silent = is_long_silent && o->ctx->now_ms < o->settled_ms;
+    bool is_silent = owner->heartbeat.is_silent || is_long_silent;
+    if (!is_silent || !cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id))
+        return (struct finding){.status = CHECK_NONE};
+    return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = !is_long_silent};
 }
 
-/* Returns true if the service still has an instance to serve once the recorded check results are applied. A fast
- * failure (an adaptive check's early verdict) is ignored, because it applies only while other instances remain. */
+/* Returns the best evidence of the instance's health: the silence of its host, the report of an owner that still
+ * repeats it, this node's own probes, or an older report. */
+static struct finding best_finding(const struct overlay *o, struct instance *i)
+{
+    const struct report *r = find_report(o, i);
+    struct finding reported = {.status = CHECK_NONE};
+    if (r != NULL)
+        reported = r->finding;
+    const struct finding of_host = host_finding(o, i);
+    bool is_known_to_fail = reported.status == CHECK_CRITICAL && !reported.is_fast;
+    if (of_host.status != CHECK_NONE && !is_known_to_fail)
+        return of_host;
+    bool stands_in = i->owner != NULL && instance_n_checks(i) > 0;
+    bool is_recent = r != NULL && o->ctx->now_ms < r->received_ms + CURRENT_MS;
+    bool is_repeated = is_recent && !owner_of(o, i)->heartbeat.has_failed;
+    if (stands_in && !is_repeated)
+        return local_finding(o, i);
+    return reported;
+}
+
+/* Returns true if the service still has an instance to serve once all findings are applied. A fast failure (an adaptive
+ * check's early verdict) is ignored, because it applies only while other instances remain. */
 static bool has_survivor(const struct overlay *o, const struct service *s)
 {
-    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
-        const struct overlay_result *r = find_valid_result(o, i);
+    LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
+        const struct finding f = best_finding(o, i);
         enum instance_state state = instance_stored_state(i);
-        if (r != NULL && !r->is_fast_failure)
-            state = state_with(i, r->status);
+        if (!f.is_fast)
+            state = state_with(i, f.status);
         if (!i->is_unresolved && !i->is_host_drained && instance_state_is_served(state))
             return true;
     }
     return false;
 }
 
-/* Gives the instance the state from latest_state on this node only, without a write to etcd. If that state is critical
- * and the service has no other instance to serve, it gets its state in etcd instead, so that the last to fail does not
- * get all the traffic. Does nothing if its host is drained. */
-static void apply_result(struct overlay *o, struct instance *i)
+/* Returns true if the failure may leave the service without an instance. One that this node's own network can cause may
+ * not, unless another cluster takes over. An isolated node could not reach that cluster either. */
+static bool may_empty_service(const struct overlay *o, const struct service *s, const struct finding *f)
+{
+    bool has_other_cluster = s->policy.failover[0] != 0;
+    if (f->kind == FAILURE_TIMEOUT)
+        return has_other_cluster && !o->is_isolated;
+    return has_other_cluster || !f->is_doubtful;
+}
+
+/* Returns the state that the instance should have on this node. Each node decides for itself whether the service can
+ * spare an instance, because the owners do not know of each other's failures. If failures that may not empty the
+ * service would do so, all of them are ignored, so that the last instance to fail does not get all the traffic. */
+static enum instance_state decide_state(const struct overlay *o, struct instance *i)
+{
+    const struct finding f = best_finding(o, i);
+    if (f.status != CHECK_CRITICAL)
+        return state_with(i, f.status);
+    if (f.is_fast && !instance_may_fail_fast(i, f.kind))
+        return i->state;
+    /* n_served includes this instance if it is healthy. */
+    bool is_no_other_served = i->service->n_served == (uint32_t)instance_is_healthy(i);
+    bool empties_service = is_no_other_served || !o->has_survivor;
+    if (empties_service && !may_empty_service(o, i->service, &f))
+        return instance_stored_state(i);
+    return state_with(i, CHECK_CRITICAL);
+}
+
+/* Gives the instance the state from decide_state on this node only. Does nothing if its host is drained. */
+static void apply_finding(struct overlay *o, struct instance *i)
 {
     if (i->is_host_drained)
         return;
-    enum instance_state state = latest_state(o, i);
-    /* n_served includes this instance if it is healthy. */
-    bool is_no_other_served = i->service->n_served == (uint32_t)instance_is_healthy(i);
-    if (state == STATE_CRITICAL && (is_no_other_served || !o->has_survivor))
-        state = instance_stored_state(i);
+    enum instance_state state = decide_state(o, i);
     if (state != i->state) {
         struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id, .u.overlay = state};
         core_event(o->deps.core, &ev, o->deps.time);
@@ -470,56 +351,76 @@ void overlay_scan_now(struct overlay *o)
     o->scan_ms = o->ctx->now_ms;
 }
 
-static bool has_unresponsive_owner(const struct overlay *o)
+static bool has_missing_owner(const struct overlay *o)
 {
     LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link)
-        if (n->heartbeat.is_unresponsive && n->n_instances > 0)
+        if (stand_in_is_needed_for(n) && n->n_instances > 0)
             return true;
     return false;
 }
 
-/* Returns true if there are results to apply or effects of a scan to undo, or if etcd may not deliver check results:
- * this node cannot write, a peer is behind, or an owner is unresponsive. */
+/* Returns true if there are reports to apply or effects of a scan to undo, or if etcd may not deliver check results. */
 static bool needs_scan(const struct overlay *o)
 {
-    if (o->results.len > 0 || o->has_effects_to_undo)
+    if (o->reports.len > 0 || o->has_effects_to_undo)
         return true;
-    bool has_lagging_peer = o->lagging_until_ms > o->ctx->now_ms;
-    return !cluster_store_can_write(o->deps.store) || has_lagging_peer || has_unresponsive_owner(o);
+    return !cluster_store_can_write(o->deps.store) || has_missing_owner(o);
 }
 
-/* Starts a scan of the registry. Every REFRESH_MS, and when the replica becomes stale or fresh, the scan is a refresh:
- * it repeats all messages, expires old results and, if the replica is stale, asks peers for their results. */
+/* Returns true if the replica has been out of date for long enough that this node probes all instances itself. */
+static bool lacks_etcd(const struct overlay *o)
+{
+    return o->paused_since_ms != 0 && o->ctx->now_ms >= o->paused_since_ms + PAUSE_MS;
+}
+
+/* Updates paused_since_ms and settled_ms. An outage begins for this node when etcd is full or a pause lasts. */
+static void observe_store(struct overlay *o)
+{
+    uint64_t now_ms = o->ctx->now_ms;
+    if (!cluster_store_progress(o->deps.store).is_paused)
+        o->paused_since_ms = 0;
+    else if (o->paused_since_ms == 0)
+        o->paused_since_ms = now_ms;
+    bool is_in_outage = lacks_etcd(o) || o->ctx->full_ms != 0 || now_ms < o->settled_ms;
+    if (is_in_outage && !cluster_store_can_write(o->deps.store))
+        o->settled_ms = now_ms + settling_ms(o);
+}
+
+/* Starts a scan of the registry. Every REFRESH_MS, the scan repeats this node's reports and expires old ones. */
 static void start_scan(struct overlay *o)
 {
-    uint64_t age_ms = cluster_store_age_ms(o->deps.store);
-    bool is_behind = age_ms != UINT64_MAX && age_ms >= o->ctx->options.max_staleness_ms;
+    uint64_t now_ms = o->ctx->now_ms;
     registry_walk(o->registry, NULL, &o->cursor);
     o->is_scanning = true;
     o->has_effects_to_undo = false;
-    o->scanned_revision = o->scan_revision;
-    o->scan_revision = registry_revision(o->registry);
-    o->is_refresh = o->ctx->now_ms >= o->refresh_ms || is_behind != o->was_behind;
+    o->is_isolated = !heartbeat_hears_peer(o->deps.membership);
+    stand_ins_begin_scan(&o->stand_ins, lacks_etcd(o), now_ms < o->settled_ms);
+    o->is_refresh = now_ms >= o->refresh_ms;
     if (!o->is_refresh)
         return;
-    o->refresh_ms = o->ctx->now_ms + REFRESH_MS;
-    o->was_behind = is_behind;
-    if (is_behind)
-        subscribe(o);
-    expire_results(o);
+    o->refresh_ms = now_ms + REFRESH_MS;
+    expire_reports(o);
 }
 
-/* Visits the next instance to send and apply its check result, moves to the next service, or ends the scan and
- * schedules the next one. */
+/* Reports the checks of this node's instance, or starts or stops those of another node's. Then updates its state. */
+static void visit(struct overlay *o, struct instance *i)
+{
+    if (i->owner != NULL) {
+        stand_ins_update(&o->stand_ins, i);
+        if (instance_n_checks(i) > 0)
+            o->has_effects_to_undo = true; /* A later scan must stop the checks. */
+    } else if (instance_n_checks(i) > 0) {
+        announce(o, i);
+    }
+    apply_finding(o, i);
+}
+
+/* Visits the next instance, moves to the next service, or ends the scan and schedules the next one. */
 static void scan_step(struct overlay *o)
 {
     struct instance *i = registry_walk_instance(&o->cursor);
     if (i != NULL) {
-        if (i->owner != NULL)
-            update_stand_in(o, i);
-        if (instance_n_checks(i) > 0)
-            announce(o, i);
-        apply_result(o, i);
+        visit(o, i);
         return;
     }
     const struct service *s = registry_walk_service(&o->cursor);
@@ -534,6 +435,7 @@ static void scan_step(struct overlay *o)
 
 void overlay_begin(struct overlay *o)
 {
+    observe_store(o);
     if (!o->is_scanning) {
         if (!needs_scan(o))
             return;

@@ -10,13 +10,13 @@ struct overlay;
 struct overlay *overlay_new(const struct shared_health_deps *deps); /* Copies `deps`. NULL if out of memory. */
 void overlay_free(struct overlay *o);                               /* Accepts NULL. */
 
-/* Starts a scan of the registry if one is needed and due, and continues it for one slice. The scan sends check results
- * to peers and applies the recorded ones. It waits while too many messages are unanswered. */
+/* Starts a scan of the registry if one is needed and due, and continues it for one slice. The scan starts and stops the
+ * checks of other nodes' instances, reports this node's results to its peers, and applies what is known. It waits while
+ * too many messages are unanswered. */
 void overlay_begin(struct overlay *o);
 void overlay_scan_now(struct overlay *o); /* Starts the next scan without the usual delay. */
-/* Handles a peer's check result (PEER_STATE, PEER_STAND_IN), its request for results (PEER_BEHIND), or its report of a
- * newer revision (PEER_AHEAD). */
-void overlay_receive(struct overlay *o, const struct node *from, const struct proxy_request *q);
-void overlay_restore_failure(struct overlay *o, const struct store_record *r); /* Records a critical result for `r`. */
+void overlay_receive(struct overlay *o, const struct proxy_request *q); /* Handles an owner's report, PEER_STATE. */
+/* Implements cluster_store_failure_fn. */
+bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool was_critical);
 
 #endif

@@ -91,6 +91,8 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
     if (!beat->has_failed)
         beat->failing_since_ms = ctx->now_ms;
     beat->has_failed = !peer_has_replied(code);
+    if (!beat->has_failed)
+        beat->heard_until_ms = ctx->now_ms + REPORT_MS;
     /* If this node is overloaded, reports to all nodes would only add to that. */
     bool is_late = ctx->now_ms - beat->sent_ms > PING_MS + LATE_MS;
     beat->needs_report = beat->has_failed && !is_late;
@@ -169,6 +171,14 @@ static void monitor(struct membership *m, struct node *n, uint64_t watched)
         beat->is_silent_to_self = false;
         beat->unreachable_since_ms = 0;
     }
+}
+
+bool heartbeat_hears_peer(const struct membership *m)
+{
+    LIST_FOR_EACH (const struct node, n, &m->nodes, link)
+        if (m->ctx->now_ms < n->heartbeat.heard_until_ms)
+            return true;
+    return false;
 }
 
 bool heartbeat_begin(struct membership *m)

@@ -21,6 +21,7 @@ struct membership;
 struct heartbeat {
     uint64_t sent_ms;
     uint64_t failing_since_ms;         /* If has_failed, when the first of the failed pings in a row ended. */
+    uint64_t heard_until_ms;           /* Until then, the latest reply shows that this node is not isolated. */
     uint64_t unreachable_since_ms;     /* Since when the host has left connection attempts unanswered, or 0. */
     uint64_t reported_until_ms;        /* Expiry of the latest PEER_FAILED. */
     uint64_t reported_silent_until_ms; /* Expiry of the latest one that called the host silent. */
@@ -157,6 +158,7 @@ bool heartbeat_begin(struct membership *m);
 /* Handles PEER_FAILED, a peer's report that the node q->id does not reply to pings. Records the report for a limited
  * time, during which this node pings that node too. */
 void heartbeat_receive(struct membership *m, const struct proxy_request *q);
+bool heartbeat_hears_peer(const struct membership *m); /* Some node has recently replied to a ping. */
 
 /* ── messages ── */
 

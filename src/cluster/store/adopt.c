@@ -45,14 +45,6 @@ static bool ranks_first(const struct cluster_store *s, const struct node *owner,
     return true;
 }
 
-bool cluster_store_ranks_first(const struct cluster_store *s, const struct node *owner, const char *service,
-                               const char *id)
-{
-    char path[RECORD_PATH_MAX];
-    (void)record_path(service, id, path);
-    return ranks_first(s, owner, path);
-}
-
 /* Returns the time from which the node that is first in line may adopt the instances of `owner`, which has no session.
  * If `owner` is down, this is the end of its grace period. Otherwise it is the end of its session, postponed after an
  * etcd outage so that the owner has time to return. */

@@ -98,6 +98,11 @@ bool cluster_store_may_preload(const struct cluster_store *s)
 
 /* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
  * sees a remote owner, so it runs neither a lease nor checks. */
+bool cluster_store_has_preloaded(const struct cluster_store *s)
+{
+    return s->snapshot_revision != 0;
+}
+
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved, uint64_t snapshot_revision)
 {
     char path[RECORD_PATH_MAX];
@@ -110,6 +115,7 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     if (k == NULL)
         return ERR_NOMEM;
     k->was_critical = saved->state == STATE_CRITICAL;
+    k->binding = key_binding_of(s, saved->spec, saved->state);
     s->snapshot_revision = snapshot_revision;
     struct store_record update = *saved;
     update.owner = &s->keys.self->node->owner;
@@ -200,16 +206,6 @@ bool cluster_store_is_current(const struct cluster_store *s)
 bool cluster_store_can_write(const struct cluster_store *s)
 {
     return !s->freshness.is_paused && !context_is_etcd_failing(s->ctx) && session_fence(s->membership) != 0;
-}
-
-uint64_t cluster_store_delivered_revision(const struct cluster_store *s)
-{
-    return epoch_public_revision(s, updates_delivered(s), 0);
-}
-
-uint64_t cluster_store_last_write_revision(const struct cluster_store *s)
-{
-    return epoch_public_revision(s, s->replica.last_write, 0);
 }
 
 struct replica_progress cluster_store_progress(const struct cluster_store *s)

@@ -9,9 +9,9 @@
 
 struct cluster_store;
 
-/* Offers a failure from the local snapshot that is more recent than the record `r` from etcd. Returns true if the
- * callee will keep the instance critical. */
-typedef bool cluster_store_failure_fn(void *arg, const struct store_record *r);
+/* Offers a record from etcd that has the instance served, and is no newer than the local snapshot. `was_critical` is
+ * the instance's state in the snapshot. Returns true if the callee knows of a failure and will keep it critical. */
+typedef bool cluster_store_failure_fn(void *arg, const struct store_record *r, bool was_critical);
 
 /* Borrows `ctx` and `m`. Returns NULL if out of memory. */
 struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct membership *m,
@@ -51,6 +51,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
 
 /* Returns true if etcd is failing and the initial load has not begun, so that a local snapshot may be served. */
 bool cluster_store_may_preload(const struct cluster_store *s);
+bool cluster_store_has_preloaded(const struct cluster_store *s); /* A local snapshot has provided instances. */
 /* Queues an instance or a setting from the local snapshot for the registry. It lasts until the initial load, and is
  * never written to etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
@@ -58,17 +59,12 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
 
 /* ── public revisions ── */
 
-uint64_t cluster_store_delivered_revision(const struct cluster_store *s);  /* The registry has all writes up to it. */
-uint64_t cluster_store_last_write_revision(const struct cluster_store *s); /* Of the replica's latest instance write. */
 /* Returns true if `revision` belongs to a later transaction. Positions within one can differ between nodes. */
 bool cluster_revision_is_newer(uint64_t revision, uint64_t than);
 
 /* ── the owners of instances ── */
 
 bool cluster_store_is_bound(const struct cluster_store *s, const char *service, const char *id); /* It is host-bound. */
-/* Returns true if this node would be the first to adopt the instance, among the working nodes other than `owner`. */
-bool cluster_store_ranks_first(const struct cluster_store *s, const struct node *owner, const char *service,
-                               const char *id);
 /* Asks the registry to make this node the owner. Returns 0 or ERR_NOMEM. */
 int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id) MUST_CHECK;
 /* While rebalancing is suspended, this node takes no instances from overloaded nodes. */

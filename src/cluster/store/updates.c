@@ -166,13 +166,13 @@ static void cancel_conflicting_write(struct cluster_store *s, const char *path, 
     write_abandon(s, w);
 }
 
-/* Returns true if the instance was critical in the snapshot, and etcd's record is no newer but would have it served. */
+/* Returns true if etcd's record is no newer than the local snapshot, and would undo a failure that this node knows. */
 static bool has_saved_failure(const struct cluster_store *s, const char *path, const struct store_record *r)
 {
     if (r->revision > s->snapshot_revision || !instance_state_is_served(r->state))
         return false;
     const struct key *k = key_find(s, path);
-    return k != NULL && k->was_critical;
+    return k != NULL && s->on_saved_failure(s->failure_arg, r, k->was_critical);
 }
 
 int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
@@ -183,9 +183,7 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
         return ERR_NOMEM;
     i->record.revision = epoch_public_revision(s, revision, position);
     i->update.revision = i->record.revision;
-    i->record.has_failed_since = false;
-    if (has_saved_failure(s, path, &i->record))
-        i->record.has_failed_since = s->on_saved_failure(s->failure_arg, &i->record);
+    i->record.has_failed_since = has_saved_failure(s, path, &i->record);
     i->revision = revision;
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
     if (s->replica.needs_resync)

@@ -348,12 +348,14 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     int rc = effects_reserve(out, 1, 0);
     if (rc != 0 || i == NULL || i->owner == NULL)
         return rc;
-    if (ev->u.stands_in)
-        rc = start_stand_in(r, entry_of(i), now_ms);
-    else
+    if (!ev->u.stand_in.is_on)
         checks_clear(i->checks);
+    else if (instance_n_checks(i) == 0)
+        rc = start_stand_in(r, entry_of(i), now_ms);
     if (rc != 0)
         return rc;
+    if (i->checks != NULL)
+        i->checks->min_interval_ms = ev->u.stand_in.min_interval_ms;
     /* Only the probe scheduler needs this change, so it gets no revision. */
     uint64_t revision = i->revision;
     uint64_t service_revision = i->service->revision;

@@ -12,8 +12,8 @@ int replica_store_event(struct registry *r, const struct store_update *update, u
  * Ignores an unknown instance. Returns 0 or ERR_NOMEM. */
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Handles EVENT_STAND_IN: starts or stops running the checks of an instance that another node owns, and ignores any
- * other instance. The results have no effect in the registry until this node takes ownership. Returns 0 or
- * ERR_NOMEM. */
+ * other instance. Running checks only get the new interval. The results have no effect in the registry until this node
+ * takes ownership. Returns 0 or ERR_NOMEM. */
 int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 #endif

@@ -149,8 +149,12 @@ enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
     const struct entry *e = entry_of(i);
     if (i->is_draining || i->state == STATE_LOST)
         return i->state;
-    if (i->owner != NULL) /* This node only stands in, so it receives no reports. */
+    if (i->owner != NULL) { /* This node only stands in, so it receives neither reports nor renewals. */
+        bool may_be_overdue = instance_stored_state(i) == STATE_CRITICAL && renew_timeout_ms(i->spec) > 0;
+        if (may_be_overdue)
+            return STATE_CRITICAL;
         return health_state(i->checks);
+    }
     for (size_t k = 0; k < instance_n_checks(i); k++) /* No timer runs during a pause. */
         if (!i->checks->specs[k].has_tag && i->checks->states[k].expiry_ms <= now_ms)
             return STATE_CRITICAL;

@@ -71,6 +71,8 @@ void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t
         c->is_unconfirmed = ev->u.probe.is_unconfirmed;
     if (ev->u.probe.status != CHECK_CRITICAL)
         c->is_refuted = ev->u.probe.is_unconfirmed;
+    if (ev->u.probe.status != CHECK_CRITICAL && !c->is_refuted)
+        c->has_succeeded = true;
 }
 
 /* ── REPORT and TTL check expiry ── */

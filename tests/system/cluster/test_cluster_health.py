@@ -120,7 +120,7 @@ def test_results_apply_while_etcd_accepts_no_writes(cluster, listen, fault):
     if fault == "quota":
         wait_until(lambda: http_request(a, "GET", "/readyz")[0] == http_request(b, "GET", "/readyz")[0] == 503)
     second.close()
-    c.wait_answer("web", [x, y])  # The overlay never empties a service.
+    c.wait_answer("web", [])
     listen(x, port)
     c.wait_answer("web", [x])
     free_space(c.etcd) if fault == "quota" else c.etcd.members[0].start()

@@ -140,17 +140,13 @@ static void replies_carry_request_number(void **state)
     assert_int_equal(a.error.code, ERR_BADARG);
 }
 
-static void health_message_carries_the_kind_of_a_fast_failure(void **state)
+static void health_message_carries_the_kind_of_a_failure(void **state)
 {
     struct proxy_request q = {
         .kind = PEER_STATE, .service = "web", .id = "a", .from = "b", .status = CHECK_CRITICAL, .value = 128};
     (void)handshake("b", LOCAL_TOKEN);
-    assert_int_equal(send_request(1, &q).error.code, 0);
-    assert_false(received.is_fast_failure);
-    q.is_fast_failure = true;
     for (q.failure = FAILURE_ERROR; q.failure <= FAILURE_TIMEOUT; q.failure++) {
         assert_int_equal(send_request(1, &q).error.code, 0);
-        assert_true(received.is_fast_failure);
         assert_int_equal(received.failure, q.failure);
         assert_int_equal(received.status, CHECK_CRITICAL);
         assert_int_equal(received.value, 128);
@@ -236,7 +232,7 @@ int main(void)
         ROW(unknown_version_is_refused),
         ROW(only_nodes_proxy_and_nodes_only_proxy),
         ROW(replies_carry_request_number),
-        ROW(health_message_carries_the_kind_of_a_fast_failure),
+        ROW(health_message_carries_the_kind_of_a_failure),
         ROW(errors_carry_request_number),
         cmocka_unit_test(partial_replies_need_more_data),
         cmocka_unit_test(malformed_replies_are_rejected),

@@ -1,0 +1,124 @@
+/* Two limits apply. A node's probes must fit in the probe budget, which protects the node. And all nodes may probe the
+ * same instance for as long as an outage lasts, so the interval grows with the cluster, which protects the instance. */
+#include "cluster/health/stand_in.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "core/core.h"
+#include "health/budget.h"
+#include "publish/publish.h"
+#include "registry/registry.h"
+
+#define RATE_PERIOD_MS 1000000 /* Probe rates count the probes in this time. */
+#define BUDGET         ((uint64_t)BUDGET_COST_PER_S * RATE_PERIOD_MS / 1000)
+#define QUERIED_MS     300000 /* A query counts as recent for this long. */
+#define NODE_SHARE_MS  100    /* Per node. All stand-ins together then probe a check at most ten times a second. */
+
+bool stand_in_is_needed_for(const struct node *owner)
+{
+    if (owner->heartbeat.is_unresponsive)
+        return true;
+    return owner->heartbeat.has_failed && !node_has_session(owner);
+}
+
+static uint32_t count_live_nodes(const struct membership *m)
+{
+    uint32_t n_nodes = 0;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(m), link)
+        if (node_has_session(n))
+            n_nodes++;
+    return n_nodes;
+}
+
+void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling)
+{
+    uint64_t left = BUDGET;
+    for (size_t rank = 0; rank < STAND_IN_RANKS; rank++) {
+        s->allowance[rank] = left;
+        left -= MIN(left, s->demand[rank]);
+        s->demand[rank] = 0;
+    }
+    s->granted = 0;
+    s->lacks_etcd = lacks_etcd;
+    s->is_settling = is_settling;
+    s->min_interval_ms = 0; /* While etcd works, an adoption ends the probes within seconds. */
+    if (is_settling)
+        s->min_interval_ms = NODE_SHARE_MS * count_live_nodes(s->deps->membership);
+}
+
+/* Returns true if the instance is bound to this node's host. Such an instance has an owner only in a local snapshot. */
+static bool is_bound_here(const struct stand_ins *s, const struct instance *i)
+{
+    return spec_is_bound(i->spec) && strcmp(attribute_text(i->spec, ATTRIBUTE_NODE), s->deps->ctx->options.node) == 0;
+}
+
+/* Returns the rate at which this node would probe the instance, or 0 if it has no check that this node can run. A
+ * script or a host-bound check would test something else here, and a TTL check has nothing to probe. */
+static uint64_t probe_rate(const struct stand_ins *s, const struct instance *i)
+{
+    const struct check_spec *specs = i->service->policy.check;
+    uint16_t n_specs = specs != NULL ? 1 : 0;
+    if (i->spec->n_checks > 0) {
+        specs = i->spec->more->checks;
+        n_specs = i->spec->n_checks;
+    }
+    if (n_specs == 0)
+        return 0;
+    bool is_local = is_bound_here(s, i);
+    if (!is_local && cluster_store_is_bound(s->deps->store, i->service->name, i->spec->id))
+        return 0;
+    uint64_t rate = 0;
+    for (uint16_t k = 0; k < n_specs; k++) {
+        if (specs[k].type == CHECK_SCRIPT && !is_local)
+            return 0;
+        if (specs[k].type != CHECK_TTL)
+            rate += 1 + RATE_PERIOD_MS / MAX(specs[k].interval_ms, s->min_interval_ms);
+    }
+    return rate;
+}
+
+/* An owner that responds may still report failures, so the instances of the others come first. Within each group, the
+ * services that clients have recently queried do. */
+static size_t rank_of(const struct stand_ins *s, const struct node *owner, const struct instance *i)
+{
+    uint64_t queried_ms = publish_queried_ms(i->service);
+    bool was_queried = queried_ms != 0 && s->deps->ctx->now_ms < queried_ms + QUERIED_MS;
+    size_t rank = 0;
+    if (!owner->heartbeat.has_failed)
+        rank += 2;
+    if (!was_queried)
+        rank += 1;
+    return rank;
+}
+
+/* Returns true if this node should run the instance's checks, and then charges them to the budget. */
+static bool admit(struct stand_ins *s, const struct instance *i)
+{
+    const struct node *owner = node_of_owner(s->deps->membership, i->owner);
+    bool continues = s->is_settling && instance_n_checks(i) > 0;
+    bool is_needed = s->lacks_etcd || continues || stand_in_is_needed_for(owner);
+    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL; /* Not draining, held or lost. */
+    if (!is_needed || !follows_checks)
+        return false;
+    uint64_t rate = probe_rate(s, i);
+    if (rate == 0)
+        return false;
+    size_t rank = rank_of(s, owner, i);
+    s->demand[rank] += rate;
+    if (s->demand[rank] > s->allowance[rank] || s->granted + rate > BUDGET)
+        return false;
+    s->granted += rate;
+    return true;
+}
+
+void stand_ins_update(struct stand_ins *s, struct instance *i)
+{
+    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->spec->id};
+    ev.u.stand_in.is_on = admit(s, i);
+    ev.u.stand_in.min_interval_ms = s->min_interval_ms;
+    bool was_on = instance_n_checks(i) > 0;
+    bool has_other_interval = was_on && i->checks->min_interval_ms != s->min_interval_ms;
+    if (ev.u.stand_in.is_on != was_on || has_other_interval)
+        core_event(s->deps->core, &ev, s->deps->time);
+}
