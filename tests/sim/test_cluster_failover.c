@@ -203,6 +203,40 @@ static void backend_fails(struct fixture *f)
     must(serves_after(f, 3000, ALL));
 }
 
+/* A refusal is confirmed while the owner repeats it, so the peers add no delay. */
+static void confirmation_adds_no_delay(struct fixture *f)
+{
+    begin(f, CHECKED, remote);
+    f->refusing = 1;
+    while (find(f, 0, 0)->checks->states[0].fall == 0)
+        run(f, 1);
+    must(serves_after(f, 250, ALL - 1));
+}
+
+static void thousands_of_backends_fail(struct fixture *f)
+{
+    enum { N_INSTANCES = 3000, INTERVAL_MS = 3300 }; /* The probe budget stretches the interval. */
+    const char *check = "tcp://";
+    struct node *n = node(f, 0);
+    begin(f, CHECKED, remote);
+    for (unsigned k = 0; k < N_INSTANCES; k++) {
+        char id[16];
+        snprintf(id, sizeof(id), "x%u", k);
+        const struct spec_input in = {.id = id, .address = "10.9.1.1", .port = "1", .checks = &check, .n_checks = 1};
+        struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
+        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
+        n->host.on_wake(&n->host);
+        core_event(n->core, &ev, &n->time);
+        spec_unref(ev.u.reg.spec);
+    }
+    run(f, 4000);
+    const struct service *web = registry_service(node(f, 1)->registry, "web");
+    must(web->n_served == N_INSTANCES + N_BACKENDS);
+    f->refusing = 1;
+    run(f, INTERVAL_MS + 400);
+    must(web->n_served == N_BACKENDS - 1);
+}
+
 static void backends_pause_or_lose_packets(struct fixture *f)
 {
     begin(f, CHECKED, remote);
@@ -553,6 +587,8 @@ static const struct scenario {
     void (*run)(struct fixture *f);
 } scenarios[] = {
     SCENARIO(backend_fails),
+    SCENARIO(confirmation_adds_no_delay),
+    SCENARIO(thousands_of_backends_fail),
     SCENARIO(backends_pause_or_lose_packets),
     SCENARIO(owners_time_out_together),
     SCENARIO(owners_time_out_together_without_etcd),
@@ -599,6 +635,7 @@ static void play(const struct scenario *s, uint64_t seed)
     simulation_init(&f->t, &o, seed);
     f->t.nodes.options.grace_ms = 15000;
     f->t.nodes.registry.allow_permanent = true;
+    f->t.nodes.registry.max_instances = 10000;
     f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .log = on_log, .probe = on_probe};
     simulation_start(&f->t);
     run(f, 3000);
