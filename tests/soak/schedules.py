@@ -9,6 +9,7 @@ from collections import Counter, namedtuple
 
 import cluster_failures
 import cluster_faults
+import cluster_judge
 import hosts
 import report
 import tools
@@ -21,7 +22,10 @@ FAILED_MAX = 5    # The run stops after this many failed schedules.
 
 
 def skip_reason():
-    return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason(uses_prefix=True)
+    for program in ("etcd", "nft"):
+        if tools.find(program) is None:
+            return f"no {program}: see contrib/packages.sh"
+    return hosts.skip_reason(uses_prefix=True)
 
 
 def schedule(part, seed, directory, delay_s):
@@ -60,6 +64,13 @@ def run(name, args, log):
     return text(part, seen, args)
 
 
+def shares(counts):
+    """Returns a table of the answers that the judge graded."""
+    rows = [(grade, *(f"{100 * counts[f'{column} {grade}'] / counts['answers']:.2f} %"
+                      for column in ("inside", "needed"))) for grade in cluster_judge.GRADES]
+    return report.table((f"{counts['answers']:,} DNS answers", "fell inside", "needed it"), rows)
+
+
 def text(part, seen, args):
     counts, faults = Counter(), Counter()
     for one in seen:
@@ -69,14 +80,16 @@ def text(part, seen, args):
     goals = report.Goals()
     goals.at_most("schedules with a consistency, expiry or availability violation", len(failed), 0,
                   "{:.0f}")
+    if part.module is cluster_failures:
+        goals.at_most("acknowledged writes lost", counts["acknowledged write lost"], 0, "{:.0f}")
     goals.at_least("schedules", len(seen), args.schedules, "{:.0f}")
-    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no reply", "live backend served",
-                "dead backend omitted", "live backend omitted", "dead backend served", "undecided")
+    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no reply")
     parts = [
         f"Three hosts in network namespaces, each with an etcd member and a node; random faults begin during "
         f"{part.faults_s} s of each schedule, {part.at_once} at a time. Seed {args.seed}.",
         report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in part.module.FAULTS]),
         report.table(("replies", "number"), [(name, f"{counts[name]:,}") for name in answered if counts[name]]),
+        *([shares(counts)] if counts["answers"] else []),
         goals.text()]
     if failed:
         parts.append("\n".join(f"- seed {s['seed']}: {c}" for s in failed for c in s["violations"][:3]))

@@ -1,9 +1,17 @@
 """Backends that die and recover during a fault schedule, and the threads that record their state and the DNS answers.
 
-    web     TCP listeners on a separate host. One per node never dies, and its check has `remove=`.
+    web     TCP listeners on a separate host. One per node never dies, and its check has `remove=`. Two others
+            have a long lease, which is renewed at every node.
     solo    one such listener, so that the service is sometimes empty
     leased  backends without a check, which renew a lease while they are alive
     local   two host-bound instances per node: one with a check on loopback, and one with neither check nor lease
+
+Only the schedules that need them have these:
+
+    app     one instance without a check, which each deployment replaces
+    api     one listener, which the first deployment adds and the later ones replace
+    both    two listeners that die together, and an instance in the other cluster
+    remote  only an instance in the other cluster
 
 cluster_judge.py compares the two records."""
 
@@ -13,14 +21,16 @@ import functools
 import math
 import socket
 import struct
+import threading
 import time
 
 import dns.message
+import dns.rcode
 
-from cluster_clients import RENEWER_TIMEOUT_S, Client, Link, instances
+import hosts
+from cluster_clients import LONG_LEASE, RENEWER_TIMEOUT_S, Client, Link, instances
 from cluster_judge import CHECK_OPTIONS, LEASE_S, Sample
 from dns_client import records
-from listing import pairs
 from resp_client import Error
 from waiting import wait_until
 
@@ -32,23 +42,33 @@ DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # the B
 
 
 class Backend:
-    """`node` is the number of the registering node, and `listen` is (host, address) or None. `downtime` lists the
-    [begin, end] of each period in which the backend was dead."""
+    """`node` is the number of the registering node, or None in the other cluster. `listen` is (host, address) or None.
+    `downtime` lists the [begin, end] of each period in which the backend was dead, and `requests` those in which its
+    registration or deregistration was under way. Only a mortal backend dies at random."""
 
-    def __init__(self, service, address, node, listen=None, is_mortal=True):
+    def __init__(self, service, address, node, listen=None, is_mortal=False):
         self.service, self.address, self.node, self.listen, self.is_mortal = service, address, node, listen, is_mortal
-        self.is_bound, self.is_leased = service == "local", service == "leased"
-        self.id = address.replace(".", "-")
-        self.socket, self.downtime = None, [[-math.inf, math.inf]]
+        self.is_bound, self.is_leased, self.is_remote = service == "local", service == "leased", node is None
+        # The instance in the other cluster counts too, because it is served when the network checks fail.
+        self.has_network_check = self.is_remote or (listen is not None and not self.is_bound)
+        self.id, self.lease = address.replace(".", "-"), f"{LEASE_S}s" if self.is_leased else 0
+        self.socket, self.downtime, self.requests = None, [[-math.inf, math.inf]], []
+        self.state, self.lock = "refusing", threading.Lock()
         self.set("alive")
 
     def set(self, state):
-        """`state` is "alive", "refusing" (the process has exited) or "silent" (its host drops all packets)."""
-        self.state = state
+        """`state` is "alive", "refusing" (the process has exited), "silent" (its host drops all packets) or "gone",
+        which is final."""
+        with self.lock:
+            if self.state != "gone":
+                self._set(state)
+
+    def _set(self, state):
         if state == "alive":
             self.downtime[-1][1] = time.monotonic()
-        else:
+        elif self.state == "alive":
             self.downtime.append([time.monotonic(), math.inf])
+        self.state = state
         if self.socket is not None and state == "silent":
             self.socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER,
                                    struct.pack("HP", 1, ctypes.addressof(DROP_ALL)))
@@ -59,26 +79,57 @@ class Backend:
                 self.socket = socket.create_server((self.listen[1], PORT), backlog=4096)
 
     def registration(self):
-        words = ["REGISTER", self.service, self.address, PORT, "ID", self.id, "TTL",
-                 f"{LEASE_S}s" if self.is_leased else 0]
+        words = ["REGISTER", self.service, self.address, PORT, "ID", self.id, "TTL", self.lease]
         if self.listen is not None:
-            words += ["CHECK", f"tcp://{self.listen[1]}:{PORT} {CHECK_OPTIONS}{'' if self.is_mortal else ' remove=1s'}"]
+            remove = " remove=1s" if self.service == "web" and not self.is_mortal else ""
+            words += ["CHECK", f"tcp://{self.listen[1]}:{PORT} {CHECK_OPTIONS}{remove}"]
         return words
+
+    def request(self, node, history, *words):
+        begin = time.monotonic()
+        call(node, history, *words)
+        self.requests.append((begin, time.monotonic()))
+
+
+def address_of(number):
+    return NETWORK.replace("0/24", str(number))
+
+
+def listener(cluster, service, number, node, is_mortal=False):
+    """Returns a backend with a network check."""
+    return Backend(service, address_of(number), node, (cluster.backend_host, address_of(number)), is_mortal)
+
+
+def settle(node, generation):
+    """Gives a stopped node's host two new addresses, and returns its host-bound backends. Each needs its own address
+    to be recognised in an answer. The node uses the second, so that the host's etcd member never has to move."""
+    n = node.host.number
+    checked, plain = f"10.79.{generation}.{1 + n}", f"{hosts.NETWORK}{10 * (generation + 1) + n}"
+    for address in (checked, plain):
+        node.host.run("ip", "address", "add", address, "dev", "eth0")
+    node.move(plain)
+    return [Backend("local", checked, n, (node.host, "127.0.0.1"), is_mortal=True), Backend("local", plain, n)]
+
+
+def vacate(node, backends):
+    """Removes the addresses that settle() gave to the node's host."""
+    for backend in backends:
+        if backend.is_bound and backend.node == node.host.number and backend.state != "gone":
+            backend.set("gone")
+            node.host.run("ip", "address", "delete", f"{backend.address}/32", "dev", "eth0")
 
 
 def make_backends(cluster):
-    remote, backends = cluster.backend_host, []
-    remote.run("ip", "route", "add", "local", NETWORK, "dev", "lo")
-    for i, service in enumerate(["web"] * 9 + ["solo"] + ["leased"] * 2):
-        address = NETWORK.replace("0/24", str(1 + i))
-        backends.append(Backend(service, address, i % len(cluster.nodes),
-                                None if service == "leased" else (remote, address), i >= len(cluster.nodes)))
-    for n, node in enumerate(cluster.nodes):
-        second = f"10.79.0.{1 + n}"  # Each instance needs its own address to be recognised in an answer.
-        node.host.run("ip", "address", "add", second, "dev", "eth0")
-        node.host.run("ip", "route", "add", NETWORK, "via", remote.address, "metric", "2")
-        backends += [Backend("local", second, n, (node.host, "127.0.0.1")),
-                     Backend("local", node.host.address, n, is_mortal=False)]
+    count = len(cluster.nodes)
+    cluster.backend_host.run("ip", "route", "add", "local", NETWORK, "dev", "lo")
+    backends = [listener(cluster, service, 1 + i, i % count, is_mortal=i >= count)
+                for i, service in enumerate(["web"] * 9 + ["solo"])]
+    for backend in backends[count:count + 2]:
+        backend.lease = LONG_LEASE
+    backends += [Backend("leased", address_of(11 + i), 1 + i, is_mortal=True) for i in range(2)]
+    for node in cluster.nodes:
+        node.host.run("ip", "route", "add", NETWORK, "via", cluster.backend_host.address, "metric", "2")
+        backends += settle(node, 0)
     return backends
 
 
@@ -95,22 +146,17 @@ def plan_changes(rng, backends, seconds):
 
 
 def call(node, history, *words):
-    """Repeats a command until the node returns a list."""
+    """Repeats a command until the node replies, and requires success."""
     with contextlib.closing(Link(node, history)) as link:
         [reply] = wait_until(lambda: (got := link.call(*words)[2]) is not None and [got], what=f"{words} gets a reply")
-    assert isinstance(reply, list), f"{words}: {reply}"
+    assert not isinstance(reply, Error), f"{words}: {reply}"
     return reply
-
-
-def owned_by(owner, node, history):
-    """Returns the IDs of the instances that `node` lists with this owner."""
-    rows = [pairs(row) for service in ("web", "solo", "local") for row in call(node, history, "LIST", service) if row]
-    return {row["id"] for row in rows if row.get("owner") == owner.name}
 
 
 def verify_listed(backends, nodes, history):
     """Reports lost registrations separately from late answers. Only leased and host-bound instances may be removed."""
-    for service in sorted({b.service for b in backends if not b.is_leased and not b.is_bound}):
+    backends = [b for b in backends if not (b.is_leased or b.is_bound or b.is_remote or b.state == "gone")]
+    for service in sorted({b.service for b in backends}):
         listed = instances(call(nodes[0], history, "LIST", service, "CONSISTENT"))
         if lost := [b.id for b in backends if b.service == service and b.id not in listed]:
             history.violated("acknowledged write lost", f"{service}: {lost}")
@@ -133,6 +179,19 @@ class Heartbeat(Client):
             self.stopping.wait(0.1)
         else:
             self.stopping.wait(LEASE_S / 4)
+
+
+class Sidecar(Client):
+    """Renews long leases at one node, even those of dead backends. Every node has one, as if behind a load balancer."""
+
+    def __init__(self, node, history, rng, backends):
+        super().__init__([node], history, rng, f"sidecar of {node.name}")
+        self.backends = [backend for backend in backends if backend.lease == LONG_LEASE]
+
+    def step(self):
+        for backend in self.backends:
+            self.links[0].call("RENEW", backend.service, backend.id)
+        self.stopping.wait(self.rng.uniform(0.2, 0.8))
 
 
 class Registrar(Client):
@@ -158,19 +217,20 @@ class Registrar(Client):
 
 @functools.lru_cache(maxsize=None)
 def parse(response_without_id):
-    """Returns (service, addresses). Responses repeat, and parsing them all would dominate the CPU time of a run."""
+    """Returns the last fields of a Sample. Responses repeat, and parsing them all would dominate a run's CPU time."""
     message = dns.message.from_wire(b"\0\0" + response_without_id)
-    return message.question[0].name[1].decode(), frozenset(records(message, "A"))
+    is_servfail = message.rcode() == dns.rcode.SERVFAIL
+    return message.question[0].name[1].decode(), frozenset(records(message, "A")), is_servfail
 
 
 class Observer(Client):
     """Applies `changes`, a list of (monotonic time, backend, state), and queries every node for every service."""
 
-    def __init__(self, nodes, history, backends):
+    def __init__(self, nodes, history, services):
         super().__init__([], history, None, "observer")
         self.changes, self.samples, self.sent, self.sockets = [], [], [], []
         self.queries = [dns.message.make_query(f"all.{service}.service.local", "A").to_wire()[2:]
-                        for service in sorted({backend.service for backend in backends})]
+                        for service in sorted(services)]
         for node in nodes:
             with node.host:
                 self.sockets.append(socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK))
@@ -191,6 +251,12 @@ class Observer(Client):
                     sent = self.sent[int.from_bytes(response[:2], "big")]
                     self.samples.append(Sample(sent, time.monotonic(), n, *parse(response[2:])))
 
+    def stalls(self, zero):
+        """Returns (time after `zero`, seconds) of each long delay of this thread, which shows an overloaded machine."""
+        delays = [(begin - zero, end - begin - SAMPLE_S) for begin, end in zip(self.sent, self.sent[1:])]
+        return [(round(at, 1), round(delay, 1)) for at, delay in delays if at > 0 and delay > SAMPLE_S]
+
     def sees_all(self, backends):
+        """Returns whether every node has served every local backend."""
         seen = {(sample.node, address) for sample in self.samples for address in sample.addresses}
-        return len(seen) == len(self.sockets) * len(backends)
+        return all((n, b.address) in seen for n in range(len(self.sockets)) for b in backends if not b.is_remote)

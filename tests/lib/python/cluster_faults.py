@@ -49,7 +49,7 @@ class Node:
                "dns.listen": f"127.0.0.1:53,{host.address}:53",
                "registry.listen": f"127.0.0.1:{PORT},{host.address}:{PORT}"}
         self.server = Server(dev=False, dns=None, registry=None, options={**own, **options})
-        self.starting, self.errors = None, []
+        self.address, self.starting, self.errors = host.address, None, []
         self.lock, self.is_ready, self.is_down = threading.Lock(), False, False  # down: killed or paused by the test
 
     def start(self):
@@ -60,6 +60,13 @@ class Node:
         self.starting = threading.Thread(target=self._start, daemon=True)
         self.starting.start()
         wait_until(lambda: self._starts() > before or not self.starting.is_alive(), what=f"{self.name} runs")
+
+    def move(self, address):
+        """Makes the node listen on another address of its host from its next start."""
+        for i, word in enumerate(self.server.command):
+            if word.startswith(("dns.listen=", "registry.listen=")):
+                self.server.command[i] = word.replace(f",{self.address}:", f",{address}:")
+        self.address = address
 
     def _starts(self):
         return self.server.log().count("event=joining ")

@@ -2,10 +2,12 @@
 
 An answer is correct about a backend if it matches the backend's state at some moment of a window that ends with the
 response. The window is CHECK_BOUND_S or LEASE_BOUND_S long, and extends back across the periods in which a fault may
-delay a change. A fault therefore never excuses a wrong answer about a backend whose state has not changed.
+delay a change, and across those that exemptions() lists. A fault therefore never excuses a wrong answer about a backend
+whose state has not changed. SERVFAIL is correct only during a fault, and while another node answers correctly.
 
 The bounds follow from the settings below and the timeouts of docs/design/lease-protocol.md. None is measured."""
 
+import math
 from collections import Counter, namedtuple
 
 from cluster_checker import ADOPTION_S, MARGIN_S
@@ -16,6 +18,7 @@ CHECK_OPTIONS = f"interval={INTERVAL_S * 1000:.0f}ms timeout={TIMEOUT_S * 1000:.
 WRITE_S = 4     # timeout of a write, after which a node knows that etcd is unwritable
 RETRY_S = 2     # longest pause between attempts to reach etcd
 SNAPSHOT_S = 2  # longest interval between saves of a small local snapshot
+WAN_S = 2       # timeout of a query to another cluster, and the time for which its failure is cached
 
 CHECK_BOUND_S = PROBES * (INTERVAL_S + TIMEOUT_S) + TIMEOUT_S + MARGIN_S  # includes one confirmation
 LEASE_BOUND_S = LEASE_S + FRESHNESS_S + MARGIN_S
@@ -25,6 +28,9 @@ ELECTION_S = FAILOVER_S + SESSION_S  # A new etcd leader restarts the sessions.
 # The delay that each kind of fault may cause when it begins and when it ends.
 DELAYS_S = {
     "backends": (0, 0),                   # A node cannot reach the backends.
+    "peers": (0, 0),                      # The nodes reach etcd, but not each other.
+    "wan": (0, WAN_S),                    # No node reaches the other cluster.
+    "no etcd": (FAILOVER_S, FAILOVER_S + RETRY_S),  # One node reaches everything except etcd.
     "node": (FAILOVER_S, RETRY_S),        # A node does not run.
     "host": (ELECTION_S, ELECTION_S),     # A node and its etcd member do not run.
     "isolated": (ELECTION_S, ELECTION_S),  # They run, but reach no other host.
@@ -35,43 +41,74 @@ DELAYS_S = {
 }
 STOPPED = ("node", "host")
 AWAY = (*STOPPED, "isolated")
+HARMLESS = ("backends", "peers", "wan")  # Every node still runs and uses etcd.
 
-Sample = namedtuple("Sample", "sent received node service addresses")
-# `owned` has the IDs of the node's instances if it restarts during an outage. `unwritable` has the nodes at which a
-# write failed during the fault.
-Fault = namedtuple("Fault", "kind node begin end owned unwritable", defaults=((), ()))
+# What an answer may rely on, from the strictest to the most lenient.
+EXACT = "exact"
+CHANGE = "bound: a backend has just changed"
+FAILOVER = "bound: a fault has just begun or ended"
+REFERRED = "SERVFAIL while another node answers correctly"
+LEASES = "exempt: no lease expires without etcd"
+LAST = "exempt: the last instance stays without etcd, if no other cluster has one"
+OWNER = "exempt: no network check, and the owner is unreachable"
+ISOLATED = "exempt: the node reaches no other host"
+WAN = "exempt: SERVFAIL for a service without local instances while the WAN is cut"
+WRONG = "wrong"
+GRADES = (EXACT, CHANGE, FAILOVER, REFERRED, LEASES, LAST, OWNER, ISOLATED, WAN, WRONG)
+
+Sample = namedtuple("Sample", "sent received node service addresses is_servfail", defaults=(False,))
+# `unwritable` has the nodes at which a write failed during the fault.
+Fault = namedtuple("Fault", "kind node begin end unwritable", defaults=((),))
+# `inside` is the first grade under which either answer about a backend would pass, or EXACT if only one does. `needed`
+# is the first under which the actual answer passes.
+Verdict = namedtuple("Verdict", "inside needed")
 
 
 def settled(fault):
     return fault.end + DELAYS_S[fault.kind][1]
 
 
-def exemptions(backend, node, faults, is_served, is_alone):
-    """Yields the periods in which etcd is unwritable for `node` and its answer about `backend` need not change."""
+def stops_during(outage, faults):
+    """Returns the faults that stop a node during `outage`, if that is an outage of etcd."""
+    return [f for f in faults if outage.kind == "outage" and f.kind in STOPPED and outage.begin <= f.begin < outage.end]
+
+
+def exemptions(backend, node, faults, is_last):
+    """Yields (grade, begin, end) for the periods in which the answer of `node` about `backend` need not change.
+    `is_last` says that the answer contains the backend, and that no cluster has another instance of its service."""
     for f in faults:
         is_outage = f.kind == "outage" or (f.kind == "pair" and f.unwritable)
-        if is_outage and (backend.is_leased or (is_alone and is_served)):  # lease expiry; all instances have failed
-            yield f.begin, settled(f)
-        if (f.kind in AWAY and f.node == node) or (f.kind == "pair" and node in f.unwritable):  # unreachable owners
-            yield f.begin, settled(f)
-        for restart in faults:  # Without etcd, a new process cannot authenticate, so it and its peers are unreachable.
-            if f.kind == "outage" and restart.kind == "node" and f.begin < restart.begin < f.end \
-                    and (restart.node == node or backend.id in restart.owned):
-                yield f.begin - SNAPSHOT_S, settled(f)
+        if is_outage and backend.is_leased:
+            yield LEASES, f.begin, settled(f)
+        if is_last and (is_outage or (f.kind == "no etcd" and f.node == node)):
+            yield LAST, f.begin, settled(f)
+        if f.kind == "isolated" and f.node == node:  # All its probes fail, whatever the state of the backends.
+            yield ISOLATED, f.begin, settled(f)
+        if backend.has_network_check:
+            continue
+        if f.kind == "pair" and node in f.unwritable:
+            yield OWNER, f.begin, settled(f)
+        # Without etcd, a new process cannot authenticate, so it and its peers are unreachable.
+        if any(stop.node in (node, backend.node) for stop in stops_during(f, faults)):
+            yield OWNER, f.begin - SNAPSHOT_S, settled(f)
 
 
 def absences(backend, faults):
     return [f for f in faults if backend.is_bound and f.kind in AWAY and f.node == backend.node]
 
 
-def delays(backend, faults):
-    """Yields the periods in which a change of `backend` may wait for a failover."""
+def delays(backend, node, faults):
+    """Yields the periods in which a change of `backend` may wait for a failover before `node` shows it."""
+    yield from backend.requests
     for f in faults:
-        if f.kind == "restore":
+        if f.kind == "restore" or (f.kind in STOPPED and f.node == node):
             yield f.begin, settled(f)
-        elif f.kind != "backends":
+        elif f.kind not in HARMLESS:
             yield f.begin, f.begin + DELAYS_S[f.kind][0]
             yield f.end, settled(f)
+        for stop in stops_during(f, faults):
+            if stop.node == node:  # It loads its snapshot once etcd has timed out.
+                yield stop.begin - SNAPSHOT_S, stop.end + WRITE_S
     for f in absences(backend, faults):
         yield f.begin, min(f.end, f.begin + GRACE_S + DELAYS_S[f.kind][0])
 
@@ -80,6 +117,12 @@ def downtime(backend, faults):
     """A host-bound instance also counts as dead once its node has been away for the grace period."""
     away = [(f.begin + GRACE_S - MARGIN_S, f.end) for f in absences(backend, faults)]
     return sorted((begin, end) for begin, end in [*backend.downtime, *away] if begin < end)
+
+
+def uptime(backend):
+    ends = [-math.inf, *(end for _, end in backend.downtime)]
+    begins = [*(begin for begin, _ in backend.downtime), math.inf]
+    return [(end, begin) for end, begin in zip(ends, begins) if end < begin]
 
 
 def window_start(at, bound_s, periods):
@@ -102,51 +145,108 @@ def was_alive(periods, start, stop):
     return start <= stop
 
 
-def is_starting(sample, faults):
-    """A node that has no replica yet returns SERVFAIL until etcd responds or times out."""
-    return not sample.addresses and any(f.kind in STOPPED and f.node == sample.node
-                                        and f.begin <= sample.received and sample.sent <= settled(f) + WRITE_S
-                                        for f in faults)
+class Case:
+    """Judges the answers of one node about one backend. `members` are all backends of its service."""
 
+    def __init__(self, backend, members, node, faults):
+        self.backend, self.node, self.faults = backend, node, faults
+        self.bound_s = LEASE_BOUND_S if backend.is_leased else CHECK_BOUND_S
+        self.dead = downtime(backend, faults)
+        self.known_dead = self.dead
+        if backend.is_remote:  # It belongs in the answer only while no local instance does.
+            self.dead = sorted(period for other in members if not other.is_remote for period in uptime(other))
+            self.known_dead = self.dead
+        elif node == backend.node:  # An isolated node still reaches its own host.
+            self.known_dead = backend.downtime
+        self.steps = {False: self.make_steps(False), True: self.make_steps(len(members) == 1)}
 
-def is_isolated(sample, faults):
-    return any(f.kind == "isolated" and f.node == sample.node and f.begin <= sample.sent <= settled(f) for f in faults)
+    def make_steps(self, is_last):
+        """Returns [(grade, bound, periods)]. Each step also has the periods of the steps before it."""
+        periods = [(FAILOVER, *period) for period in delays(self.backend, self.node, self.faults)]
+        periods += exemptions(self.backend, self.node, self.faults, is_last)
+        periods.sort(key=lambda period: -period[2])
+        steps = [(EXACT, 0, []), (CHANGE, self.bound_s, [])]
+        for grade in sorted({grade for grade, _, _ in periods}, key=GRADES.index):
+            so_far = [(begin, end) for other, begin, end in periods if GRADES.index(other) <= GRADES.index(grade)]
+            steps.append((grade, self.bound_s, so_far))
+        return steps
 
-
-def verdicts(backend, node, samples, faults, is_alone):
-    """Yields (verdict, sample) for the answers of one node about one backend."""
-    dead, bound_s = downtime(backend, faults), LEASE_BOUND_S if backend.is_leased else CHECK_BOUND_S
-    known_dead = backend.downtime if node == backend.node else dead  # An isolated node still reaches its own host.
-    periods = [sorted([*delays(backend, faults), *exemptions(backend, node, faults, is_served, is_alone)],
-                      key=lambda period: -period[1]) for is_served in (False, True)]
-    for sample in samples:
-        is_served = backend.address in sample.addresses
-        window = window_start(sample.sent, bound_s, periods[is_served]), sample.received
-        may_serve, may_omit = was_alive(known_dead, *window), was_dead(dead, *window)
-        # A node that has returned needs the usual time to detect a death that occurred just before.
-        if not any(f.begin <= sample.received <= f.end for f in absences(backend, faults)):
-            may_serve |= was_alive(backend.downtime, sample.sent - bound_s, sample.received)
+    def permissions(self, sample, is_served):
+        """Yields (grade, whether the answer may contain the backend, whether it may omit it)."""
+        is_away = any(f.begin <= sample.received <= f.end for f in absences(self.backend, self.faults))
+        for grade, bound_s, periods in self.steps[is_served]:
+            start = window_start(sample.sent, bound_s, periods)
+            may_serve = was_alive(self.known_dead, start, sample.received)
+            # A node that has returned needs the usual time to detect a death that occurred just before.
+            if self.backend.is_bound and not is_away:
+                may_serve |= was_alive(self.backend.downtime, sample.sent - bound_s, sample.received)
+            yield grade, may_serve, was_dead(self.dead, start, sample.received)
         # A node that reaches no peer cannot confirm a failure, but must not empty a service.
-        if (may_serve and may_omit) or (may_serve and sample.addresses and is_isolated(sample, faults)):
-            yield "undecided", sample
-        else:
-            yield f"{'live' if may_serve else 'dead'} backend {'served' if is_served else 'omitted'}", sample
+        if sample.addresses and any(f.kind == "isolated" and f.node == self.node
+                                    and f.begin <= sample.sent <= settled(f) for f in self.faults):
+            yield ISOLATED, may_serve, True
+
+    def verdict(self, sample):
+        is_served = self.backend.address in sample.addresses
+        permissions = list(self.permissions(sample, is_served))
+        either = [grade for grade, may_serve, may_omit in permissions if may_serve and may_omit and grade != EXACT]
+        actual = [grade for grade, may_serve, may_omit in permissions if (may_serve if is_served else may_omit)]
+        return Verdict(either[0] if either else EXACT, actual[0] if actual else WRONG)
+
+
+def most_lenient(verdicts):
+    """Combines the verdicts about each backend into one about the answer."""
+    return Verdict(max((v.inside for v in verdicts), key=GRADES.index, default=EXACT),
+                   max((v.needed for v in verdicts), key=GRADES.index, default=EXACT))
+
+
+def grade_servfail(sample, cases, correct, faults):
+    """`correct` has the correct answers of the other nodes to the same query."""
+    kinds = {f.kind for f in faults if f.begin <= sample.received and sample.sent <= settled(f) + WRITE_S}
+    is_answered = any(other.received <= sample.received + MARGIN_S for other in correct)
+    if is_answered and kinds.difference(HARMLESS):
+        return REFERRED
+    # No node can know whether the other cluster has an instance, so none can answer.
+    if "wan" in kinds and all(case.backend.is_remote or case.verdict(sample).needed != WRONG for case in cases):
+        return WAN
+    return WRONG
+
+
+def describe(what, samples, zero):
+    return f"{what} at node{samples[0].node}, {len(samples)} answers from {samples[0].sent - zero:.1f} to " \
+           f"{samples[-1].sent - zero:.1f} s"
+
+
+def verify_service(samples, members, faults, zero):
+    """Returns ([(time, violation)], [verdict of each answer]) for the samples of one service."""
+    cases = {node: [Case(backend, members, node, faults) for backend in members] for node in {s.node for s in samples}}
+    verdicts, correct, wrong = [], {}, {}
+    for sample in (s for s in samples if not s.is_servfail):
+        seen = {case: case.verdict(sample) for case in cases[sample.node]}
+        verdicts.append(most_lenient(seen.values()))
+        if verdicts[-1].needed != WRONG:
+            correct.setdefault(sample.sent, []).append(sample)
+        for case in (case for case, verdict in seen.items() if verdict.needed == WRONG):
+            kind = "dead backend served" if case.backend.address in sample.addresses else "live backend omitted"
+            dead = [(round(begin - zero, 1), round(end - zero, 1)) for begin, end in case.dead if end > zero]
+            what = f"{kind}: {sample.service} {case.backend.address} (dead {dead})"
+            wrong.setdefault((what, sample.node), []).append(sample)
+    for sample in (s for s in samples if s.is_servfail):
+        grade = grade_servfail(sample, cases[sample.node], correct.get(sample.sent, ()), faults)
+        verdicts.append(Verdict(grade, grade))
+        if grade == WRONG:
+            wrong.setdefault((f"unjustified SERVFAIL: {sample.service}", sample.node), []).append(sample)
+    return [(answers[0].sent, describe(what, answers, zero)) for (what, _), answers in wrong.items()], verdicts
 
 
 def verify(samples, backends, faults, zero=0):
-    """Returns (violations, number of answers per verdict). Messages give times relative to `zero`."""
-    violations, counts, series = [], Counter(), {}
-    for sample in samples:
-        if not is_starting(sample, faults):
-            series.setdefault((sample.node, sample.service), []).append(sample)
-    for (node, service), answers in series.items():
-        members = [backend for backend in backends if backend.service == service]
-        for backend in members:
-            seen = list(verdicts(backend, node, answers, faults, len(members) == 1))
-            counts.update(verdict for verdict, _ in seen)
-            for wrong in ("live backend omitted", "dead backend served"):
-                if times := [sample.sent - zero for verdict, sample in seen if verdict == wrong]:
-                    dead = [(round(a - zero, 1), round(b - zero, 1)) for a, b in downtime(backend, faults)[1:]]
-                    violations.append((times[0], f"{wrong}: {service} {backend.address} at node{node}, {len(times)} "
-                                                 f"answers from {times[0]:.1f} to {times[-1]:.1f} s; dead {dead}"))
+    """Returns (violations, counts). Messages give times relative to `zero`. The counts are "answers", and for each
+    grade the number of answers that fell "inside GRADE" and that "needed GRADE"."""
+    violations, counts = [], Counter(answers=len(samples))
+    for service in {sample.service for sample in samples}:
+        found, verdicts = verify_service([sample for sample in samples if sample.service == service],
+                                         [backend for backend in backends if backend.service == service], faults, zero)
+        violations += found
+        counts.update(f"inside {verdict.inside}" for verdict in verdicts)
+        counts.update(f"needed {verdict.needed}" for verdict in verdicts)
     return [text for _, text in sorted(violations)], counts

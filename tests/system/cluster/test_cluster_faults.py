@@ -11,6 +11,7 @@ import pytest
 
 import cluster_failures
 import cluster_faults
+import cluster_judge
 import hosts
 import tools
 
@@ -23,8 +24,9 @@ FAILURE_KINDS = (("backends",), ("outage",), ("node", "host", "isolated", "pair"
 
 
 def skip_reason():
-    if tools.find("etcd") is None:
-        return "etcd is not installed, nor unpacked below ROLLCALL_TEST_TOOLS"
+    for program in ("etcd", "nft"):
+        if tools.find(program) is None:
+            return f"{program} is not installed, nor unpacked below ROLLCALL_TEST_TOOLS"
     return hosts.skip_reason(uses_prefix=True)
 
 
@@ -66,7 +68,7 @@ def test_dns_matches_the_backends_under_single_failures():
     with cluster_faults.run_pool(len(FAILURE_KINDS)) as pool:
         for seen in pool.map(judged_run, FAILURE_KINDS):
             assert not seen["violations"], f"ROLLCALL_SEED={SEED}\n{json.dumps(seen, indent=1)}"
-            assert seen["counts"]["live backend served"] > 0
+            assert seen["counts"][f"inside {cluster_judge.EXACT}"] > 0
 
 
 def test_checker_detects_data_loss():
