@@ -132,6 +132,7 @@ struct store_record {
     uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
     bool has_passed;       /* The value of instance->has_passed on the writing node. */
     bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
+    bool is_relayed;       /* A peer has passed it on, so it is recent even if this node is paused. */
     const char *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };

@@ -322,10 +322,14 @@ static void check_node_view(struct invariants *t, const struct node *n, const st
     char text[32];
     bool exists = kv != NULL && etcd_log_field(kv, "owner", text)[0] != '\0',
          is_same = exists != x->u.change.is_removed;
+    enum instance_state state = x->u.change.new_state;
+    bool keeps_overlay = state == x->u.change.old_state && x->u.change.instance->overlaid != STATE_NONE;
+    if (keeps_overlay) /* The write has changed only what is beneath it. */
+        state = instance_stored_state(x->u.change.instance);
     if (exists && is_same)
         is_same = (kv->mod_revision == at || x->u.change.is_quiet) &&
                   etcd_log_number(kv, "port") == x->u.change.new_spec->port &&
-                  strcmp(etcd_log_field(kv, "state", text), instance_state_name(x->u.change.new_state)) == 0;
+                  strcmp(etcd_log_field(kv, "state", text), instance_state_name(state)) == 0;
     if (at > etcd(t)->revision || (!is_same && !t->has_lossy_watches))
         invariants_fail(t, "node %s: %s differs from etcd at revision %" PRId64, n->name, c->name, at);
 }

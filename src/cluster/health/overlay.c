@@ -34,6 +34,7 @@ struct report {
     struct map_node by_path;
     uint64_t revision; /* Of the instance in the owner's replica. */
     uint64_t received_ms;
+    bool is_from_snapshot; /* No owner has sent it, so it never outranks this node's probes. */
     struct finding finding;
     char path[];
 };
@@ -166,7 +167,7 @@ static const struct report *find_report(const struct overlay *o, const struct in
 
 /* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if out of
  * memory, or if the stored report is for a newer write of the instance. */
-static void record_report(struct overlay *o, const struct proxy_request *q)
+static void record_report(struct overlay *o, const struct proxy_request *q, bool is_from_snapshot)
 {
     char path[RECORD_PATH_MAX];
     size_t len = record_path(q->service, q->id, path);
@@ -183,13 +184,14 @@ static void record_report(struct overlay *o, const struct proxy_request *q)
     r->revision = q->value;
     r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->serial != 0};
     r->received_ms = o->ctx->now_ms;
+    r->is_from_snapshot = is_from_snapshot;
     (void)context_schedule_in(o->ctx, SCAN_MS);
 }
 
 void overlay_receive(struct overlay *o, const struct proxy_request *q)
 {
     if (registry_find(o->registry, q->service, q->id) != NULL)
-        record_report(o, q);
+        record_report(o, q, false);
 }
 
 bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool was_critical)
@@ -202,7 +204,7 @@ bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool 
         return false;
     struct proxy_request q = {.service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
     q.failure = FAILURE_TIMEOUT;
-    record_report(o, &q);
+    record_report(o, &q, true);
     return true;
 }
 
@@ -241,7 +243,7 @@ static void announce(struct overlay *o, struct instance *i)
                                     .serial = f.is_fast};
     bool has_changed = previous == NULL || previous->finding.status != f.status;
     if (has_changed || differs_from_etcd)
-        record_report(o, &q);
+        record_report(o, &q, false);
     if (!has_changed && !o->is_refresh)
         return;
     LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link)
@@ -280,7 +282,7 @@ static struct finding best_finding(const struct overlay *o, struct instance *i)
     if (of_host.status != CHECK_NONE && !is_known_to_fail)
         return of_host;
     bool stands_in = i->owner != NULL && instance_n_checks(i) > 0;
-    bool is_recent = r != NULL && o->ctx->now_ms < r->received_ms + CURRENT_MS;
+    bool is_recent = r != NULL && !r->is_from_snapshot && o->ctx->now_ms < r->received_ms + CURRENT_MS;
     bool is_repeated = is_recent && !owner_of(o, i)->heartbeat.has_failed;
     if (stands_in && !is_repeated)
         return local_finding(o, i);

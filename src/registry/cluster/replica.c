@@ -41,6 +41,7 @@ struct replica_update {
     struct entry *entry;
     enum change_kind kind;          /* How the record's spec differs from the entry's. */
     bool starts_lease;              /* A local lease starts: the instance is newly owned, replaced or revived. */
+    bool keeps_results;             /* What this node knows of the instance's health outlasts the write. */
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
@@ -70,8 +71,10 @@ static bool has_failed_with_node(const struct store_record *rec)
 
 /* Gives a full lease to an instance that a replicated record assigns to this node. If this node did not own it before,
  * its checks continue from the record's state and check tags, unless it failed only because its node was down. */
-static void start_local_lease(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms)
+static void start_local_lease(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
+    struct entry *e = c->entry;
+    const struct store_record *rec = c->rec;
     enum instance_state state = (enum instance_state)rec->state;
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     overdue_restore(e, state);
@@ -80,7 +83,8 @@ static void start_local_lease(struct registry *r, struct entry *e, const struct 
         return;
     if (rec->has_failed_since)
         state = STATE_CRITICAL;
-    checks_restore(e->pub.checks, state);
+    if (!c->keeps_results)
+        checks_restore(e->pub.checks, state);
     check_tags_resume(e);
 }
 
@@ -91,9 +95,10 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
 {
     struct entry *e = c->entry;
     if (c->rec->owner != NULL) {
-        entry_hand_over(r, e, c->rec->owner);
+        if (!c->keeps_results)
+            entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
-        start_local_lease(r, e, c->rec, now_ms);
+        start_local_lease(r, c, now_ms);
     } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
         /* This process was suspended, so it has only outdated results. */
         checks_restore(e->pub.checks, STATE_STARTING);
@@ -135,7 +140,9 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     e->pub.is_draining = c->rec->is_draining;
     e->pub.has_passed = c->rec->has_passed;
     entry_set_state(r, e, (enum instance_state)c->rec->state);
-    if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
+    if (c->keeps_results)
+        set_overlay(r, e, old);
+    else if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
         set_overlay(r, e, STATE_CRITICAL);
     if (may_be_renewal(c))
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
@@ -191,6 +198,38 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
     replica_finish_write(r, out, from);
 }
 
+/* Returns whether each check's latest probe on this node supports its status, and together they give the instance the
+ * state that it has here. */
+static bool is_state_probed(const struct instance *i)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_state *c = &i->checks->states[k];
+        bool is_supported = c->has_succeeded && c->fall == 0;
+        if (c->status == CHECK_CRITICAL)
+            is_supported = c->fall > 0;
+        if (i->checks->specs[k].type == CHECK_TTL || !is_supported)
+            return false;
+    }
+    return health_state(i->checks) == i->state;
+}
+
+/* Returns whether a write that leaves the spec as it is has no news of the instance's health, so that the overlay and a
+ * stand-in's checks continue. That holds for a write that repeats the stored state, such as a renewal, and for one that
+ * this node missed while it was probing the instance itself. */
+static bool outlasts_write(const struct registry *r, const struct instance *i, const struct store_record *rec)
+{
+    enum instance_state stored = instance_stored_state(i);
+    bool follows_checks = i->state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
+    if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
+        return false;
+    if (i->owner == NULL)
+        return rec->owner == NULL && rec->state == stored;
+    if (rec->state == stored)
+        return true;
+    bool was_missed = r->is_paused && !rec->is_relayed;
+    return was_missed && rec->state != i->state && is_state_probed(i);
+}
+
 /* Allocates everything needed to apply a replicated write. On ERR_NOMEM nothing changes. */
 static int update_prepare(struct registry *r, struct entry *e, const struct store_record *rec,
                           struct replica_update *out)
@@ -200,6 +239,7 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     if (rec->spec == NULL)
         return 0;
     out->kind = change_kind_between(i->spec, rec->spec);
+    out->keeps_results = out->kind == CHANGE_STATE && outlasts_write(r, i, rec);
     bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
