@@ -152,7 +152,14 @@ static struct report *find_by_path(const struct overlay *o, const char *path)
     return NULL;
 }
 
-/* Returns the instance's report, or NULL if there is none or a newer write has made it void. */
+/* Returns true if the report has not been repeated although etcd has been writable for a while. If the owner died,
+ * another node has adopted the instance with its result by then. A report never outlives the probes that replace it. */
+static bool has_expired(const struct overlay *o, const struct report *r)
+{
+    return o->ctx->now_ms >= MAX(o->settled_ms, r->received_ms + settling_ms(o));
+}
+
+/* Returns the instance's report, or NULL if there is none, it has expired, or a newer write has made it void. */
 static const struct report *find_report(const struct overlay *o, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
@@ -160,7 +167,7 @@ static const struct report *find_report(const struct overlay *o, const struct in
         return NULL;
     (void)record_path(i->service->name, i->spec->id, path);
     const struct report *r = find_by_path(o, path);
-    if (r == NULL || cluster_revision_is_newer(i->revision, r->revision))
+    if (r == NULL || has_expired(o, r) || cluster_revision_is_newer(i->revision, r->revision))
         return NULL;
     return r;
 }
@@ -208,12 +215,10 @@ bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool 
     return true;
 }
 
-/* Discards the reports that have not been repeated although etcd has been writable for a while. If the owner died,
- * another node has adopted the instance with its result by then. */
 static void expire_reports(struct overlay *o)
 {
     MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path) {
-        if (o->ctx->now_ms < MAX(o->settled_ms, r->received_ms + settling_ms(o)))
+        if (!has_expired(o, r))
             continue;
         map_remove(&o->reports, &r->by_path);
         free(r);
