@@ -20,7 +20,8 @@ SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 
 FAULTS_S = 10
 CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
-FAILURE_KINDS = (("backends",), ("outage",), ("node", "host", "isolated", "pair", "member", "restore"))
+FAILURE_KINDS = (("backends", "peers", "wan"), ("outage", "no etcd"),
+                 ("node", "host", "isolated", "pair", "member", "restore"))
 
 
 def skip_reason():
