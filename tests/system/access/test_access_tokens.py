@@ -106,6 +106,7 @@ def test_created_tokens_work_after_a_reload(server, tmp_path):
     first = create("ci", "write=web").stdout
     path.write_text(path.read_text() + "# no final newline")
     second = json.loads(create("--json", "ci", "read=*", "write=web").stdout)["token"]
+    assert re.fullmatch("[0-9a-f]{32}", second) and second != first.strip() and path.stat().st_mode & 0o007 == 0
     text = path.read_text()
     for bad in (["ci"], ["ci", "wirte=web"], ["c i", "admin"], ["#ci", "admin"], ["ci", "read=a\nb 12345678 admin"]):
         assert create(*bad).returncode == 2 and path.read_text() == text

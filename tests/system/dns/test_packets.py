@@ -6,7 +6,9 @@ import dns.edns
 import dns.flags
 import dns.message
 import dns.opcode
+import dns.rcode
 import dns.rdataclass
+import dns.update
 import pytest
 from dns_client import extended_error, flags, records
 
@@ -142,6 +144,18 @@ def test_transfers_are_refused(daemon, rdtype, rcode):
     with daemon.dns.tcp() as t:
         t.send(header() + question("service.local", {"AXFR": 252, "IXFR": 251}[rdtype]))
         assert t.receive()[3] & 15 == rcode
+
+
+@pytest.mark.invariant
+def test_dynamic_update_changes_nothing(daemon):
+    update = dns.update.UpdateMessage("service.local")
+    update.delete("web")
+    update.add("new", 60, "A", "203.0.113.66")
+    with daemon.dns.tcp() as t:
+        t.send(update.to_wire())
+        responses = t.receive(), daemon.dns.send_udp(update.to_wire())
+    assert [response[3] & 15 for response in responses] == [dns.rcode.NOTIMP] * 2
+    assert daemon.query_records(NAME) == ["10.0.0.1"] and daemon.query_records("new.service.local") == []
 
 
 @pytest.mark.parametrize("opcode", [1, 2, 3, 4, 5, 6, 15])

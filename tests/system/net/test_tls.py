@@ -1,5 +1,6 @@
 """TLS for the rollcall protocol and HTTPS: clients, verification, reloads and handshake bursts."""
 
+import contextlib
 import http.client
 import re
 import select
@@ -69,6 +70,37 @@ def test_protocol_versions(server, options, ca, version):
     with RespClient((s.registry_host, s.registry_port)) as c:
         c.socket = context.wrap_socket(c.socket, server_hostname="127.0.0.1", suppress_ragged_eofs=False)
         assert c.call("QUIT") == "OK" and c.is_closed()
+
+
+@pytest.mark.parametrize("listener, request_text", [
+    ("registry", "REGISTER {} 10.0.0.1 80\r\n"),
+    ("https", "PUT /v1/agent/service/register HTTP/1.1\r\nHost: localhost\r\nContent-Length: 17\r\n\r\n"
+              '{{"Name":"{}"}}')], ids=["registry", "https"])
+def test_traffic_is_unreadable_and_tampering_ends_the_connection(server, options, ca, listener, request_text):
+    s, incoming, outgoing = server(options=options), ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = ca.context().wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
+
+    def complete(operation):
+        while True:
+            try:
+                return operation()
+            except ssl.SSLWantReadError:
+                sock.sendall(outgoing.read())
+                assert incoming.write(sock.recv(65536)) > 0
+
+    with socket.create_connection(split_address(s.ready[listener][0]), TIMEOUT_S) as sock:
+        complete(client.do_handshake)
+        client.write(request_text.format("intact").encode())
+        complete(client.read)
+        client.write(request_text.format("forged").encode())
+        record = bytearray(outgoing.read())
+        assert b"forged" not in record
+        record[5 + request_text.format("forged").index("forged")] ^= 1  # A record's header has 5 bytes.
+        sock.sendall(record)
+        with contextlib.suppress(ConnectionResetError):
+            while sock.recv(65536):
+                pass
+    assert [row[1] for row in s.redis_unix().execute_command("LIST")] == ["intact"]
 
 
 def test_every_command(server, options, ca, tmp_path):
