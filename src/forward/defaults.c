@@ -101,7 +101,7 @@ static bool is_only_added(const struct defaults_memory *memory, const struct def
     return has_all_of(&host->listed, &memory->saved) || has_all_of(&memory->peers, &memory->saved);
 }
 
-/* Returns true if the servers in a resolv.conf without this server supersede the saved ones for good. After the switch
+/* Returns true if the servers in a resolv.conf without this server replace the saved ones permanently. After the switch
  * they are presumed to be a VPN's, unless they belong to a new network to which the host has moved. */
 static bool supersedes_saved(const struct defaults_memory *memory, const struct defaults_host *host)
 {

@@ -84,7 +84,7 @@ static bool is_ignored_param(const char *name)
     return false;
 }
 
-/* Appends `text` and its NUL. If it does not fit, sets key->len to 0, which marks the key as unusable for good. */
+/* Appends `text` and its NUL. If it does not fit, sets key->len to 0, which marks the key as unusable. */
 static void key_append(struct http_cache_key *key, const char *text)
 {
     size_t size = strlen(text) + 1;

@@ -25,8 +25,7 @@ void shared_health_confirm(struct shared_health *h); /* Starts and ends the conf
 /* Advances the scan that obtains and applies the check results that etcd cannot deliver (the overlay). If
  * `have_nodes_changed`, the result of heartbeat_begin, the next scan starts without the usual delay. */
 void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed);
-/* Passes a peer's probe request or verdict to the confirmer, and any other message to the overlay. The message must not
- * be a PEER_LEASE, PEER_PING or PEER_FAILED. */
+/* Passes a peer's probe request or verdict to the confirmer, and a PEER_STATE to the overlay. Ignores other kinds. */
 void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q);
 /* Implements cluster_store_failure_fn. */
 bool shared_health_keep_failure(struct shared_health *h, const struct store_record *r, bool was_critical);

@@ -96,13 +96,13 @@ bool cluster_store_may_preload(const struct cluster_store *s)
     return s->replica.generation == 0 && context_is_etcd_failing(s->ctx);
 }
 
-/* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
- * sees a remote owner, so it runs neither a lease nor checks. */
 bool cluster_store_has_preloaded(const struct cluster_store *s)
 {
     return s->snapshot_revision != 0;
 }
 
+/* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
+ * sees a remote owner, so it runs no lease, and checks only as a stand-in. */
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved, uint64_t snapshot_revision)
 {
     char path[RECORD_PATH_MAX];
