@@ -215,7 +215,7 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
     char admin_rights[] = "admin";
     int rc = 0;
     if (anonymous[0] != '\0')
-        rc = add_token(&p, t, (struct access_token){.name = "anonymous", .secret = ""}, anonymous_copy);
+        rc = add_token(&p, t, (struct access_token){.name = ACTOR_ANONYMOUS, .secret = ""}, anonymous_copy);
     if (rc == 0 && from->text != NULL)
         rc = add_file(t, from, e);
     if (rc == 0 && password[0] != '\0') /* last, so that it takes precedence over a token with the same secret */
@@ -241,7 +241,7 @@ void access_tokens_free(struct access_tokens *t)
 /* ── clients ── */
 
 /* The token of every client while access control is off. */
-static const struct access_token unrestricted = {.name = "anonymous", .secret = "", .is_admin = true};
+static const struct access_token unrestricted = {.name = ACTOR_ANONYMOUS, .secret = "", .is_admin = true};
 
 bool access_secret_equals(const char *secret, const char *candidate)
 {
@@ -298,7 +298,7 @@ bool access_is_authenticated(const struct access_client *c)
 const char *access_name(const struct access_client *c)
 {
     if (c->token == NULL)
-        return "anonymous";
+        return ACTOR_ANONYMOUS;
     return c->token->name;
 }
 

@@ -142,9 +142,17 @@ static bool is_in_responses(const struct explanation *x, const struct instance *
     return instance_is_served(i);
 }
 
+/* Returns true if the change, which may be NULL, concerns this instance. */
+static bool is_about(const struct change *change, const struct instance *i)
+{
+    if (change == NULL || change->setting != NULL)
+        return false;
+    return label_equal(change->service, i->service->name) && label_equal(change->id, i->spec->id);
+}
+
 /* Writes the row of a registered instance, with the time at which its state began. That is the time of its active
  * alert, or else of its latest change, or else of its registration. If the change log has dropped that change, the time
- * of the log's oldest entry is shown as a lower bound of the age. */
+ * of the log's next entry is shown as a lower bound of the age. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
     const struct loop_time *time = x->rq->time;
@@ -156,7 +164,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .state = instance_state_name(i->state),
         .reason = reason_of(x, i, alert, reason),
         .is_served = is_in_responses(x, i),
-        .is_exact = change != NULL && change->spec == i->spec && change->old_state != i->state,
+        .is_exact = is_about(change, i) && change->old_state != i->state,
     };
     bool has_active_alert = alert != NULL && alert_kind_is_failure(alert->kind);
     if (has_active_alert && i->state != STATE_STARTING)

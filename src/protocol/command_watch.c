@@ -56,7 +56,7 @@ static int create_watch(const struct command_call *call, const struct watch_args
     struct event_cursor events;
 
     if (!args->is_events)
-        return watch_new(call->server, args->service, args->has_from ? &args->from : NULL, out);
+        return watch_new(call->server, &call->client->access, args->service, args->has_from ? &args->from : NULL, out);
     event_cursor_init(&events, args->service, args->is_audit);
     event_cursor_resume(&events, &context, args->from);
     return watch_new_events(&events, out);

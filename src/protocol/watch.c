@@ -40,14 +40,15 @@ static struct watch *allocate(enum watch_kind kind, const char *service, uint64_
     return w;
 }
 
-int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out)
+int watch_new(const struct command_server *s, const struct access_client *client, const char *service,
+              const uint64_t *from, struct watch **out)
 {
-    bool can_resume = from != NULL && *from <= registry_revision(s->registry) && changelog_covers(s->changelog, *from);
-    struct watch *w = allocate(WATCH_CHANGES, service, can_resume ? *from : 0);
+    bool wants_to_resume = from != NULL && *from <= registry_revision(s->registry);
+    struct watch *w = allocate(WATCH_CHANGES, service, wants_to_resume ? *from : 0);
 
     if (w == NULL)
         return ERR_NOMEM;
-    if (!can_resume)
+    if (!wants_to_resume || watch_is_lost(w, s, client))
         change_cursor_snapshot(&w->changes, s->registry);
     *out = w;
     return 0;
@@ -243,9 +244,9 @@ static void write_messages(void *framer, const struct change *c)
     buf_fini(&payload);
 }
 
-bool watch_is_lost(const struct watch *w, const struct command_server *s)
+bool watch_is_lost(const struct watch *w, const struct command_server *s, const struct access_client *client)
 {
-    return w->kind != WATCH_EVENTS && change_cursor_is_lost(&w->changes, s->changelog);
+    return w->kind != WATCH_EVENTS && change_cursor_is_lost(&w->changes, client, s->changelog);
 }
 
 /* Writes frames for the next events, and returns WATCH_MORE if the budget is used up or the buffer fails. Otherwise
@@ -274,7 +275,7 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, co
 
     if (w->kind == WATCH_EVENTS)
         return pump_events(&framer, budget);
-    if (watch_is_lost(w, s))
+    if (watch_is_lost(w, s, client))
         return WATCH_LOST;
     const struct change_sink sink = {.arg = &framer,
                                      .present = write_snapshot_frame,

@@ -16,8 +16,9 @@
 struct watch;
 
 /* Watches `service`, or all services if it is NULL. Resumes after revision *from, or starts with a snapshot if `from`
- * is NULL or outside the change log. Returns 0 or ERR_NOMEM. */
-int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out) MUST_CHECK;
+ * is NULL or the change log lacks a later change that the client would see. Returns 0 or ERR_NOMEM. */
+int watch_new(const struct command_server *s, const struct access_client *client, const char *service,
+              const uint64_t *from, struct watch **out) MUST_CHECK;
 /* Watches the events after the position of `events`, which is copied. Returns 0 or ERR_NOMEM. */
 int watch_new_events(const struct event_cursor *events, struct watch **out) MUST_CHECK;
 /* Creates a Pub/Sub watch without channels, starting at the current revision. Returns 0 or ERR_NOMEM. */
@@ -40,7 +41,7 @@ enum watch_result {
 };
 
 /* Returns true if watch_pump would return WATCH_LOST. Use it when the output buffer has no room for frames. */
-bool watch_is_lost(const struct watch *w, const struct command_server *s);
+bool watch_is_lost(const struct watch *w, const struct command_server *s, const struct access_client *client);
 
 /* Writes about `budget` bytes of frames about the services that the client may read. `budget` must be nonzero. */
 enum watch_result watch_pump(struct watch *w, const struct command_server *s, const struct access_client *client,

@@ -32,7 +32,16 @@ static inline bool kv_any_node_may_write(const char *key)
 
 /* An actor identifies the client that requested a change, for the audit trail: "TOKEN-NAME ADDRESS INTERFACE". It is
  * NULL for a change that the server makes itself. The size includes the NUL. */
-#define ACTOR_MAX 120
+#define ACTOR_MAX       120
+#define ACTOR_ANONYMOUS "anonymous" /* The token name of a client without a token. */
+
+/* Returns the length of the token name with which `actor` starts, or 0 if it is NULL or its client has no token. */
+static inline size_t actor_token_len(const char *actor)
+{
+    if (actor == NULL || strncmp(actor, ACTOR_ANONYMOUS " ", strlen(ACTOR_ANONYMOUS " ")) == 0)
+        return 0;
+    return strcspn(actor, " ");
+}
 
 enum store_op_kind {
     STORE_PUT, /* Writes an instance's spec, state and draining flag. */

@@ -1,23 +1,35 @@
 /* Describes the entries of the change log, for watchers and for the audit trail. */
+#include <string.h>
+
 #include "base/must.h"
 #include "registry/override/override.h"
 #include "render/render.h"
 
+/* Writes a list of tags that are separated by commas as an array. */
+static void write_check_tags(struct writer *w, const char *tags)
+{
+    char copy[CHECK_TAGS_SIZE];
+    char *rest = strcpy(copy, tags);
+
+    writer_open_array(w, "check_tags");
+    while (rest != NULL && rest[0] != '\0')
+        writer_text(w, NULL, strsep(&rest, ","));
+    writer_close_array(w);
+}
+
 static void write_change_fields(struct writer *w, const char *kind, const struct change *c)
 {
-    char address[ADDRESS_TEXT_MAX];
-
     writer_number(w, "revision", c->revision);
     writer_text(w, "kind", kind);
     writer_text(w, "service", c->service);
-    writer_text(w, "id", c->spec->id);
+    writer_text(w, "id", c->id);
     writer_text(w, "old", instance_state_name(c->old_state));
     writer_text(w, "new", instance_state_name(c->new_state));
-    writer_text(w, "address", spec_address(c->spec, address));
-    writer_number(w, "port", c->spec->port);
+    writer_text(w, "address", c->address);
+    writer_number(w, "port", c->port);
     writer_number(w, "time_us", c->wall_us);
     if (change_shows_check_tags(c))
-        render_check_tags(w, c->spec);
+        write_check_tags(w, c->check_tags);
 }
 
 void render_change(struct writer *w, const struct render_context *context, const struct change *c)
@@ -30,7 +42,8 @@ void render_change(struct writer *w, const struct render_context *context, const
 
 void render_present(struct writer *w, const struct render_context *context, const struct instance *i)
 {
-    const struct change present = change_present(i, context->time->wall_us);
+    struct change_text text;
+    const struct change present = change_present(i, context->time->wall_us, &text);
 
     writer_open_map(w, NULL);
     write_change_fields(w, "present", &present);
@@ -71,13 +84,11 @@ void render_override_change(struct writer *w, const struct change *c)
 
 static void write_audited_instance_fields(struct writer *w, const struct change *c)
 {
-    char address[ADDRESS_TEXT_MAX];
-
     writer_text(w, "event", change_kind_name(c->kind));
     writer_text(w, "service", c->service);
-    writer_text(w, "id", c->spec->id);
-    writer_text(w, "address", spec_address(c->spec, address));
-    writer_number(w, "port", c->spec->port);
+    writer_text(w, "id", c->id);
+    writer_text(w, "address", c->address);
+    writer_number(w, "port", c->port);
     writer_text(w, "state", instance_state_name(c->new_state));
 }
 

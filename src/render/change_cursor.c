@@ -54,17 +54,33 @@ void change_cursor_snapshot(struct change_cursor *c, struct registry *r)
     registry_walk(r, selected, &c->walk);
 }
 
-bool change_cursor_is_lost(const struct change_cursor *c, const struct changelog *changelog)
-{
-    return !changelog_covers(changelog, c->revision);
-}
-
 bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
     bool is_selected = selects_all(c) || strcmp(label_fold(service, folded), c->service) == 0;
 
     return is_selected && access_allows(client, RIGHT_READ, service);
+}
+
+/* A cursor together with its client. */
+struct cursor_reader {
+    const struct change_cursor *cursor;
+    const struct access_client *client;
+};
+
+static bool reader_selects(const void *reader, const char *service)
+{
+    const struct cursor_reader *r = reader;
+
+    return change_cursor_shows(r->cursor, r->client, service);
+}
+
+bool change_cursor_is_lost(const struct change_cursor *c, const struct access_client *client,
+                           const struct changelog *changelog)
+{
+    const struct cursor_reader reader = {.cursor = c, .client = client};
+
+    return changelog_has_dropped(changelog, c->revision, reader_selects, &reader);
 }
 
 /* Sends the next instance of the snapshot, or moves to the next service, or ends the snapshot. An instance that the

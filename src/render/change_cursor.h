@@ -41,8 +41,10 @@ void change_cursor_init(struct change_cursor *c, const char *service, uint64_t r
 void change_cursor_fini(struct change_cursor *c); /* call before freeing the registry */
 /* Starts over with a snapshot of the current revision. */
 void change_cursor_snapshot(struct change_cursor *c, struct registry *r);
-/* Returns true if the change log no longer has the cursor's next change. Only a snapshot can then continue it. */
-bool change_cursor_is_lost(const struct change_cursor *c, const struct changelog *changelog);
+/* Returns true if the change log has dropped a change that the cursor has yet to show to the client. Only a snapshot
+ * can then continue it. */
+bool change_cursor_is_lost(const struct change_cursor *c, const struct access_client *client,
+                           const struct changelog *changelog);
 /* Returns true if the cursor selects the service and the client may read it. */
 bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service);
 /* Advances the cursor within the budget of `sink`: passes it the rest of any snapshot, then the changes that the client

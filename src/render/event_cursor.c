@@ -7,7 +7,8 @@
 #include "base/minmax.h"
 #include "notify/alert_json.h"
 
-#define AUDIT_CHANGES_MAX    10000 /* bounds the time of one request if [registry] history is large */
+/* Covers the whole change log of the default size, and bounds the time of one request if that is larger. */
+#define AUDIT_CHANGES_MAX    (10000 + CHANGELOG_OLDER_MAX)
 #define NUMBERS_PER_REVISION 2
 
 void event_cursor_init(struct event_cursor *c, const char *service, bool is_audit)

@@ -82,7 +82,8 @@ static void write_ports(struct writer *w, const struct instance_spec *spec)
     writer_close_array(w);
 }
 
-void render_check_tags(struct writer *w, const struct instance_spec *spec)
+/* Writes the field "check_tags": the tags that health checks have added to those that were registered. */
+static void write_check_tags(struct writer *w, const struct instance_spec *spec)
 {
     writer_open_array(w, "check_tags");
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
@@ -99,7 +100,7 @@ static void write_attributes(struct writer *w, const struct instance_spec *spec)
         else if (id != ATTRIBUTE_CHECK)
             attribute_write(w, spec, id);
     if (spec->n_check_tags > 0)
-        render_check_tags(w, spec);
+        write_check_tags(w, spec);
 }
 
 /* Writes the lease's duration, its owner if that is another node, and its remaining time or null. Only the node that

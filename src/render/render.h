@@ -54,8 +54,6 @@ void render_regions(struct writer *w, const char *key, const struct render_conte
 void render_instance(struct writer *w, const struct render_context *context, const struct instance *i);
 /* Like render_instance, with the name of the service as the first field. */
 void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i);
-/* Writes the field "check_tags": the tags that health checks have added to those that were registered. */
-void render_check_tags(struct writer *w, const struct instance_spec *spec);
 void render_override(struct writer *w, const struct override *o);
 
 /* ── change.c ── */

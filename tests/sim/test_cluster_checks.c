@@ -493,7 +493,8 @@ static void watchers_keep_their_history(struct fixture *f)
     }
     uint64_t revision = registry_revision(n->registry);
     etcd_model_set_quorum(f->t.nodes.etcd, true);
-    must(serves_after(f, RESUME_S, ALL - 1) && view(f, 1).overlaid == 0 && changelog_covers(n->changelog, revision));
+    must(serves_after(f, RESUME_S, ALL - 1) && view(f, 1).overlaid == 0 &&
+         changelog_complete_after(n->changelog) <= revision);
 }
 
 int main(int argc, char **argv)

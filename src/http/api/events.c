@@ -8,7 +8,7 @@
  *     protection   a service entered or left protection mode, which changes the served instances; no revision
  *
  * An idle stream wakes only when its service changes or a keepalive comment is due for the client and any proxies.
- * A snapshot is sent at the start, and again whenever the client's next revision is no longer in the change log. */
+ * A snapshot is sent at the start, and again whenever the change log has dropped a change that the client needs. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -125,7 +125,7 @@ static void write_new_protections(struct sse_stream *sse, const struct http_prot
 static bool has_missed_events(const struct sse_stream *sse, const struct http_server *server)
 {
     bool has_missed_protection = server->protection_log.n - sse->protection_seq > HTTP_PROTECTION_LOG_LEN;
-    return has_missed_protection || change_cursor_is_lost(&sse->changes, server->deps->changelog);
+    return has_missed_protection || change_cursor_is_lost(&sse->changes, &sse->call->access, server->deps->changelog);
 }
 
 /* Appends the next slice of events to `out`, starting over with "reset" and a snapshot if events were missed. Returns
@@ -190,6 +190,7 @@ static uint64_t first_revision(const struct http_call *call)
     if (is_reconnecting || n_last == 0)
         return from;
     uint64_t before_last = changelog_before(deps->changelog, (uint32_t)MIN(n_last, UINT32_MAX));
+    before_last = MAX(before_last, changelog_complete_after(deps->changelog));
     if (from == 0)
         return before_last;
     return MIN(from, before_last);

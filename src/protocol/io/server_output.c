@@ -63,7 +63,7 @@ static bool has_fallen_behind(const struct conn *c)
     bool has_watch_frames = c->has_more_output && c->client.listing == NULL;
     bool is_full = conn_unsent(c) >= CONN_OUTPUT_SOFT;
 
-    return has_watch_frames && is_full && watch_is_lost(c->client.watch, &c->server->shared);
+    return has_watch_frames && is_full && watch_is_lost(c->client.watch, &c->server->shared, &c->client.access);
 }
 
 static void log_slow_watcher(struct conn *c)

@@ -44,7 +44,7 @@ def test_stream_resumes_from_a_revision(server):
     assert EventStream(s, last_event_id=stream.id).until_live() == changes
     assert EventStream(s, f"?from={stream.id}").until_live() == changes
     assert EventStream(s, "?last=1").until_live() == changes[1:]
-    for i in range(16):
+    for i in range(40):
         s.call("REGISTER", "db", "10.0.0.6", 5432 + i)
     # the history does not reach back that far
     assert EventStream(s, last_event_id=stream.id).until_live()[0] == "reset"

@@ -191,7 +191,7 @@ static void snapshot_is_written_in_chunks(void **state)
     int chunks = 0;
 
     populate(30);
-    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), 0);
+    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), 0);
     buf_reset(&f.out);
     while ((r = pump(watch, 200)) == WATCH_MORE)
         chunks++;
@@ -208,7 +208,7 @@ static void snapshot_survives_removal_at_cursor(void **state)
     struct buf seen;
 
     populate(9);
-    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), 0);
+    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), 0);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 900), WATCH_MORE); /* Writes service s0 and part of s1. */
     buf_init(&seen, 0);
@@ -236,8 +236,8 @@ static void slow_consumer_gets_watch_lost(void **state)
     struct watch *watch;
     uint64_t from = registry_revision(f.registry);
 
-    populate(PROTOCOL_FIXTURE_HISTORY);
-    assert_int_equal(watch_new(&f.server, NULL, &from, &watch), 0);
+    populate(2 * PROTOCOL_FIXTURE_HISTORY); /* fills the log, including its older changes */
+    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, &from, &watch), 0);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 1), WATCH_MORE); /* Writes one change. */
     populate(2);                                  /* These are only renewals, which log no change. */
@@ -256,39 +256,100 @@ static struct effect change_of(struct service *s, struct instance *i, uint64_t r
         .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_spec = i->spec, .revision = revision}};
 }
 
-static void changelog_keeps_newest_changes(void **state)
+/* Records a change of `service` that `actor` has requested. */
+static void record(struct changelog *c, const char *service, const char *actor, uint64_t revision)
 {
     struct spec_input in = {.address = "10.0.0.5", .port = "80"};
     struct instance i = {0};
-    struct service s = {.name = "web"};
-    struct changelog *c;
+    struct service s = {.name = service};
 
     assert_int_equal(spec_new(&in, &spec_default_limits, &i.spec, NULL), 0);
+    struct effect x = change_of(&s, &i, revision);
+    x.u.change.actor = actor;
+    changelog_record(c, &x, 1);
+    assert_int_equal(i.spec->refs, 1); /* The log must not keep a spec, which can be large. */
+    spec_unref(i.spec);
+}
+
+static bool has_name(const void *name, const char *service)
+{
+    return strcmp(name, service) == 0;
+}
+
+static bool has_dropped(const struct changelog *c, const char *service, uint64_t after)
+{
+    return changelog_has_dropped(c, after, has_name, service);
+}
+
+static void changelog_keeps_newest_changes(void **state)
+{
+    struct changelog *c;
+
     assert_int_equal(changelog_new(4, 100, &c), 0);
     assert_null(changelog_after(c, 0));
-    assert_true(changelog_covers(c, 100));
-    assert_false(changelog_covers(c, 99));
-    for (uint64_t revision = 102; revision <= 120; revision += 2) {
-        struct effect x = change_of(&s, &i, revision);
-        changelog_record(c, &x, 1);
-    }
-    assert_int_equal(i.spec->refs, 5);
-    for (uint64_t after = 0; after < 125; after++) {
+    assert_false(has_dropped(c, "web", 100));
+    assert_true(has_dropped(c, "web", 99));
+    for (uint64_t revision = 102; revision <= 120; revision += 2)
+        record(c, "Web", NULL, revision);
+    for (uint64_t after = 0; after < 125; after++) { /* Four new and four older changes remain. */
         const struct change *found = changelog_after(c, after);
-        uint64_t expected = after < 114 ? 114 : after / 2 * 2 + 2;
-        assert_int_equal(changelog_covers(c, after), after >= 112);
+        uint64_t expected = after < 106 ? 106 : after / 2 * 2 + 2;
+        assert_int_equal(has_dropped(c, "web", after), after < 104);
+        assert_int_equal(has_dropped(c, "db", after), after < 100);
         if (after >= 120)
             assert_null(found);
         else
             assert_int_equal(found->revision, expected);
     }
+    assert_int_equal(changelog_complete_after(c), 104);
+    assert_int_equal(changelog_before(c, 7), 106);
+    assert_int_equal(changelog_before(c, 8), 0);
     changelog_reset(c, 130);
     assert_null(changelog_after(c, 0));
-    assert_true(changelog_covers(c, 130));
-    assert_false(changelog_covers(c, 129));
+    assert_false(has_dropped(c, "db", 130));
+    assert_true(has_dropped(c, "db", 129));
     changelog_free(c);
-    assert_int_equal(i.spec->refs, 1);
-    spec_unref(i.spec);
+}
+
+/* A token is one owner, however many services it writes. Without tokens, each service is one. */
+static void busy_writer_drops_only_its_own_changes(void **state)
+{
+    static const char *const services[] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
+    struct changelog *c;
+
+    assert_int_equal(changelog_new(16, 0, &c), 0);
+    record(c, "web", "shop 10.0.0.1 resp", 1);
+    record(c, "web", "shop 10.0.0.1 resp", 2);
+    record(c, "db", "anonymous 10.0.0.1 resp", 3);
+    for (uint64_t revision = 4; revision < 1000; revision += 2) {
+        record(c, services[revision / 2 % 10], "busy 10.0.0.1 resp", revision);
+        record(c, "cache", "anonymous 10.0.0.1 resp", revision + 1);
+    }
+    for (uint64_t revision = 1; revision <= 3; revision++)
+        assert_int_equal(changelog_after(c, revision - 1)->revision, revision);
+    assert_false(has_dropped(c, "web", 0) || has_dropped(c, "db", 0));
+    assert_true(has_dropped(c, "a", 900) && has_dropped(c, "cache", 900));
+    changelog_free(c);
+}
+
+/* With more services than the log tracks, a reader may be sent a needless snapshot, but never misses a change. */
+static void every_dropped_change_is_reported(void **state)
+{
+    struct changelog *c;
+    char service[16];
+
+    assert_int_equal(changelog_new(16, 0, &c), 0);
+    for (unsigned revision = 1; revision <= 2000; revision++) {
+        (void)snprintf(service, sizeof(service), "s%u", revision % 700);
+        record(c, service, revision % 3 == 0 ? "busy 10.0.0.1 resp" : NULL, revision);
+    }
+    for (unsigned revision = 1; revision <= 2000; revision++) {
+        bool is_kept = changelog_after(c, revision - 1)->revision == revision;
+        (void)snprintf(service, sizeof(service), "s%u", revision % 700);
+        assert_true(is_kept || has_dropped(c, service, revision - 1));
+        assert_true(is_kept || revision <= 2000 - 16);
+    }
+    changelog_free(c);
 }
 
 /* If copying a service name fails, the change log restarts, and watchers that are behind get WATCH_LOST. */
@@ -298,15 +359,14 @@ static void changelog_restarts_on_allocation_failure(void **state)
 
     populate(2);
     uint64_t from = registry_revision(f.registry);
-    assert_int_equal(watch_new(&f.server, NULL, &from, &watch), 0);
+    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, &from, &watch), 0);
     struct service *s = registry_service(f.registry, "s0");
     struct effect x = change_of(s, registry_instance(s, "i0"), from + 1);
     heap_fail_at(0);
     changelog_record(f.changelog, &x, 1);
     assert_true(heap_reset());
     assert_null(changelog_after(f.changelog, 0));
-    assert_false(changelog_covers(f.changelog, from));
-    assert_true(changelog_covers(f.changelog, from + 1));
+    assert_int_equal(changelog_complete_after(f.changelog), from + 1);
     buf_reset(&f.out);
     assert_int_equal(pump(watch, 1000), WATCH_LOST);
     watch_free(watch);
@@ -324,7 +384,7 @@ static void watch_reports_allocation_failure(void **state)
         assert_true(heap_reset());
     }
     heap_fail_at(0);
-    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), ERR_NOMEM);
+    assert_int_equal(watch_new(&f.server, &f.client.access, NULL, NULL, &watch), ERR_NOMEM);
     assert_true(heap_reset());
     assert_int_equal(watch_new_subscription(&f.server, &watch), 0);
     heap_fail_at(0); /* Fail the allocation of the channel array. */
@@ -353,6 +413,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(snapshot_survives_removal_at_cursor, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_consumer_gets_watch_lost, setup, teardown),
         cmocka_unit_test_setup_teardown(changelog_keeps_newest_changes, setup, teardown),
+        cmocka_unit_test(busy_writer_drops_only_its_own_changes),
+        cmocka_unit_test(every_dropped_change_is_reported),
         cmocka_unit_test_setup_teardown(changelog_restarts_on_allocation_failure, setup, teardown),
         cmocka_unit_test_setup_teardown(watch_reports_allocation_failure, setup, teardown),
     };

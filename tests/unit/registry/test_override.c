@@ -486,7 +486,7 @@ static void changelog_keeps_a_copy_of_a_setting(void **state)
         heap_fail_at(n);
         changelog_record(log, &x, 5);
         assert_true(heap_reset());
-        assert_false(changelog_covers(log, x.u.setting.revision - 1));
+        assert_int_equal(changelog_complete_after(log), x.u.setting.revision);
         assert_null(changelog_after(log, 100));
     }
     changelog_free(log);
