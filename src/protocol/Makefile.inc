@@ -40,4 +40,5 @@ libprotocol_io_a_SOURCES = \
 	src/protocol/io/server_conn.c \
 	src/protocol/io/server_output.c \
 	src/protocol/io/server_private.h \
+	src/protocol/io/server_request.c \
 	src/protocol/io/server_tls.c

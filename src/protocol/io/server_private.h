@@ -1,5 +1,5 @@
-/* Internal interface between server.c (listeners, slots, scheduling), server_conn.c (requests and replies) and
- * server_output.c (sending). */
+/* Internal interface between server.c (listeners, slots, scheduling), server_conn.c (a connection's socket and
+ * state), server_request.c (running requests) and server_output.c (sending). */
 #ifndef PROTOCOL_IO_SERVER_PRIVATE_H
 #define PROTOCOL_IO_SERVER_PRIVATE_H
 
@@ -103,6 +103,13 @@ bool conn_detect_tls(struct conn *c);
 /* Called when it is a connection's turn to continue its TLS handshake. Frees the connection if the handshake fails. */
 void conn_handshake(struct slice *slice);
 
+/* server_request.c */
+/* Runs the requests in data[0..len) as far as possible, submits their batched renewals, and updates the connection's
+ * eviction rank. Returns the number of bytes consumed. */
+size_t conn_run_requests(struct conn *c, char *data, size_t len, bool has_turn);
+/* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
+bool conn_is_input_blocked(const struct conn *c);
+
 /* server_conn.c */
 /* Creates the state of a connection with anonymous rights, and starts to read from `fd`, which it then owns. Returns
  * NULL if memory runs out. */
@@ -110,6 +117,10 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot);
 void conn_free(struct conn *c); /* frees the memory and socket but not the slot; see conn_release */
 /* Queues the connection for a flush at the end of the event loop iteration. */
 void conn_mark_dirty(struct conn *c);
+/* Discards all output and closes the connection at the next flush, because replies would be missing or misordered. */
+void conn_abort(struct conn *c);
+/* Called when it is the connection's turn to run the requests that it has buffered. */
+void conn_resume(struct slice *slice);
 /* Applies new tokens. If the client's rights change, a connection with a watch or LIST closes. Any other stays open, so
  * that the client can send AUTH again without losing its session. */
 void conn_reauthorize(struct conn *c);
