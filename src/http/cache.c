@@ -11,6 +11,7 @@
 
 #define SLOTS         256
 #define CACHE_KEY_MAX 256
+#define SMALL_BYTES   16384              /* a response up to this size is cached even beyond BYTES_MAX */
 #define BYTES_MAX     (64 * 1024 * 1024) /* total size of the bodies, including evicted ones that are being sent */
 
 struct http_cache_slot {
@@ -53,6 +54,11 @@ void http_cache_free(struct http_cache *c)
     free(c);
 }
 
+size_t http_cache_bytes(const struct http_cache *c)
+{
+    return c->bytes;
+}
+
 uint64_t http_cache_version(const struct service *s, uint64_t index)
 {
     uint64_t version = hash_mix(index, HASH_C1);
@@ -61,11 +67,17 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     return hash_mix(version ^ ((uint64_t)s->check_changes << 1 | s->is_protected), HASH_C2);
 }
 
-bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
+/* While the cache exceeds its size limit, evicts the responses that no request is using. */
+static void trim(struct http_cache *c)
 {
     for (size_t i = 0; c->bytes > BYTES_MAX && i < SLOTS; i++)
         if (c->slots[i].response != NULL && c->slots[i].response->refs == 1)
             evict(&c->slots[i]);
+}
+
+bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
+{
+    trim(c);
     bool is_counted_here = r->total_bytes == &c->bytes;
     if (!is_counted_here || r->body.failed)
         return false;
@@ -139,6 +151,9 @@ void http_cache_put(struct http_call *call, uint64_t version)
     if (s == NULL || call->response->body.failed)
         return;
     evict(s);
+    trim(c);
+    if (c->bytes > BYTES_MAX && call->response->body.len > SMALL_BYTES)
+        return;
     s->response = http_response_ref(call->response);
     s->route = call->route;
     s->version = version;

@@ -84,7 +84,7 @@ struct http_response {
     size_t static_len;
     void *io_response; /* the I/O layer's response object, created once and shared */
     void (*free_io_response)(void *io_response);
-    size_t *total_bytes;        /* the cache's or the I/O layer's total of body bytes, reduced on free; may be NULL */
+    size_t *total_bytes;        /* the cache's total of body bytes, reduced on free; NULL if it was never cached */
     struct list_writer *writer; /* owned; continues a list that exceeds its first slice (list.c), otherwise NULL */
 };
 
@@ -127,6 +127,7 @@ struct http_stream {
                            size_t budget);
     void (*free)(struct http_stream *s);
     struct http_wait wait; /* the condition to wait for after HTTP_PUMP_IDLE; pump may update it */
+    size_t n_bytes;        /* size of the buffers that only this stream holds */
     bool is_endless;       /* pump never returns HTTP_PUMP_END */
 };
 

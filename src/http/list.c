@@ -184,6 +184,7 @@ static void extend_head(struct list_stream *l, struct http_cache *cache, struct 
     out->failed |= head->body.failed;
     http_response_unref(head);
     l->head = NULL;
+    l->stream.n_bytes = 0;
 }
 
 /* Copies up to `budget` unsent bytes of the head, the stored start of the list, to `out`. Returns HTTP_PUMP_END once
@@ -233,6 +234,8 @@ enum http_outcome http_list_respond(struct http_call *call)
     memcpy(call->response->headers, head->headers, sizeof(head->headers));
     call->response->n_headers = head->n_headers;
     *l = (struct list_stream){.stream = {.pump = pump, .free = free_stream}, .call = call, .head = head};
+    if (head->total_bytes == NULL) /* It is not in the cache. */
+        l->stream.n_bytes = head->body.len;
     call->stream = &l->stream;
     return HTTP_STREAM;
 }

@@ -6,6 +6,11 @@
 
 #include "base/hash.h"
 #include "sys/random.h"
+#include "sys/slices.h"
+
+#define ADDRESS_QUEUES 64 /* the first slice queues, for clients without a token */
+#define TOKEN_QUEUES   (SLICE_QUEUES - ADDRESS_QUEUES)
+#define TOKEN_SPREAD   4 /* queues per token, so that one busy host does not delay all hosts with the same token */
 
 struct admission_owner {
     struct map_node node;
@@ -13,7 +18,15 @@ struct admission_owner {
     struct list entries; /* least recently used first */
     enum admission_rank rank;
     uint32_t n;
+    size_t bytes;
+    struct list holding; /* in admission.holders while `bytes` is not 0 */
+    struct list charged; /* its connections with bytes, in the order in which they got them */
 };
+
+static uint64_t token_id(const struct admission *a, const char *token)
+{
+    return hash_bytes(token, strlen(token), a->key + 1);
+}
 
 /* Returns the record of the connections that owner `id`, a hashed address or token, has in `rank`, or NULL. */
 static struct admission_owner *find(const struct admission *a, enum admission_rank rank, uint64_t id)
@@ -45,10 +58,45 @@ static void set_count(struct admission *a, struct admission_owner *o, uint32_t n
     }
 }
 
+void admission_charge(struct admission *a, struct admission_entry *entry, size_t bytes)
+{
+    struct admission_owner *o = entry->owner;
+    if (o == NULL || bytes == entry->bytes)
+        return;
+    if (entry->bytes == 0) {
+        list_init(&entry->charged);
+        list_push(&o->charged, &entry->charged);
+        a->n_charged++;
+    } else if (bytes == 0) {
+        list_remove(&entry->charged);
+        a->n_charged--;
+    }
+    a->bytes = a->bytes - entry->bytes + bytes;
+    o->bytes = o->bytes - entry->bytes + bytes;
+    entry->bytes = bytes;
+    list_remove(&o->holding);
+    if (o->bytes > 0)
+        list_push(&a->holders, &o->holding);
+}
+
+struct admission_entry *admission_take_excess(struct admission *a)
+{
+    if (a->bytes <= ADMISSION_BYTES_MAX || a->n_charged == 1)
+        return NULL;
+    struct admission_owner *heaviest = CONTAINER_OF(a->holders.next, struct admission_owner, holding);
+    LIST_FOR_EACH (struct admission_owner, o, &a->holders, holding)
+        if (o->bytes > heaviest->bytes)
+            heaviest = o;
+    struct admission_entry *victim = CONTAINER_OF(heaviest->charged.next, struct admission_entry, charged);
+    admission_remove(a, victim);
+    return victim;
+}
+
 void admission_remove(struct admission *a, struct admission_entry *entry)
 {
     if (entry->owner == NULL)
         return;
+    admission_charge(a, entry, 0);
     list_remove(&entry->link);
     set_count(a, entry->owner, entry->owner->n - 1);
     entry->owner = NULL;
@@ -74,12 +122,16 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
         o->rank = rank;
         list_init(&o->link);
         list_init(&o->entries);
+        list_init(&o->holding);
+        list_init(&o->charged);
         map_insert(&a->owners, &o->node, id + rank);
     }
+    size_t bytes = entry->bytes;
     admission_remove(a, entry);
     entry->owner = o;
     list_push(&o->entries, &entry->link);
     set_count(a, o, o->n + 1);
+    admission_charge(a, entry, bytes);
     return 0;
 }
 
@@ -124,7 +176,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
         return;
     uint64_t id = entry->source;
     if (token != NULL)
-        id = hash_bytes(token, strlen(token), a->key + 1);
+        id = token_id(a, token);
     const struct admission_owner *own = find(a, rank, id);
     uint32_t n_own = 0;
     if (own != NULL)
@@ -145,12 +197,26 @@ void admission_demote(struct admission *a, struct admission_entry *entry)
         (void)assign(a, entry, RANK_NEW, entry->source);
 }
 
+uint64_t admission_queue(const struct admission *a, const struct admission_entry *entry, const char *token)
+{
+    if (token == NULL)
+        return entry->source % ADDRESS_QUEUES;
+    uint64_t spread = entry->source % TOKEN_SPREAD;
+    return ADDRESS_QUEUES + (token_id(a, token) + spread) % TOKEN_QUEUES;
+}
+
+uint64_t admission_login_queue(const struct admission_entry *entry)
+{
+    return (entry->source + 1) % ADDRESS_QUEUES;
+}
+
 int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry))
 {
     *a = (struct admission){.evict = evict, .source_limit = UINT32_MAX, .key = random_u64()};
     for (int rank = 0; rank < N_RANKS; rank++)
         for (int i = 0; i < ADMISSION_SIZES; i++)
             list_init(&a->by_size[rank][i]);
+    list_init(&a->holders);
     return map_init(&a->owners);
 }
 

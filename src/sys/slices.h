@@ -2,7 +2,7 @@
  *
  * A slice is about a millisecond of work or less: a TLS handshake step, a few requests, a piece of a long response.
  * All slices of one kind share a time budget per iteration, however many clients there are. Work that does not fit
- * waits in a queue, in which client addresses take turns. Renewals and check results bypass the queues.
+ * waits in a queue, in which tokens and client addresses take turns. Renewals and check results bypass the queues.
  *
  *     if (slices_admit(s))
  *         work(c);
@@ -17,8 +17,8 @@
 
 #include "base/list.h"
 
-#define SLICE_QUEUES 64 /* Addresses are hashed to this many queues. */
-#define SLICES_MAX   64 /* queued slices per iteration; bounds the work that they leave behind, such as sending */
+#define SLICE_QUEUES 256 /* Clients are hashed to this many queues. */
+#define SLICES_MAX   64  /* queued slices per iteration; bounds the work that they leave behind, such as sending */
 
 struct slice { /* embedded in its owner, and initially zero */
     struct list link;
@@ -38,7 +38,7 @@ void slices_init(struct slices *s);
 /* Returns true if a slice may run at once, because none is waiting and the budget allows it. The first admission in an
  * iteration starts that time budget. */
 bool slices_admit(struct slices *s);
-/* Calls `run` once, when it is the slice's turn. Does nothing if it is waiting. `source` is a hash of the address. */
+/* Calls `run` once, when it is the slice's turn. Does nothing if it is waiting. `source` is a hash of the client. */
 void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source);
 bool slice_cancel(struct slice *slice); /* Returns true if the slice was waiting. */
 /* Resets the time budget. Call once at the start of each event loop iteration. */

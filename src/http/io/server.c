@@ -296,5 +296,7 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)
 {
     *out = h->counts;
+    out->buffered = h->admission.bytes;
+    out->cached = http_cache_bytes(h->server.cache);
     out->waiting = h->waiters.n;
 }

@@ -70,6 +70,8 @@ struct httpd_counts {
     uint64_t accepted, refused, timed_out; /* connection totals; `timed_out` counts incomplete requests */
     uint64_t requests, by_class[6];        /* by_class counts responses by the first digit of the status code */
     uint64_t open, waiting, streams;       /* gauges: connections, requests waiting for a change, and streams */
+    uint64_t cached;                       /* bytes in the response cache */
+    uint64_t buffered, over_memory; /* bytes that count against ADMISSION_BYTES_MAX, and connections closed for it */
 };
 void httpd_counts(const struct httpd *h, struct httpd_counts *out);
 

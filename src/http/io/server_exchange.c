@@ -4,8 +4,9 @@
  * response is queued. If the handler has to wait, the connection is suspended. An event result, a change or a timeout
  * runs the handler again, and the connection is resumed only when there is output.
  *
- * An oversized body gets 413, immediately if Content-Length reveals it. Too much buffered request or response data
- * causes 503. An allocation failure causes 500 or closes the connection. A client disconnect ends the wait. */
+ * An oversized body gets 413, immediately if Content-Length reveals it. If all requests and responses together
+ * take too much memory, net/admission.h chooses connections to close. An allocation failure causes 500 or closes the
+ * connection. A client disconnect ends the wait. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>
@@ -15,17 +16,29 @@
 #include "base/minmax.h"
 #include "http/io/server_private.h"
 
-#define CHECK_PATH        "/v1/agent/check/"
-#define STREAM_BLOCK      2048          /* libmicrohttpd's buffer size per stream */
-#define STREAM_BUDGET     16384         /* bytes that a stream generates per pump call */
-#define BODY_MAX          (512U * 1024) /* a larger request body gets status 413 */
-#define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; most registrations fit */
-#define BODIES_MAX        (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
-#define RESPONSE_SMALL    65536               /* responses up to this size are exempt from RESPONSES_MAX */
-#define SUSPEND_TIMEOUT_S 3600U               /* any nonzero value works; see suspend_until_done */
-#define RESPONSES_MAX     (128 * 1024 * 1024) /* total bytes of buffered response bodies */
+#define CHECK_PATH         "/v1/agent/check/"
+#define STREAM_BLOCK       2048          /* libmicrohttpd's buffer size per stream */
+#define STREAM_BUDGET      16384         /* bytes that a stream generates per pump call */
+#define BODY_MAX           (512U * 1024) /* a larger request body gets status 413 */
+#define HEARTBEAT_BODY_MAX 16384         /* a heartbeat with a larger body waits for its turn */
+#define SUSPEND_TIMEOUT_S  3600U         /* any nonzero value works; see suspend_until_done */
+/* Buffered bytes per connection that are exempt from ADMISSION_BYTES_MAX. It covers the first slice of a list and the
+ * next chunk, so that all connections can receive lists at once. */
+#define BYTES_FREE (96 * 1024)
 
 /* ── running and resuming ── */
+
+/* Charges the connection with the buffers that it does not share with others. This may close any connection. */
+static void charge_buffers(struct exchange *x)
+{
+    const struct http_response *r = x->call.response;
+    size_t bytes = x->body.cap;
+    if (r != NULL && r->total_bytes == NULL) /* The cache has its own limit. */
+        bytes += r->body.len;
+    if (x->call.stream != NULL)
+        bytes += x->call.stream->n_bytes;
+    peer_charge(x->peer, bytes - MIN(bytes, BYTES_FREE));
+}
 
 /* Resumes the connection if it is suspended, and makes the next httpd_flush run libmicrohttpd. */
 static void resume(struct exchange *x)
@@ -41,14 +54,23 @@ static void resume(struct exchange *x)
 static void finish(struct exchange *x)
 {
     x->is_done = true;
+    charge_buffers(x);
     resume(x);
+}
+
+/* Returns the name of the client's token, or NULL if it has presented no valid one. */
+static const char *token_name(const struct access_client *client)
+{
+    if (!access_is_authenticated(client))
+        return NULL;
+    return access_name(client);
 }
 
 /* Tells the admission control that the connection is in use. One with a token or a write is the last to be evicted.
  * This may evict another connection. */
 static void update_rank(struct exchange *x, bool is_write)
 {
-    const char *token = access_is_authenticated(&x->call.access) ? access_name(&x->call.access) : NULL;
+    const char *token = token_name(&x->call.access);
     bool is_trusted = token != NULL || is_write;
     admission_use(&x->httpd->admission, &x->peer->admission, is_trusted ? RANK_TRUSTED : RANK_READER, token);
 }
@@ -106,9 +128,11 @@ static bool pump_stream(struct exchange *x)
     enum http_pump pumped = s->pump(s, &x->httpd->server, x->call.is_timed_out, &x->body, STREAM_BUDGET);
     x->call.is_timed_out = false;
     x->has_stream_ended = pumped == HTTP_PUMP_END;
+    if (x->body.len == 0 && !x->body.failed)
+        buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */
+    charge_buffers(x);
     if (x->body.len > 0 || x->body.failed || x->has_stream_ended)
         return true;
-    buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */
     if (pumped == HTTP_PUMP_MORE)
         exchange_defer(x, false);
     else
@@ -185,8 +209,7 @@ static bool add_headers(const struct exchange *x, struct MHD_Response *out)
     return true;
 }
 
-/* Creates the MHD response, which call.response then owns and shares, and counts an uncached body in
- * httpd->response_bytes. Returns NULL if out of memory. */
+/* Creates the MHD response, which call.response then owns and shares. Returns NULL if out of memory. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
@@ -199,31 +222,16 @@ static struct MHD_Response *make_response(struct exchange *x)
     }
     r->io_response = out;
     r->free_io_response = free_io_response;
-    if (r->total_bytes == NULL) { /* The cache counts its own responses. */
-        r->total_bytes = &x->httpd->response_bytes;
-        *r->total_bytes += r->body.len;
-    }
     return out;
 }
 
-/* Returns true if a large response would add to an excess of buffered ones. `r` may be NULL. */
-static bool exceeds_response_memory(const struct httpd *h, const struct http_response *r)
-{
-    bool is_uncounted = r != NULL && r->total_bytes == NULL;
-    return is_uncounted && r->body.len > RESPONSE_SMALL && h->response_bytes > RESPONSES_MAX;
-}
-
-/* Hands call.response to libmicrohttpd and counts it. A large response becomes a 503 if too many are buffered. Returns
- * MHD_NO, which closes the connection, if memory has run out. */
+/* Hands call.response to libmicrohttpd and counts it. Returns MHD_NO, which closes the connection, if memory has run
+ * out. */
 static enum MHD_Result send_response(struct exchange *x)
 {
     struct http_response *r = x->call.response;
     if (x->was_suspended)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    if (exceeds_response_memory(x->httpd, r)) {
-        (void)http_fail(&x->call, 503, "too many large responses are waiting for slow clients; try again later");
-        r = x->call.response;
-    }
     if (r == NULL || r->body.failed)
         return MHD_NO; /* out of memory; close the connection */
     struct MHD_Response *response = r->io_response;
@@ -331,21 +339,16 @@ static void read_headers(struct exchange *x, const char *method)
     x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
 }
 
-/* Buffers a chunk of the request body. Once the body or the total of all bodies exceeds its limit, discards the data
- * and flags the request for reject_early. */
+/* Buffers a chunk of the request body. Once the body exceeds its limit, discards the data and flags the request for
+ * reject_early. */
 static void append_body(struct exchange *x, const char *data, size_t len)
 {
-    struct httpd *h = x->httpd;
-    size_t body_len = x->body.len + len;
-    if (body_len > BODY_MAX)
+    if (x->body.len + len > BODY_MAX)
         x->is_too_large = true;
-    if (body_len > BODY_SMALL && h->request_bytes + len > BODIES_MAX)
-        x->is_over_capacity = true;
-    if (x->is_too_large || x->is_over_capacity)
+    if (x->is_too_large)
         return;
     buf_append(&x->body, data, len);
-    x->body_bytes += len;
-    h->request_bytes += len;
+    charge_buffers(x);
 }
 
 /* Parses and authorizes a complete request, then runs its handler for the first time. If the request is invalid or not
@@ -400,19 +403,31 @@ static void on_turn(struct slice *slice)
     }
 }
 
+/* Returns the queue in which the exchange waits for its turn. A request that has not begun is not authorized yet, so
+ * its token is looked up here. */
+static uint64_t queue_of(const struct exchange *x)
+{
+    struct access_client client = x->call.access;
+    if (!x->has_begun) {
+        client = x->request.client;
+        access_login(&client, x->httpd->server.tokens, x->request.token);
+    }
+    return admission_queue(&x->httpd->admission, &x->peer->admission, token_name(&client));
+}
+
 void exchange_defer(struct exchange *x, bool is_timed_out)
 {
     cancel_waits(x);
     x->call.is_timed_out = is_timed_out;
     struct slices *queue = x->has_begun ? x->httpd->output : x->httpd->requests;
-    slices_defer(queue, &x->turn, on_turn, x->peer->admission.source);
+    slices_defer(queue, &x->turn, on_turn, queue_of(x));
 }
 
 /* Returns true if the request may start now instead of waiting for its turn. None may while the server is paused.
  * Heartbeats keep instances alive, so they do not wait behind other requests. */
 static bool may_begin(struct exchange *x)
 {
-    bool is_heartbeat = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= BODY_SMALL;
+    bool is_heartbeat = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= HEARTBEAT_BODY_MAX;
     if (x->httpd->is_paused)
         return false;
     if (is_heartbeat)
@@ -428,9 +443,7 @@ static bool reject_early(struct exchange *x)
         (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
         (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", BODY_MAX);
-    else if (x->is_over_capacity)
-        (void)http_fail(&x->call, 503, "too many concurrent requests with large bodies; try again later");
-    return x->has_duplicate_headers || x->is_too_large || x->is_over_capacity;
+    return x->has_duplicate_headers || x->is_too_large;
 }
 
 /* Suspends the connection until the response is ready. On resume, libmicrohttpd normally reads first and closes a
@@ -547,7 +560,7 @@ void exchange_completed(void *httpd, struct MHD_Connection *connection, void **e
     list_remove(&x->link);
     if (x->is_streaming)
         h->counts.streams--;
-    h->request_bytes -= x->body_bytes;
+    admission_charge(&h->admission, &x->peer->admission, 0);
     x->peer->exchange = NULL;
     peer_arm_timeout(x->peer);
     http_call_fini(&x->call);

@@ -30,6 +30,7 @@
     "\r\n\r\n" text
 
 static const char too_many[] = REFUSAL("429 Too Many Requests", "too many connections\n", "21");
+static const char too_large[] = REFUSAL("429 Too Many Requests", "too many large requests at once\n", "32");
 static const char no_descriptor[] = REFUSAL("503 Service Unavailable", "no more file descriptors\n", "25");
 
 /* Returns true if a complete request has arrived and has not been answered yet. */
@@ -61,15 +62,34 @@ void peer_close(struct http_connection *p)
     p->httpd->must_run = true;
 }
 
-/* Called when the admission control evicts a connection. Closes it, after sending 429 if it is plain HTTP and has no
- * request in progress. */
-static void on_evicted(struct admission_entry *entry)
+/* Closes a connection that the admission control has removed. First sends `response`, if the connection is plain HTTP
+ * and has no request in progress. */
+static void evict(struct admission_entry *entry, const char *response)
 {
     struct http_connection *p = CONTAINER_OF(entry, struct http_connection, admission);
     if (p->tls == NULL && !has_request(p))
-        (void)!send(p->fd, too_many, strlen(too_many), MSG_NOSIGNAL | MSG_DONTWAIT);
-    p->httpd->counts.refused++;
+        (void)!send(p->fd, response, strlen(response), MSG_NOSIGNAL | MSG_DONTWAIT);
     peer_close(p);
+}
+
+/* Called when the admission control evicts a connection at a connection limit. */
+static void on_evicted(struct admission_entry *entry)
+{
+    CONTAINER_OF(entry, struct http_connection, admission)->httpd->counts.refused++;
+    evict(entry, too_many);
+}
+
+void peer_charge(struct http_connection *p, size_t bytes)
+{
+    struct httpd *h = p->httpd;
+    admission_charge(&h->admission, &p->admission, bytes);
+    for (;;) {
+        struct admission_entry *victim = admission_take_excess(&h->admission);
+        if (victim == NULL)
+            return;
+        h->counts.over_memory++;
+        evict(victim, too_large);
+    }
 }
 
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon)

@@ -65,8 +65,7 @@ struct exchange {
     bool is_suspended;  /* suspended with MHD_suspend_connection */
     bool was_suspended; /* suspend_until_done has set a connection timeout */
     bool is_streaming;  /* the stream's headers are queued, and counts.streams includes it */
-    size_t body_bytes;  /* size of the request body, included in httpd->request_bytes */
-    bool has_duplicate_headers, is_too_large, is_over_capacity, has_stream_ended;
+    bool has_duplicate_headers, is_too_large, has_stream_ended;
     bool is_truncated; /* a finite stream was ended early */
 };
 
@@ -90,8 +89,7 @@ struct httpd {
     struct map pending;
     struct list exchanges, held, handshaking;
     uint64_t last_id, key;
-    size_t request_bytes, response_bytes; /* total sizes of the buffered bodies */
-    int hangups;                          /* epoll descriptor that reports only client disconnects */
+    int hangups; /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
     bool must_run; /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;
@@ -111,6 +109,8 @@ void peer_refused(void *httpd, int fd, int daemon);
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code);
 void peer_arm_timeout(struct http_connection *p); /* starts the timeout for the next complete request */
 void peer_close(struct http_connection *p);       /* makes libmicrohttpd close the connection when it next runs */
+/* Sets the connection's buffered bytes, and closes connections while all of them together hold too much memory. */
+void peer_charge(struct http_connection *p, size_t bytes);
 /* Shuts down the connections whose request deadline has passed or, during a graceful shutdown, all that have one. */
 void peers_expire(struct httpd *h);
 

@@ -38,6 +38,7 @@ void protocol_server_counts(const struct protocol_server *c, struct protocol_cou
     *out = c->counts;
     out->open = c->n_conns;
     out->max_open = c->admission.limit;
+    out->buffered = c->admission.bytes;
     out->watching = c->n_watching;
 }
 
@@ -135,18 +136,38 @@ static void on_refused(void *server, int fd, int kind)
     refuse(server, fd, "-LIMIT the server has no more file descriptors; try again later\r\n");
 }
 
-/* Called when the admission control evicts a connection. Sends an error if that is safe, and frees the connection. */
-static void on_evicted(struct admission_entry *entry)
+/* Frees a connection that the admission control has removed. First sends the encoded error `reply`, if that is safe. */
+static void evict(struct admission_entry *entry, const char *reply)
 {
-    static const char reply[] = "-LIMIT too many clients; the limit is set by [registry] clients\r\n";
     struct conn *conn = CONTAINER_OF(entry, struct conn, admission);
 
     /* The client must not mistake the error for the reply to a request that has run. */
     bool expects_output = conn->out.len > 0 || !reply_fifo_is_empty(&conn->pending) || conn_is_streaming(conn);
     if (!expects_output && !handshake_is_waiting(&conn->handshake))
-        (void)!transport_write(conn->io.fd, conn->tls, reply, sizeof(reply) - 1, NULL);
-    conn->server->counts.refused++;
+        (void)!transport_write(conn->io.fd, conn->tls, reply, strlen(reply), NULL);
     conn_release(conn);
+}
+
+/* Called when the admission control evicts a connection at the connection limit. */
+static void on_evicted(struct admission_entry *entry)
+{
+    CONTAINER_OF(entry, struct conn, admission)->server->counts.refused++;
+    evict(entry, "-LIMIT too many clients; the limit is set by [registry] clients\r\n");
+}
+
+void conn_charge_buffers(struct conn *conn)
+{
+    struct protocol_server *c = conn->server;
+    size_t bytes = conn->in.cap + conn->out.len + conn->pending.buffered;
+
+    admission_charge(&c->admission, &conn->admission, bytes - MIN(bytes, CONN_BYTES_FREE));
+    for (;;) {
+        struct admission_entry *victim = admission_take_excess(&c->admission);
+        if (victim == NULL)
+            return;
+        c->counts.over_memory++;
+        evict(victim, "-LIMIT too many incomplete requests or unread replies from this client\r\n");
+    }
 }
 
 /* Called with each new connection. Adds it to the server, which may evict another, or refuses it if memory runs out. */

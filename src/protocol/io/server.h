@@ -3,8 +3,8 @@
  *     readable ──► requests ──► core_event ──► replies, changes ──► protocol_server_flush (one send per client)
  *
  * At the end of each event loop iteration, the caller runs core_tick and then protocol_server_flush. If work remains,
- * the server schedules another iteration itself. Memory is bounded by clients x (PROTOCOL_REQUEST_MAX +
- * PROTOCOL_REPLY_MAX). */
+ * the server schedules another iteration itself. The buffers of all connections share one limit
+ * (net/admission.h). */
 #ifndef PROTOCOL_IO_SERVER_H
 #define PROTOCOL_IO_SERVER_H
 
@@ -63,6 +63,7 @@ struct protocol_counts {
     uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* totals since startup */
     uint64_t open, watching, max_open; /* current connections, watchers and limit */
     uint64_t cleartext, tls_failures;
+    uint64_t buffered, over_memory; /* bytes that count against ADMISSION_BYTES_MAX, and connections closed for it */
 };
 void protocol_server_counts(const struct protocol_server *c, struct protocol_counts *out);
 

@@ -186,7 +186,7 @@ void conn_resume(struct slice *slice)
 }
 
 /* Called when the socket is readable or writable. Schedules a flush, which does the writing, and reads and runs
- * requests. An ending connection discards its input. May free the connection. */
+ * requests. An ending connection discards its input. May free this connection and others. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct conn *c = CONTAINER_OF(io, struct conn, io);
@@ -209,6 +209,7 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
         c->is_eof = true;
     else if (n < 0)
         conn_abort(c);
+    conn_charge_buffers(c);
 }
 
 /* ── replies ── */
@@ -301,6 +302,7 @@ static void close_or_linger(struct conn *c)
         list_push(&server->lingering, &c->closing);
         buf_fini(&c->in);
         buf_fini(&c->out);
+        admission_charge(&server->admission, &c->admission, 0);
         protocol_arm_linger(server);
     }
     update_io_events(c);
@@ -339,12 +341,13 @@ void conn_flush(struct conn *c, bool has_turn)
         return;
     }
     if (can_resume(c))
-        slices_defer(c->server->requests, &c->resuming, conn_resume, c->admission.source);
+        slices_defer(c->server->requests, &c->resuming, conn_resume, conn_queue(c));
     if (is_finished(c)) {
         close_or_linger(c);
         return;
     }
     if (c->has_more_output && conn_unsent(c) < CONN_OUTPUT_SOFT)
-        slices_defer(c->server->output, &c->writing, on_write_turn, c->admission.source);
+        slices_defer(c->server->output, &c->writing, on_write_turn, conn_queue(c));
     update_io_events(c);
+    conn_charge_buffers(c);
 }

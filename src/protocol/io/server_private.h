@@ -19,6 +19,7 @@
 
 #define CONN_READ_MAX    65536 /* maximum bytes read from a connection per event loop iteration */
 #define CONN_OUTPUT_SOFT 65536 /* a connection's requests wait while it has more unsent bytes than this */
+#define CONN_BYTES_FREE  16384 /* buffered bytes per connection that are exempt from ADMISSION_BYTES_MAX */
 #define RENEWAL_BATCH    32    /* maximum consecutive RENEW requests submitted as one batch */
 /* How long a closing connection keeps draining input, so that a TCP reset does not discard its last reply. */
 #define CONN_LINGER_MS 1000
@@ -95,6 +96,9 @@ struct protocol_server {
 /* server.c */
 void protocol_arm_linger(struct protocol_server *c); /* starts the timer that closes lingering connections */
 void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
+/* Charges the connection with its buffers, and closes connections while all of them together hold too much memory. May
+ * free any connection, including `c`. */
+void conn_charge_buffers(struct conn *c);
 
 /* server_tls.c */
 /* Peeks at the first byte. Returns true if requests follow in cleartext. Otherwise starts the TLS handshake, refuses
@@ -107,6 +111,8 @@ void conn_handshake(struct slice *slice);
 /* Runs the requests in data[0..len) as far as possible, submits their batched renewals, and updates the connection's
  * eviction rank. Returns the number of bytes consumed. */
 size_t conn_run_requests(struct conn *c, char *data, size_t len, bool has_turn);
+/* Returns the queue in which the connection's work waits for its turn; see admission_queue. */
+uint64_t conn_queue(const struct conn *c);
 /* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
 bool conn_is_input_blocked(const struct conn *c);
 
@@ -134,7 +140,7 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);
 void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg),
                      const void *arg);
 /* Sends output, schedules waiting requests and further output, and closes a connection that has finished or failed. May
- * free the connection. With `has_turn`, a LIST or watch continues even if the time budget is spent. */
+ * free any connection. With `has_turn`, a LIST or watch continues even if the time budget is spent. */
 void conn_flush(struct conn *c, bool has_turn);
 static inline bool conn_is_streaming(const struct conn *c)
 {

@@ -250,6 +250,31 @@ static size_t request_max(const struct conn *c)
     return is_authenticated ? PROTOCOL_REQUEST_MAX : PRE_AUTH_MAX;
 }
 
+/* Returns the name under which the connection shares the server's resources, or NULL if it has no credential. */
+static const char *owner_name(const struct conn *c)
+{
+    if (c->client.is_node)
+        return "cluster nodes";
+    if (access_is_authenticated(&c->client.access))
+        return access_name(&c->client.access);
+    return NULL;
+}
+
+uint64_t conn_queue(const struct conn *c)
+{
+    return admission_queue(&c->server->admission, &c->admission, owner_name(c));
+}
+
+/* Returns the queue in which `cmd`, which may be NULL, waits for its turn. */
+static uint64_t request_queue(const struct conn *c, const struct command *cmd)
+{
+    bool may_log_in = cmd != NULL && cmd->right == RIGHT_NONE;
+
+    if (may_log_in && owner_name(c) == NULL)
+        return admission_login_queue(&c->admission);
+    return conn_queue(c);
+}
+
 /* The requests of one connection that run in one go. */
 struct request_run {
     size_t n_requests; /* parsed so far */
@@ -267,7 +292,7 @@ static bool take_turn(struct conn *c, const struct command *cmd, struct request_
         return true;
     if (run->credit == 0) {
         if (!slices_admit(c->server->requests)) {
-            slices_defer(c->server->requests, &c->resuming, conn_resume, c->admission.source);
+            slices_defer(c->server->requests, &c->resuming, conn_resume, request_queue(c, cmd));
             return false;
         }
         run->credit = SLICE_REQUESTS;
@@ -345,11 +370,10 @@ static void update_rank(struct conn *c)
 {
     const struct access_client *client = &c->client.access;
     struct admission *admission = &c->server->admission;
+    const char *owner = owner_name(c);
 
-    if (c->client.is_node)
-        admission_use(admission, &c->admission, RANK_TRUSTED, "cluster nodes");
-    else if (access_is_authenticated(client))
-        admission_use(admission, &c->admission, RANK_TRUSTED, access_name(client));
+    if (owner != NULL)
+        admission_use(admission, &c->admission, RANK_TRUSTED, owner);
     else if (access_allows(client, RIGHT_ANY, NULL))
         admission_use(admission, &c->admission, c->has_written ? RANK_TRUSTED : RANK_READER, NULL);
 }

@@ -243,22 +243,6 @@ def test_connection_limit_per_address(server):
         c.close()
 
 
-def test_request_body_memory_is_bounded(server):
-    s = server()
-    large = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 500001\r\n\r\n" + 500000 * b" "
-    held = [connect(s) for _ in range(70)]  # more than 32 MiB together
-    for c in held:
-        c.sendall(large)
-    with connect(s) as one_more:
-        one_more.sendall(large + b" ")
-        assert one_more.recv(1000).startswith(b"HTTP/1.1 503 ")
-    assert register(s, "web") == 200  # small requests are always accepted
-    for c in held:
-        c.close()
-    wait_until(lambda: count(s, "http_connections") == 0)
-    assert http_request(s, "PUT", "/v1/agent/service/register", 500000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
-
-
 def test_disconnect_during_a_request_frees_the_connection(server):
     s = server()
     for _ in range(100):

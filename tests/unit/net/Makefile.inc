@@ -1,10 +1,12 @@
 unit_tests += \
 	tests/unit/net/test_acl \
+	tests/unit/net/test_admission \
 	tests/unit/net/test_name_servers \
 	tests/unit/net/test_grpc \
 	tests/unit/net/test_hostnet
 
 tests_unit_net_test_acl_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_net_test_admission_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_net_test_grpc_SOURCES = tests/unit/net/test_grpc.c $(grpc_target) $(heap)
 tests_unit_net_test_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_net_test_grpc_LDFLAGS = $(WRAP_HEAP)
