@@ -37,6 +37,8 @@ libcluster_a_SOURCES = \
 	src/cluster/store/keys.c \
 	src/cluster/store/keys.h \
 	src/cluster/store/kv.c \
+	src/cluster/store/lanes.c \
+	src/cluster/store/lanes.h \
 	src/cluster/store/pace.c \
 	src/cluster/store/pace.h \
 	src/cluster/store/private.h \

@@ -21,7 +21,8 @@
  * no other batch is sent and STORE_SYNC waits, so that the write cannot take effect after a later request (rule 10).
  *
  * Overload must not lead there, because etcd would then do work that is never acknowledged. The measured rate of
- * commits (pace.h) therefore limits the writes in flight, and writes that would time out are refused while queued. */
+ * commits (pace.h) therefore limits the writes in flight, and writes that would time out are refused while queued.
+ * Tokens take turns in the queue (lanes.h), so the refusals affect those that write the most. */
 #include "cluster/store/private.h"
 
 #include <stdlib.h>
@@ -35,7 +36,7 @@
 #define BATCH_OPS    100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
 #define BATCHES_MAX  8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
 #define SCAN_MAX     1000         /* Maximum queued writes examined to fill one batch. */
-#define BATCH_BYTES  (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
+#define BATCH_BYTES  (512 * 1024) /* A batch ends with the value that reaches this size; etcd accepts 1.5 MiB. */
 #define PIPELINE_MAX 1024         /* As many writes as one connection can have outstanding. */
 #define MARGIN_MS    500 /* A queued write is refused unless it is expected to commit this long before its timeout. */
 
@@ -45,7 +46,8 @@ static const char unknown_message[] = "etcd request timed out; the change may or
 
 int writes_init(struct write_queue *q)
 {
-    list_init(&q->queued);
+    lanes_init(&q->queued);
+    list_init(&q->resends);
     list_init(&q->abandoned);
     list_init(&q->batches);
     list_init(&q->resolved);
@@ -54,7 +56,11 @@ int writes_init(struct write_queue *q)
 
 void writes_free(struct write_queue *q)
 {
-    items_free(&q->queued);
+    lanes_rewind(&q->queued);
+    LIST_FOR_EACH (struct lane, lane, &q->queued.turns, link)
+        items_free(&lane->items);
+    lanes_fini(&q->queued);
+    items_free(&q->resends);
     items_free(&q->abandoned);
     list_splice(&q->batches, &q->resolved);
     LIST_FOR_EACH_SAFE (struct batch, b, &q->batches, link) {
@@ -103,11 +109,36 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
     s->counts.writes++;
 }
 
-/* Takes the write out of its batch, if it is in one, and appends it to the queue of writes that wait to be sent. */
-static void move_to_queue(struct cluster_store *s, struct write *w)
+/* A pass over the writes that wait to be sent, in the order of sending. */
+struct queue_pass {
+    struct write_queue *queue;
+    struct list *next_resend;
+};
+
+static struct queue_pass pass_begin(struct write_queue *q)
+{
+    lanes_rewind(&q->queued);
+    return (struct queue_pass){.queue = q, .next_resend = q->resends.next};
+}
+
+/* Returns the next write, or NULL at the end. The caller may remove the write from the queue. */
+static struct write *pass_next(struct queue_pass *pass)
+{
+    struct list *link = pass->next_resend;
+    if (link == &pass->queue->resends)
+        link = lanes_next(&pass->queue->queued);
+    else
+        pass->next_resend = link->next;
+    if (link == NULL)
+        return NULL;
+    return CONTAINER_OF(link, struct write, item.link);
+}
+
+/* Takes the write out of its batch, so that it is sent again. */
+static void move_to_resends(struct cluster_store *s, struct write *w)
 {
     list_remove(&w->item.link);
-    list_push(&s->writes.queued, &w->item.link);
+    list_push(&s->writes.resends, &w->item.link);
     w->batch = NULL;
 }
 
@@ -211,14 +242,33 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
     return write_new(s, op, KEY_INSTANCES, path, (const char *)s->value.data, s->value.len);
 }
 
-/* Indexes a new write by its path and queues it for sending. An earlier write to the same key is cancelled. */
-static void add_pending(struct cluster_store *s, struct write *w)
+/* Returns the lane of the token that requested the operation, or else of the token that registered the instance. All
+ * other writes share one lane. Returns NULL if out of memory. */
+static struct list *lane_of(struct cluster_store *s, const struct store_op *op)
 {
+    if (op->actor != NULL)
+        return lanes_get(&s->writes.queued, op->actor, strcspn(op->actor, " "));
+    const char *author = op->spec != NULL ? spec_token(op->spec) : NULL;
+    if (author == NULL)
+        author = "";
+    return lanes_get(&s->writes.queued, author, strlen(author));
+}
+
+/* Indexes a new write by its path and queues it for sending. An earlier write to the same key is cancelled. Returns 0,
+ * or frees the write and returns ERR_NOMEM. */
+static int add_pending(struct cluster_store *s, const struct store_op *op, struct write *w)
+{
+    struct list *lane = lane_of(s, op);
+    if (lane == NULL) {
+        item_free(&w->item);
+        return ERR_NOMEM;
+    }
     struct write *earlier = write_find(s, w->path);
     if (earlier != NULL) /* A second write to a key means that the registry has abandoned the first. */
         write_abandon(s, earlier);
     map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
-    move_to_queue(s, w);
+    list_push(lane, &w->item.link);
+    return 0;
 }
 
 int writes_submit(struct cluster_store *s, const struct store_op *op)
@@ -239,8 +289,7 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
         w->owner = owner;
         w->binding = key_binding_of(s, op->spec, op->state);
     }
-    add_pending(s, w);
-    return 0;
+    return add_pending(s, op, w);
 }
 
 int writes_submit_setting(struct cluster_store *s, const struct store_op *op)
@@ -250,8 +299,7 @@ int writes_submit_setting(struct cluster_store *s, const struct store_op *op)
     struct write *w = write_new(s, op, KEY_SETTINGS, path, op->setting->value, op->setting->len);
     if (w == NULL)
         return ERR_NOMEM;
-    add_pending(s, w);
-    return 0;
+    return add_pending(s, op, w);
 }
 
 /* ── overload ── */
@@ -274,7 +322,7 @@ static bool has_room_in_flight(struct cluster_store *s)
 }
 
 /* Refuses the queued writes that it is too late to send, and those that would time out even at twice the current rate,
- * which fluctuates. One pipeline's worth, and the node's own expiries and health changes, are exempt from the latter. */
+ * which fluctuates. One pipeline's worth, and the node's own expiries and health changes, are exempt from that. */
 static void refuse_excess(struct cluster_store *s)
 {
     struct write_queue *q = &s->writes;
@@ -285,7 +333,8 @@ static void refuse_excess(struct cluster_store *s)
     size_t per_s = pace_per_s(&q->pace, now_ms); /* Not 0, because a batch has just been counted. */
     uint64_t next_batch_ms = MIN((q->n_in_flight + BATCH_OPS) * 1000 / per_s, CALL_MS);
     size_t n_ahead = q->n_in_flight;
-    LIST_FOR_EACH_SAFE (struct write, w, &q->queued, item.link) {
+    struct queue_pass pass = pass_begin(q);
+    for (struct write *w = pass_next(&pass); w != NULL; w = pass_next(&pass)) {
         uint64_t needed_ms = next_batch_ms;
         bool keeps_place = n_ahead < PIPELINE_MAX || w->is_forced;
         if (!keeps_place)
@@ -387,7 +436,7 @@ void batch_committed(struct cluster_store *s, uint64_t number)
         return;
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         if (w->compared != expected_revision(s, w))
-            move_to_queue(s, w);
+            move_to_resends(s, w);
     size_t n_sent = b->n_sent;
     bool has_missed_event = !list_is_empty(&b->writes);
     fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message); /* Normally no write is left to fail. */
@@ -440,9 +489,9 @@ void writes_requeue_in_flight(struct cluster_store *s)
         list_splice(&resend, &b->writes);
         resolve_batch(s, b);
     }
-    /* They are older than the queued writes, so they go to the front. */
-    list_splice(&resend, &s->writes.queued);
-    list_splice(&s->writes.queued, &resend);
+    /* They left the queue before the writes that are still in it, so they go to the front. */
+    list_splice(&resend, &s->writes.resends);
+    list_splice(&s->writes.resends, &resend);
 }
 
 /* Reports the outcome of a write in flight as unknown. Its batch stays unresolved, because it may still commit. */
@@ -461,22 +510,39 @@ void writes_mark_unknown(struct cluster_store *s)
     }
 }
 
-/* Ends the writes at the front of the list whose deadlines have passed. */
+/* Ends the write if its deadline has passed, and returns whether it has. */
+static bool expire_write(struct cluster_store *s, struct write *w)
+{
+    if (w->item.deadline_ms > s->ctx->now_ms)
+        return false;
+    if (w->batch != NULL)
+        give_up_on_write(s, w);
+    else
+        fail_write(s, w, UPDATE_FAILED, timeout_message);
+    return true;
+}
+
+/* Ends the expired writes of a lane, which is in the order of their deadlines. */
+static void expire_lane(struct cluster_store *s, struct lane *lane)
+{
+    LIST_FOR_EACH_SAFE (struct write, w, &lane->items, item.link)
+        if (!expire_write(s, w))
+            return;
+}
+
+/* Ends the expired writes of a list that mixes several lanes. It is no longer than the batches in flight. */
 static void expire_list(struct cluster_store *s, struct list *writes)
 {
-    LIST_FOR_EACH_SAFE (struct write, w, writes, item.link) {
-        if (w->item.deadline_ms > s->ctx->now_ms)
-            return;
-        if (w->batch != NULL)
-            give_up_on_write(s, w);
-        else
-            fail_write(s, w, UPDATE_FAILED, timeout_message);
-    }
+    LIST_FOR_EACH_SAFE (struct write, w, writes, item.link)
+        (void)expire_write(s, w);
 }
 
 void writes_expire(struct cluster_store *s)
 {
-    expire_list(s, &s->writes.queued);
+    expire_list(s, &s->writes.resends);
+    lanes_rewind(&s->writes.queued);
+    LIST_FOR_EACH (struct lane, lane, &s->writes.queued.turns, link)
+        expire_lane(s, lane);
     LIST_FOR_EACH (struct batch, b, &s->writes.batches, link)
         expire_list(s, &b->writes);
 }
@@ -507,12 +573,14 @@ static void complete_needless_delete(struct cluster_store *s, struct write *w)
  * which the key `last` records. */
 static void fill_batch(struct cluster_store *s, struct batch *b)
 {
-    size_t n_scanned = 0;
     size_t n_bytes = 0;
-    LIST_FOR_EACH_SAFE (struct write, w, &s->writes.queued, item.link) {
-        if (n_scanned == SCAN_MAX)
+    struct queue_pass pass = pass_begin(&s->writes);
+    for (size_t n_scanned = 0; n_scanned < SCAN_MAX; n_scanned++) {
+        if (b->n_sent == BATCH_OPS || n_bytes >= BATCH_BYTES)
             return;
-        n_scanned++;
+        struct write *w = pass_next(&pass);
+        if (w == NULL)
+            return;
         if (has_abandoned_create(s, w->path))
             continue;
         w->compared = expected_revision(s, w);
@@ -523,9 +591,6 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
         bool has_other_reason = w->reason != 0 && b->reason != 0 && w->reason != b->reason;
         if (has_other_reason)
             continue;
-        bool is_too_large = b->n_sent > 0 && n_bytes + w->value_len > BATCH_BYTES;
-        if (b->n_sent == BATCH_OPS || is_too_large)
-            return;
         if (w->reason != 0)
             b->reason = w->reason;
         b->n_sent++;
@@ -606,13 +671,19 @@ static void send_batch(struct cluster_store *s, struct batch *b)
     etcd->vtable->txn(etcd, &txn, CALL_MS, on_batch_done, b);
 }
 
+static bool has_queued_writes(struct write_queue *q)
+{
+    lanes_rewind(&q->queued); /* frees the empty lanes */
+    return !list_is_empty(&q->resends) || !list_is_empty(&q->queued.turns);
+}
+
 void writes_send(struct cluster_store *s)
 {
     struct write_queue *q = &s->writes;
     int64_t fence = session_fence(s->membership);
     if (fence == 0 || !replica_is_watching(s) || has_batch_in_doubt(q))
         return;
-    while (!list_is_empty(&q->queued) && has_room_in_flight(s)) {
+    while (has_queued_writes(q) && has_room_in_flight(s)) {
         struct batch *b = malloc(sizeof(*b));
         if (b == NULL)
             return; /* Later event loop iterations retry until the writes time out. */

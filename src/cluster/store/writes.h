@@ -3,6 +3,7 @@
 #define CLUSTER_STORE_WRITES_H
 
 #include "cluster/store/keys.h"
+#include "cluster/store/lanes.h"
 #include "cluster/store/pace.h"
 #include "cluster/store/updates.h"
 
@@ -37,7 +38,8 @@ struct batch {
 
 struct write_queue {
     struct map by_path;    /* The writes that are queued or in a batch. */
-    struct list queued;    /* In order of submission. */
+    struct lanes queued;   /* The writes that have not been sent yet. */
+    struct list resends;   /* The writes that must be sent again. They precede the queued ones. */
     struct list abandoned; /* In-flight creates that lost a conflict but may still commit. */
     struct list batches;
     struct list resolved; /* Resolved batches that still await etcd's response. */

@@ -1,0 +1,62 @@
+/* Lanes are found by a linear search, because few tokens have writes waiting at the same time. */
+#include "cluster/store/lanes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+void lanes_init(struct lanes *l)
+{
+    list_init(&l->turns);
+    list_init(&l->visited);
+}
+
+void lanes_fini(struct lanes *l)
+{
+    lanes_rewind(l);
+    must(list_is_empty(&l->turns));
+}
+
+struct list *lanes_get(struct lanes *l, const char *name, size_t len)
+{
+    list_splice(&l->turns, &l->visited);
+    LIST_FOR_EACH (struct lane, lane, &l->turns, link)
+        if (strncmp(lane->name, name, len) == 0 && lane->name[len] == '\0')
+            return &lane->items;
+    struct lane *added = calloc(1, sizeof(*added) + len + 1);
+    if (added == NULL)
+        return NULL;
+    memcpy(added->name, name, len);
+    list_init(&added->link);
+    list_init(&added->items);
+    list_push(&l->turns, &added->link);
+    return &added->items;
+}
+
+void lanes_rewind(struct lanes *l)
+{
+    list_splice(&l->turns, &l->visited);
+    LIST_FOR_EACH_SAFE (struct lane, lane, &l->turns, link) {
+        lane->next = lane->items.next;
+        if (list_is_empty(&lane->items)) {
+            list_remove(&lane->link);
+            free(lane);
+        }
+    }
+}
+
+struct list *lanes_next(struct lanes *l)
+{
+    if (list_is_empty(&l->turns))
+        return NULL;
+    struct lane *lane = CONTAINER_OF(l->turns.next, struct lane, link);
+    struct list *item = lane->next;
+    lane->next = item->next;
+    list_remove(&lane->link);
+    if (lane->next == &lane->items)
+        list_push(&l->visited, &lane->link);
+    else
+        list_push(&l->turns, &lane->link);
+    return item;
+}
