@@ -3,13 +3,22 @@
 
 #include <string.h>
 
+#include "base/hash.h"
 #include "notify/alerts.h"
 
 #define LABELLED_MAX 1000 /* services with their own series */
+#define TOKEN_SLOTS  1024 /* Token names are hashed to this many counters. */
 
 struct service_names {
     const char *items[LABELLED_MAX];
     uint64_t n;
+};
+
+/* The services in one condition, such as those that are down. A token may take half of the places that the other tokens
+ * leave. Its further services come last, so that they cannot hide the outage of another token's service. */
+struct series_candidates {
+    struct service_names first, last;
+    uint16_t n_first[TOKEN_SLOTS];
 };
 
 struct service_values {
@@ -50,13 +59,43 @@ static void add_names(struct service_names *names, const struct service_names *m
         add_name(names, more->items[i]);
 }
 
+/* Returns the token that registered the oldest instance of the service, or "" if there is none. */
+static const char *token_of(const struct service *s)
+{
+    if (s->n_registered == 0)
+        return "";
+    const char *token = spec_token(CONTAINER_OF(s->ordered.next, struct instance, link)->spec);
+    return token != NULL ? token : "";
+}
+
+/* Adds a service, which is NULL if it has vanished. */
+static void add_candidate(struct series_candidates *c, const char *name, const struct service *s)
+{
+    const char *token = s != NULL ? token_of(s) : "";
+    uint16_t *n_own = &c->n_first[hash_bytes(token, strlen(token), 0) % TOKEN_SLOTS];
+    uint64_t n_free = LABELLED_MAX - c->first.n;
+    if (*n_own < n_free) {
+        add_name(&c->first, name);
+        (*n_own)++;
+    } else {
+        add_name(&c->last, name);
+    }
+}
+
+static void add_candidates(struct service_names *names, const struct series_candidates *c)
+{
+    add_names(names, &c->first);
+    add_names(names, &c->last);
+}
+
 /* Appends the instance counts of up to LABELLED_MAX readable or vanished services to the response, and the number of
  * omitted ones. Services that are down come first and degraded ones next, so that alert rules still work above the
  * limit. */
 static void collect_services(const struct http_call *call)
 {
     struct service_values v = {.registry = call->server->deps->registry};
-    struct service_names degraded = {.n = 0};
+    struct series_candidates down = {.first.n = 0};
+    struct series_candidates degraded = {.first.n = 0};
     struct service_names healthy = {.n = 0};
     struct alert *position = NULL;
     const struct alert_event *vanished;
@@ -65,18 +104,19 @@ static void collect_services(const struct http_call *call)
         if (!http_is_allowed(call, RIGHT_READ, s->name))
             continue;
         if (s->n_served == 0)
-            add_name(&v.names, s->name);
+            add_candidate(&down, s->name, s);
         else if (s->n_served < s->n_registered)
-            add_name(&degraded, s->name);
+            add_candidate(&degraded, s->name, s);
         else
             add_name(&healthy, s->name);
         total++;
     }
     while ((vanished = alert_next_vanished(call->server->alert_events, &call->access, NULL, &position)) != NULL) {
-        add_name(&v.names, vanished->service);
+        add_candidate(&down, vanished->service, NULL);
         total++;
     }
-    add_names(&v.names, &degraded);
+    add_candidates(&v.names, &down);
+    add_candidates(&v.names, &degraded);
     add_names(&v.names, &healthy);
     if (!http_is_host_trusted(call))
         v.names.n = 0; /* Service names must not reach a page that uses DNS rebinding. */
