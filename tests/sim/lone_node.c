@@ -498,6 +498,7 @@ void lone_node_init(struct lone_node *n)
                                           .max_staleness_ms = 3000,
                                           .stale_ms = 10000,
                                           .grace_ms = 15000,
+                                          .max_proxied = 80,
                                           .imbalance = 100,
                                           .seed = 1};
     must(buf_reserve(&n->trace.out, LONE_OUTPUT_MAX) != NULL);

@@ -107,6 +107,7 @@ static void set_options(struct nodes *nodes, const struct simulation_options *o)
                                               .stale_ms = 5000,
                                               .grace_ms = 5000,
                                               .compact_ms = o->compact_ms,
+                                              .max_proxied = 49152,
                                               .imbalance = o->rebalance_threshold};
     nodes->registry =
         (struct registry_options){.lease_default_ms = 10000,

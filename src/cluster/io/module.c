@@ -197,6 +197,7 @@ static int make_cluster(struct local_node *n, struct err *e)
         .stale_ms = n->config->stale_ms,
         .grace_ms = n->config->node_grace_ms,
         .compact_ms = n->config->compact_ms,
+        .max_proxied = PEERS_PROXIED_MAX,
         .imbalance = IMBALANCE,
         .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
         .seed = random_u64(),

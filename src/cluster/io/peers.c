@@ -11,8 +11,8 @@
  * - If one reply is late while others arrive, only that request fails. The slot's generation changes, so the late reply
  *   is ignored.
  * - If another process now uses the address, the tokens do not match. This is logged as a possible misconfiguration.
- * - The last SLOTS_RESERVED slots are for requests that fail unsent because the table is full. No event loop iteration
- *   makes that many requests. */
+ * - The last SLOTS_RESERVED slots are for requests that fail unsent because the table is full. The node's own
+ *   messages are fewer than that, and PEERS_PROXIED_MAX keeps clients from filling the table. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cluster/io/peers.h"

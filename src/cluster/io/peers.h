@@ -17,8 +17,9 @@
 #include "core/core.h"
 #include "protocol/peer.h"
 
-#define PEERS_REQUESTS_MAX 65536             /* Maximum pending requests to all nodes together. */
-#define PEERS_OUTPUT_MAX   (4 * 1024 * 1024) /* Maximum bytes of buffered output per node. */
+#define PEERS_REQUESTS_MAX 65536 /* Maximum pending requests to all nodes together. */
+#define PEERS_PROXIED_MAX  49152 /* The part of them that clients may cause; see cluster_options.max_proxied. */
+#define PEERS_OUTPUT_MAX   (32 * 1024 * 1024) /* Bytes of output per node; more than one token's share can take. */
 
 struct peers_options { /* All pointers are borrowed until peers_free. */
     struct ev_loop *loop;

@@ -34,6 +34,7 @@
 #ifndef CLUSTER_STORE_PRIVATE_H
 #define CLUSTER_STORE_PRIVATE_H
 
+#include "base/fair.h"
 #include "base/buf.h"
 #include "cluster/store/freshness.h"
 #include "cluster/store/keys.h"
@@ -108,7 +109,8 @@ struct cluster_store {
     struct write_queue writes;
     struct update_queue updates;
     struct freshness freshness;
-    struct list proxied; /* Requests (struct item) that await another node's reply. */
+    struct list proxied;           /* Requests (struct item) that await another node's reply. */
+    struct fair_queue proxy_slots; /* Limits these requests. Nothing waits in it. */
     struct adoption adoption;
     struct cleanup cleanup;
     char compaction_error[ERR_TEXT_MAX]; /* Why the latest compaction failed, or "". It outlasts a resync. */

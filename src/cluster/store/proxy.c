@@ -1,8 +1,12 @@
 /* Proxies renewals and check reports to the instance's owner. If the owner is unreachable or has no node key, the
  * request fails, and the registry writes the instance before it acknowledges (rule 2). The request fails on purpose,
- * with ERR_MOVED, if this node should take over the instance. */
+ * with ERR_MOVED, if this node should take over the instance.
+ *
+ * Tokens share the slots for requests in flight (base/fair.h). A request beyond its share fails as if the owner were
+ * unreachable, so that the connections to the other nodes keep room for other tokens and for pings. */
 #include "cluster/store/private.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
@@ -13,6 +17,8 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct item *i = arg;
     bool is_reached = code != ERR_UNAVAILABLE;
+    if (i->share != NULL)
+        fair_finish(&i->store->proxy_slots, i->share);
     if (!is_reached && i->is_bound) { /* UPDATE_FAILED would make the registry take ownership. */
         item_complete(i->store, i, UPDATE_DONE, code, "the instance is bound to a node that is unavailable; try again");
         return;
@@ -36,6 +42,25 @@ static bool decide_takeover(struct cluster_store *s, const struct store_op *op, 
     if (op->prefers_takeover)
         return true;
     return adopt_claim_takeover(s, owner);
+}
+
+/* Takes a slot for the request from its token's share, and sets i->share. Returns false if the share is used up or
+ * memory runs out. Clients without a token have the large share of the administrators. */
+static bool take_slot(struct cluster_store *s, const struct store_op *op, struct item *i)
+{
+    char token[ACTOR_MAX];
+    size_t token_len = actor_token_len(op->actor);
+    if (token_len > 0)
+        (void)snprintf(token, sizeof(token), "%.*s", (int)token_len, op->actor);
+    struct fair_share *share = fair_get(&s->proxy_slots, token_len > 0 ? token : NULL, op->service);
+    if (share == NULL)
+        return false;
+    if (!fair_is_full(&s->proxy_slots, share)) {
+        fair_start(share, &i->link);
+        i->share = share;
+    }
+    fair_put(&s->proxy_slots, share);
+    return i->share != NULL;
 }
 
 /* Sends the renewal or check report to the owner. The item `i` waits in s->proxied until on_reply completes it. */
@@ -71,7 +96,9 @@ int proxy_submit(struct cluster_store *s, const struct store_op *op)
         takes_over = decide_takeover(s, op, owner);
     if (takes_over)
         item_complete(s, i, UPDATE_FAILED, ERR_MOVED, "this node takes over the lease");
-    else
+    else if (take_slot(s, op, i))
         send_request(s, op, owner, i);
+    else
+        on_reply(i, ERR_UNAVAILABLE, 0, "too many requests are waiting for other nodes");
     return 0;
 }

@@ -532,11 +532,12 @@ static void buffered_output_is_limited(void **state)
     static char note[64 * 1024];
     static char input[64 * 1024];
     const struct proxy_request q = {.service = "", .id = "", .status = CHECK_PASSING, .note = note};
+    const size_t n_fitting = PEERS_OUTPUT_MAX / sizeof(note) - 1;
     unsigned n_failed = 0;
     size_t n_note_bytes = 0;
     memset(note, 'x', sizeof(note) - 1);
     open_connection(0);
-    for (unsigned i = 0; i < 65; i++)
+    for (unsigned i = 0; i < n_fitting + 2; i++)
         peers->vtable->request(peers, PEER_B, &q, LONG_MS, on_counted, &n_failed);
     send_request(1, LONG_MS);
     peers_flush(peers);
@@ -550,7 +551,7 @@ static void buffered_output_is_limited(void **state)
         }
     }
     assert_int_equal(n_failed, 2);
-    assert_int_equal(n_note_bytes, 63 * strlen(note));
+    assert_int_equal(n_note_bytes, n_fitting * strlen(note));
     assert_false(results[1].is_done);
 }
 
