@@ -4,9 +4,9 @@
  * response is queued. If the handler has to wait, the connection is suspended. An event result, a change or a timeout
  * runs the handler again, and the connection is resumed only when there is output.
  *
- * An oversized body gets 413, immediately if Content-Length reveals it. If all requests and responses together
- * take too much memory, net/admission.h chooses connections to close. An allocation failure causes 500 or closes the
- * connection. A client disconnect ends the wait. */
+ * An oversized body is discarded and gets 413. If all requests and responses together take too much memory,
+ * net/admission.h chooses connections to close. An allocation failure causes 500 or closes the connection. A client
+ * disconnect ends the wait. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>
@@ -339,6 +339,16 @@ static void read_headers(struct exchange *x, const char *method)
     x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
 }
 
+/* Returns true if the request is rejected without reading its body, upon which libmicrohttpd closes the connection. A
+ * client that is still sending would get a reset instead of the response (RFC 9112, 9.6). An oversized body is
+ * therefore read, unless the client waits for permission to send it (RFC 9110, 10.1.1). */
+static bool skips_body(struct exchange *x)
+{
+    if (x->has_duplicate_headers)
+        return true;
+    return x->is_too_large && header(x, "Expect") != NULL;
+}
+
 /* Buffers a chunk of the request body. Once the body exceeds its limit, discards the data and flags the request for
  * reject_early. */
 static void append_body(struct exchange *x, const char *data, size_t len)
@@ -466,7 +476,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
         return MHD_NO;
     if (x->request.method_name == NULL) {
         read_headers(x, method);
-        if (!x->is_too_large && !x->has_duplicate_headers)
+        if (!skips_body(x))
             return MHD_YES;
     }
     if (*len > 0) {

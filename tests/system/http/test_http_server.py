@@ -139,6 +139,16 @@ def test_oversized_and_malformed_requests(server):
     assert http_request(s, "GET", "/v1/status/leader")[0] == 200
 
 
+def test_client_that_sends_an_oversized_body_gets_the_response(server):
+    s = server()
+    more_than_socket_buffers = b"x" * (32 * BODY_MAX)
+    assert http_request(s, "PUT", "/v1/agent/service/register", more_than_socket_buffers)[0] == 413
+    with connect(s) as c:
+        c.sendall(b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n"
+                  b"Content-Length: %d\r\n\r\n" % (BODY_MAX + 1))
+        assert c.recv(1000).startswith(b"HTTP/1.1 413 ")
+
+
 def test_request_smuggling_is_rejected(server):
     """Ambiguous framing could hide a second request from a proxy."""
     s = server()
