@@ -26,6 +26,7 @@ struct sse_stream {
     struct change_cursor changes;
     uint64_t protection_seq; /* sequence number of the next protection mode event to write */
     uint32_t keepalive_ms;
+    bool was_protected; /* the result of is_own_service_protected at `protection_seq` */
 };
 
 /* ── events ── */
@@ -111,21 +112,50 @@ static void write_protection(struct sse_output *o, const char *service)
 
 /* ── stream ── */
 
+/* Returns true if the stream is about one service, and that is in protection mode. */
+static bool is_own_service_protected(const struct sse_stream *sse)
+{
+    const struct service *s = registry_service(sse->call->server->deps->registry, sse->changes.service);
+    return s != NULL && s->is_protected;
+}
+
+/* Marks all protection mode changes so far as handled. */
+static void skip_protections(struct sse_stream *sse)
+{
+    sse->protection_seq = sse->call->server->protection_log.n;
+    sse->was_protected = is_own_service_protected(sse);
+}
+
 /* Catches the stream up with the log of protection mode changes, and writes those that the client may see. */
 static void write_new_protections(struct sse_stream *sse, const struct http_protection_log *log, struct sse_output *o)
 {
+    if (log->n - sse->protection_seq > HTTP_PROTECTION_LOG_LEN)
+        sse->protection_seq = log->n - HTTP_PROTECTION_LOG_LEN;
     for (; sse->protection_seq < log->n; sse->protection_seq++) {
         const char *service = log->services[sse->protection_seq % HTTP_PROTECTION_LOG_LEN];
         if (change_cursor_shows(&sse->changes, o->context.client, service))
             write_protection(o, service);
     }
+    sse->was_protected = is_own_service_protected(sse);
+}
+
+/* Returns true if the protection log has dropped an entry that the client needs. The stream of one service sleeps while
+ * other services fill the log, but it has missed nothing if the mode of its own is the same as before. */
+static bool has_missed_protection(const struct sse_stream *sse, const struct http_protection_log *log)
+{
+    if (log->n - sse->protection_seq <= HTTP_PROTECTION_LOG_LEN)
+        return false;
+    if (sse->stream.wait.topic == TOPIC_ALL)
+        return true;
+    return is_own_service_protected(sse) != sse->was_protected;
 }
 
 /* Returns true if the change log or the protection log has dropped entries that this stream has not sent yet. */
 static bool has_missed_events(const struct sse_stream *sse, const struct http_server *server)
 {
-    bool has_missed_protection = server->protection_log.n - sse->protection_seq > HTTP_PROTECTION_LOG_LEN;
-    return has_missed_protection || change_cursor_is_lost(&sse->changes, &sse->call->access, server->deps->changelog);
+    if (has_missed_protection(sse, &server->protection_log))
+        return true;
+    return change_cursor_is_lost(&sse->changes, &sse->call->access, server->deps->changelog);
 }
 
 /* Appends the next slice of events to `out`, starting over with "reset" and a snapshot if events were missed. Returns
@@ -145,7 +175,7 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     size_t len_before = out->len;
     if (has_missed_events(sse, server)) {
         change_cursor_snapshot(&sse->changes, server->deps->registry);
-        sse->protection_seq = server->protection_log.n;
+        skip_protections(sse);
         write_marker(&output, "reset", sse->changes.revision);
     }
     bool is_current = change_cursor_pump(&sse->changes, &output.context, &sink);
@@ -215,8 +245,8 @@ enum http_outcome api_events(struct http_call *call)
     uint32_t jitter_ms = rng_below(&call->server->rng, KEEPALIVE_MS / 8); /* spreads out the streams */
     sse->call = call;
     sse->keepalive_ms = KEEPALIVE_MS - jitter_ms;
-    sse->protection_seq = call->server->protection_log.n;
     change_cursor_init(&sse->changes, service, first_revision(call));
+    skip_protections(sse);
     sse->stream = (struct http_stream){.pump = pump, .free = free_stream, .is_endless = true};
     sse->stream.wait.topic = service != NULL ? TOPIC_SERVICE : TOPIC_ALL;
     strcpy(sse->stream.wait.service, sse->changes.service);
