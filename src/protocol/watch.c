@@ -18,6 +18,8 @@ struct subscription {
     bool is_pattern;
 };
 
+#define SUBSCRIPTION_BYTES (sizeof(struct subscription) + 2 * (SERVICE_NAME_MAX + 1)) /* with the longest name */
+
 enum watch_kind { WATCH_CHANGES, WATCH_SUBSCRIPTION, WATCH_EVENTS };
 
 struct watch {
@@ -90,6 +92,13 @@ void watch_free(struct watch *w)
 bool watch_is_subscription(const struct watch *w)
 {
     return w != NULL && w->kind == WATCH_SUBSCRIPTION;
+}
+
+size_t watch_bytes(const struct watch *w)
+{
+    if (w == NULL)
+        return 0;
+    return w->n_channels * SUBSCRIPTION_BYTES;
 }
 
 /* ── channels ── */

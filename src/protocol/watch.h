@@ -33,6 +33,8 @@ void watch_unsubscribe(struct watch *w, const char *name, bool is_pattern);
 size_t watch_n_channels(const struct watch *w);
 /* Returns any one subscribed channel or pattern, or NULL if none is left. Valid until it is unsubscribed. */
 const char *watch_any_channel(const struct watch *w, bool is_pattern);
+/* Returns the most memory that the subscriptions of `w`, which may be NULL, can take. */
+size_t watch_bytes(const struct watch *w);
 
 enum watch_result {
     WATCH_CURRENT, /* all changes so far have been written */

@@ -24,6 +24,7 @@
 #include "notify/io/module.h"
 #include "base/minmax.h"
 #include "protocol/io/server_private.h"
+#include "protocol/watch.h"
 
 #define SLOTS_MIN       16
 #define CLIENTS_MAX     ((7U << CONN_SLOT_BITS) / 8) /* leaves slots for ADMISSION_RESERVE */
@@ -158,7 +159,7 @@ static void on_evicted(struct admission_entry *entry)
 void conn_charge_buffers(struct conn *conn)
 {
     struct protocol_server *c = conn->server;
-    size_t bytes = conn->in.cap + conn->out.len + conn->pending.buffered;
+    size_t bytes = conn->in.cap + conn->out.len + conn->pending.buffered + watch_bytes(conn->client.watch);
 
     admission_charge(&c->admission, &conn->admission, bytes - MIN(bytes, CONN_BYTES_FREE));
     for (;;) {
