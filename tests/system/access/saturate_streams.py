@@ -95,6 +95,28 @@ def fill_history(s):
         assert c.read()[0] == "change"
 
 
+@saturates("Protection mode events of event streams", options={"dns.protect_threshold": 60, "dns.protect_time": "1h"},
+           config="[service web]\nprotect_threshold = 0\n")
+def fill_protection_log(s):
+    def start_protection(c, service):
+        for name in "ab":
+            pipeline(c, [("REGISTER", service, "10.0.0.2", 80, "ID", name, "CHECK", "ttl 1h"),
+                         ("REPORT", service, name, "PASSING")])
+        pipeline(c, [("REPORT", service, "a", "CRITICAL")])
+
+    stream = EventStream(s, "?service=payroll", token=secret("admin"))
+    stream.until_live()
+    with connect(s, "greedy") as c:
+        for i in range(70):
+            start_protection(c, f"greedy{i}")
+    assert "\nrollcall_services_protected 70\n" in http_request(s, "GET", "/metrics", token=secret("admin"))[2]
+    yield
+    with connect(s, "writer") as c:
+        start_protection(c, "payroll")
+    assert [stream.next()[0] for _ in range(6)] == 5 * ["change"] + ["protection"]
+    stream.close()
+
+
 @saturates("Connections and their file descriptors", "Watchers, event streams and blocking queries",
            options={"registry.clients": CLIENTS, "http.clients": CLIENTS})
 def fill_connections(s):
@@ -130,11 +152,15 @@ def fill_handshakes(s):
             assert c.call("AUTH", secret("bystander")) == "OK"
 
 
-@saturates("Protocol buffers")
+@saturates("Protocol buffers and subscriptions")
 def fill_protocol_buffers(s):
     unfinished = b"*4\r\n" + 3 * (b"$44000\r\n" + 44000 * b"x" + b"\r\n")  # takes a buffer of 256 KiB
     large = encode("REGISTER", "payroll", "10.0.0.1", 80, *large_attributes())
     with Flood() as flood, connect(s, "writer") as other:
+        with connect(s, "greedy") as c:
+            c.call("PSUBSCRIBE", *(f"pattern{i}" for i in range(256)))
+            assert info(s, "buffered_bytes") > 0
+        wait_until(lambda: info(s, "buffered_bytes") == 0)
         other.send_raw(large[:-100])
         wait_until(lambda: info(s, "buffered_bytes") > 0)
         with connect(s, "greedy") as c:
@@ -202,6 +228,31 @@ def fill_series(s):
     assert "rollcall_services_omitted 11\n" in text
     assert 'service="payroll"' in text
     yield
+
+
+@saturates("Write queue of SQLite", options={"store.type": "sqlite"})
+def fill_sqlite_queue(s):
+    """A token reaches its storage quota long before the queue is full, so this only makes the queue long."""
+    with Flood() as flood:
+        for k in range(4):
+            requests = [encode("REGISTER", f"greedy{k}", "10.0.0.2", 1 + i) for i in range(1000)]
+            flood.add(protocol_address(s), LOGIN + b"".join(requests))
+        yield
+        wait_until(lambda: info(s, "requests_total") > 4000)
+
+
+@saturates("Requests proxied to other nodes", in_cluster=True)
+def fill_proxy_slots(s):
+    """The limit takes too many instances for etcd here. tests/sim/cluster_node/proxy_shares.txt reaches it."""
+    owner = s.add_node("n1")
+    with connect(owner, "greedy") as c:
+        pipeline(c, [("REGISTER", "greedy", "10.0.0.2", 1 + i, "ID", i, "CHECK", "ttl 1h") for i in range(200)])
+    reports = b"".join(encode("REPORT", "greedy", i, "PASSING") for i in range(200))
+    with Flood() as flood:
+        for _ in range(20):
+            flood.add(protocol_address(s), LOGIN + 10 * reports)
+        wait_until(lambda: info(s, "cluster_proxied") > 0)
+        yield
 
 
 @saturates("Write queue of a cluster node", in_cluster=True)

@@ -52,7 +52,8 @@ def saturates(*resources, options=None, config="", in_cluster=False, upstream=No
     """Registers a saturator for one or more rows of the table.
 
         options, config  additional settings of the server
-        in_cluster       the server is the only node of a cluster; `s.etcd` is its Etcd
+        in_cluster       the server is the only node of a cluster; `s.etcd` is its Etcd, and `s.add_node(name)`
+                         starts another node
         upstream         the behaviour of the upstream resolver (upstream.py), which must resolve www.example.org"""
     def register(fill):
         SATURATORS.append(Saturator(resources, contextlib.contextmanager(fill), options or {}, config, in_cluster,

@@ -48,6 +48,7 @@ def test_bystander_is_unaffected(saturator, server, request, tmp_path):
             c = request.getfixturevalue("cluster")(nodes=0)
             s = c.add("n0", options=options, config=config)
             s.etcd = c.etcd
+            s.add_node = lambda name: c.add(name, options=options)
         else:
             s = server(options=options, config=config)
         with saturator.fill(s):
