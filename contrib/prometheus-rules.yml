@@ -29,6 +29,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The store of {{ $labels.instance }} rejects writes."}
+      - alert: RollcallQuotaExceeded
+        expr: increase(rollcall_quota_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The token {{ $labels.token }} has reached its {{ $labels.quota }} quota."}
       - alert: RollcallUpstreamsFailing
         expr: rollcall_upstreams_failing == 1
         for: 1m

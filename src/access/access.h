@@ -2,7 +2,7 @@
  *
  *     # name      token                                 rights
  *     operators   3f0e7a6c-51f3-4a0e-9a55-0d4f8c1c2b7e  admin
- *     ci          b1946ac92492d2347c6235b4d2611184      read=* write=web,api-*
+ *     ci          b1946ac92492d2347c6235b4d2611184      read=* write=web,api-* storage_quota=256m
  *
  * A pattern is a service name, or a prefix followed by '*'. Write implies read, and admin implies both for every
  * service. Tokens may share a name. The token '-' applies to clients without a token. */
@@ -14,6 +14,7 @@
 #include <stddef.h>
 
 #include "base/err.h"
+#include "registry/quota/quota.h"
 #include "registry/store.h"
 #include "spec/spec.h"
 
@@ -52,6 +53,10 @@ struct access_sources {
 /* Builds a token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
 void access_tokens_free(struct access_tokens *t); /* accepts NULL */
+
+/* Gets the largest quotas of the tokens with this name, or the defaults for a name that only another node may know.
+ * Returns false if one of them is an admin, or if `t` is NULL. */
+bool access_quota(const struct access_tokens *t, const char *name, struct quota *out);
 
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
  * a token set, the client becomes an administrator. Also formats c->actor. */

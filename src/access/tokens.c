@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/size.h"
 #include "spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
@@ -19,6 +21,7 @@ struct pattern {
 struct access_token {
     const char *name, *secret; /* `secret` is "" for the anonymous token */
     bool is_admin;
+    struct quota quota;
     struct pattern *patterns;
     size_t n;
 };
@@ -28,6 +31,8 @@ struct access_tokens {
     size_t n;
     char text[]; /* The file, the password and the anonymous rights, each with a NUL. The tokens point into them. */
 };
+
+static const struct quota default_quota = {.storage_bytes = QUOTA_STORAGE_DEFAULT, .bytes_per_s = QUOTA_RATE_DEFAULT};
 
 /* The line that is being parsed, for error messages. */
 struct token_position {
@@ -86,15 +91,38 @@ static bool is_service_list(const char *word)
     return strncmp(word, "read=", strlen("read=")) == 0 || strncmp(word, "write=", strlen("write=")) == 0;
 }
 
-/* Adds the rights of one word: admin, read=SERVICES or write=SERVICES. Modifies `word`. */
+/* Returns the quota of the token that a word such as storage_quota=1g sets, or NULL for any other word. */
+static uint64_t *quota_named_by(struct access_token *t, const char *word)
+{
+    if (strncmp(word, "storage_quota=", strlen("storage_quota=")) == 0)
+        return &t->quota.storage_bytes;
+    if (strncmp(word, "rate_quota=", strlen("rate_quota=")) == 0)
+        return &t->quota.bytes_per_s;
+    return NULL;
+}
+
+/* Parses the size in a word that quota_named_by has recognized. */
+static int parse_quota(const struct token_position *p, const char *word, uint64_t *out)
+{
+    int rc = size_parse(strchr(word, '=') + 1, out);
+    if (rc != 0 || *out == 0 || *out > QUOTA_MAX)
+        return parse_error(p, "expected a number of bytes from 1 to 1024g, such as 512k or 256m", word);
+    return 0;
+}
+
+/* Applies one word: admin, read=SERVICES, write=SERVICES or a quota. Modifies `word`. */
 static int add_rights(const struct token_position *p, struct access_token *t, char *word)
 {
     if (strcmp(word, "admin") == 0) {
         t->is_admin = true;
         return 0;
     }
+    uint64_t *quota = quota_named_by(t, word);
+    if (quota != NULL)
+        return parse_quota(p, word, quota);
     if (!is_service_list(word)) /* The word may be a misplaced secret, which must not reach the log. */
-        return parse_error(p, "expected read=SERVICES, write=SERVICES or admin", NULL);
+        return parse_error(p, "expected read=SERVICES, write=SERVICES, admin, storage_quota=SIZE or rate_quota=SIZE",
+                           NULL);
     char *services = word;
     const char *right = strsep(&services, "=");
     bool can_write = strcmp(right, "write") == 0;
@@ -126,6 +154,7 @@ static int add_token(const struct token_position *p, struct access_tokens *all, 
     all->list = list;
     struct access_token *t = &list[all->n++];
     *t = token;
+    t->quota = default_quota;
     for (char *word = next_word(&rights); word != NULL; word = next_word(&rights)) {
         int rc = add_rights(p, t, word);
         if (rc != 0)
@@ -236,6 +265,25 @@ void access_tokens_free(struct access_tokens *t)
         free(t->list[i].patterns);
     free(t->list);
     free(t);
+}
+
+bool access_quota(const struct access_tokens *t, const char *name, struct quota *out)
+{
+    if (t == NULL)
+        return false;
+    struct quota largest = {0};
+    for (size_t i = 0; i < t->n; i++) {
+        const struct access_token *token = &t->list[i];
+        if (strcmp(token->name, name) != 0)
+            continue;
+        if (token->is_admin)
+            return false;
+        largest.storage_bytes = MAX(largest.storage_bytes, token->quota.storage_bytes);
+        largest.bytes_per_s = MAX(largest.bytes_per_s, token->quota.bytes_per_s);
+    }
+    bool is_known = largest.storage_bytes > 0;
+    *out = is_known ? largest : default_quota;
+    return true;
 }
 
 /* ── clients ── */

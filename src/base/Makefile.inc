@@ -39,6 +39,8 @@ libbase_a_SOURCES = \
 	src/base/text/quote.h \
 	src/base/text/utf8.c \
 	src/base/text/utf8.h \
+	src/base/size.c \
+	src/base/size.h \
 	src/base/wheel.c \
 	src/base/wheel.h \
 	src/base/writer.c \

@@ -22,7 +22,8 @@
     X(ERR_MORE, -10, "BADARG", "incomplete input")                                                                     \
     X(ERR_NOTFOUND, -11, "BADARG", "not found")                                                                        \
     X(ERR_NOPERM, -12, "NOPERM", "permission denied")                                                                  \
-    X(ERR_MOVED, -13, "MOVED", "another node owns this lease")
+    X(ERR_MOVED, -13, "MOVED", "another node owns this lease")                                                         \
+    X(ERR_QUOTA, -14, "QUOTA", "quota exceeded")
 
 enum err_code {
 #define ERR_ENUM(name, value, word, text) name = value,

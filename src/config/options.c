@@ -119,7 +119,8 @@ static const struct option access_options[] = {
              "access."},
     {"access", "anonymous", &option_text, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
-             "is a comma-separated list of names, or of prefixes followed by an asterisk."},
+             "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "
+             "storage_quota=SIZE and one rate_quota=SIZE, which can be added as for a token."},
 };
 
 const struct config_section access_section = {

@@ -10,6 +10,7 @@
 #include <strings.h>
 
 #include "base/duration.h"
+#include "base/size.h"
 #include "config/option.h"
 #include "spec/spec.h"
 
@@ -134,44 +135,22 @@ static int seconds_set(const struct option *row, const char *value, void *base, 
     return 0;
 }
 
-/* Returns the factor that a suffix stands for, or 1 if `letter` is not a suffix. */
-static uint64_t size_unit(char letter)
-{
-    switch (tolower((unsigned char)letter)) {
-    case 'k':
-        return KIB;
-    case 'm':
-        return MIB;
-    case 'g':
-        return GIB;
-    default:
-        return 1;
-    }
-}
-
 /* Parses a number of bytes with an optional k, m or g suffix. Returns ERR_BADARG if it is invalid or outside the
  * option's range. */
-static int size_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
+static int bytes_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
 {
-    static const char expected[] = "a number of bytes (4096, 64k, 8m, 2g)";
     uint64_t n;
-    const char *end;
-    if (number_parse(value, &n, &end) != 0)
-        return out_of_bounds(row, value, expected, e);
-    uint64_t unit = size_unit(*end);
-    if (unit != 1)
-        end++;
-    bool is_too_large = n > row->max / unit; /* Divides, because the product could overflow. */
-    if (*end != '\0' || is_too_large || n * unit < row->min)
-        return out_of_bounds(row, value, expected, e);
-    *out = n * unit;
+    int rc = size_parse(value, &n);
+    if (rc != 0 || !is_in_bounds(row, n))
+        return out_of_bounds(row, value, "a number of bytes (4096, 64k, 8m, 2g)", e);
+    *out = n;
     return 0;
 }
 
 static int size_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     uint64_t n;
-    int rc = size_parse(row, value, &n, e);
+    int rc = bytes_parse(row, value, &n, e);
     if (rc == 0)
         *(uint32_t *)option_field(row, base) = (uint32_t)n;
     return rc;
@@ -179,7 +158,7 @@ static int size_set(const struct option *row, const char *value, void *base, str
 
 static int size64_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    return size_parse(row, value, option_field(row, base), e);
+    return bytes_parse(row, value, option_field(row, base), e);
 }
 
 /* ── choices ── */

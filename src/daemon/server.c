@@ -201,6 +201,13 @@ static uint64_t first_revision(const struct server *s)
     return revision;
 }
 
+/* Gets a token's quota from the current token set. */
+static bool lookup_quota(void *arg, const char *token, struct quota *out)
+{
+    const struct server *s = arg;
+    return access_quota(s->inputs->tokens, token, out);
+}
+
 /* Creates the components that do no I/O. server_free frees them, also after a failure. */
 static int make_core_parts(struct server *s, uint64_t revision)
 {
@@ -211,8 +218,10 @@ static int make_core_parts(struct server *s, uint64_t revision)
     int rc = answer_db_new(s->n_workers + 1, random_u64(), &s->answer_db); /* The last reader is the control thread. */
     if (rc == 0)
         rc = registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry);
-    if (rc == 0)
-        rc = publisher_new(s->answer_db, s->registry, &s->publisher);
+    if (rc != 0)
+        return rc;
+    registry_set_quotas(s->registry, lookup_quota, s);
+    rc = publisher_new(s->answer_db, s->registry, &s->publisher);
     if (rc == 0)
         rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);
     if (rc == 0)

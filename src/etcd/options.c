@@ -160,8 +160,10 @@ static const struct option options[] = {
              "etcd, including those outside this cluster's prefix. 0 disables it; in that case, run etcd with "
              "--auto-compaction-retention so that its database does not grow indefinitely."},
     {"etcd", "quota", &option_size64, AT(quota), .value = "2g", .min = MIB, .max = 1024 * GIB, .is_fixed = true,
-     .help = "Storage quota of etcd, in bytes. Set it to etcd's --quota-backend-bytes. It is used only to warn when "
-             "the database is nearly full."},
+     .help =
+         "Storage quota of etcd, in bytes. Set it to etcd's --quota-backend-bytes. The leader compacts earlier than "
+         "compact says whenever the cluster has written a sixteenth of this size, and rollcall warns when the "
+         "database is nearly full."},
     {"etcd", "tls", &option_yesno, AT(has_tls), .value = "no", .is_fixed = true,
      .help = "Whether to connect to etcd over TLS. "
              "The certificates of the etcd members must match the hosts in endpoints."},

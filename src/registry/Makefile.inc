@@ -56,6 +56,12 @@ libregistry_a_SOURCES = \
 	src/registry/port_set.c \
 	src/registry/port_set.h \
 	src/registry/private.h \
+	src/registry/quota/account.c \
+	src/registry/quota/account.h \
+	src/registry/quota/enforce.c \
+	src/registry/quota/enforce.h \
+	src/registry/quota/quota.h \
+	src/registry/quota/storage.c \
 	src/registry/registry.c \
 	src/registry/registry.h \
 	src/registry/resolved.c \

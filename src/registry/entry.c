@@ -75,15 +75,21 @@ int service_create(struct registry *r, const char *name, struct service_entry **
 
 void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec)
 {
-    if (s->share == NULL && spec_token(spec) != NULL)
-        s->share = fair_get(&r->shares, spec_token(spec), "");
+    if (s->account != NULL)
+        return;
+    s->account = account_get(&r->accounts, spec_token(spec));
+    if (s->account == NULL)
+        return;
+    s->account->n_services++;
+    s->account->stored_bytes += (uint64_t)s->n_blocks * BLOCK_BYTES;
 }
 
 void service_discard_if_unused(struct registry *r, struct service_entry *s)
 {
     if (s->pub.is_configured || s->n_entries > 0)
         return;
-    fair_put(&r->shares, s->share);
+    if (s->account != NULL)
+        s->account->n_services--;
     map_remove(&r->services, &s->pub.node);
     cursors_step_back(r, &s->link);
     list_remove(&s->link);
@@ -181,10 +187,50 @@ int entry_create(struct registry *r, struct service_entry *s, const char *id, st
     return 0;
 }
 
+/* Starts or stops charging the entry as a blocked ID. */
+static void charge_block(struct entry *e, bool is_blocked)
+{
+    struct service_entry *s = service_of(e);
+    if (e->is_block_charged == is_blocked)
+        return;
+    e->is_block_charged = is_blocked;
+    if (is_blocked)
+        s->n_blocks++;
+    else
+        s->n_blocks--;
+    if (s->account == NULL)
+        return;
+    if (is_blocked)
+        s->account->stored_bytes += BLOCK_BYTES;
+    else
+        account_release(s->account, BLOCK_BYTES);
+}
+
+void entry_set_block(struct entry *e, uint64_t end_ms)
+{
+    e->pub.deadline_ms = end_ms;
+    charge_block(e, end_ms != 0);
+}
+
+void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec)
+{
+    const char *service = e->pub.service->folded;
+    r->dead_spec = e->pub.spec;
+    e->pub.spec = NULL;
+    if (spec != NULL) {
+        e->pub.spec = spec_ref(spec);
+        charge_block(e, false);
+        service_charge(r, service_of(e), spec);
+    }
+    storage_charge(&r->accounts, service, spec);
+    storage_release(&r->accounts, service, r->dead_spec);
+}
+
 void entry_discard(struct registry *r, struct entry *e)
 {
     must(e->pending == NULL && !entry_is_registered(e));
     struct service_entry *s = service_of(e);
+    charge_block(e, false);
     wheel_disarm(&r->wheel, &e->timer);
     map_remove(&r->instances, &e->pub.node);
     s->n_entries--;

@@ -17,26 +17,28 @@ struct entry {
     struct wheel_entry timer;
     struct op *pending;          /* The operation in flight, or NULL. Owned. */
     struct binding *binding;     /* Link to the client session, or NULL. Owned. */
-    uint64_t retry_ms : 58;      /* Earliest lease clock time to retry a failed write, or 0. */
+    uint64_t retry_ms : 57;      /* Earliest lease clock time to retry a failed write, or 0. */
     bool is_shortened : 1;       /* The lease was shortened because its session closed. */
     bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
     bool is_unsaved : 1;         /* Writing the current state to the store failed. */
     bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
     bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
     bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */
+    bool is_block_charged : 1;   /* Counted in the service's n_blocks. */
     char folded[];               /* Instance ID, normalized by label_fold. */
 };
 
 struct service_entry {
     struct service pub; /* Must be the first member. */
     const struct registry *registry;
-    struct list link;   /* In the registry->order list. */
-    uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
-    bool is_override_dirty;
-    bool is_answer_dirty; /* The override of the answer mode has changed, and overrides_apply must report that. */
+    struct list link;       /* In the registry->order list. */
+    uint32_t n_entries;     /* Includes pending registrations and IDs blocked by HOLD. */
+    uint32_t n_blocks : 30; /* IDs that HOLD blocks. They have no author, so `account` is charged. */
+    bool is_override_dirty : 1;
+    bool is_answer_dirty : 1; /* The override of the answer mode has changed, which overrides_apply must report. */
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
     struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
-    struct fair_share *share;          /* Of the token that created the service, or NULL. */
+    struct account *account;           /* Of the first token that registered here, or NULL. */
     uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
     char names[];                      /* The original name, followed by the normalized name if it differs. */
 };
@@ -83,8 +85,8 @@ static inline bool service_exists(const struct service *s)
 struct service_entry *service_find(const struct registry *r, const char *name);
 /* Adds a service with a valid, unused name. Returns 0 or ERR_NOMEM. */
 int service_create(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
-/* Counts the service towards the quota of services of the token that registered `spec`. Does nothing if the service is
- * already counted, the spec has no token, or memory is short. */
+/* Charges the service and its blocked IDs to the token that registered `spec`. Does nothing if the service is already
+ * charged, the spec has no token, or memory is short. */
 void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec);
 /* Moves a service that has just become visible to the end of the iteration order. */
 void service_move_to_end(struct registry *r, struct service_entry *s);
@@ -110,6 +112,11 @@ void entry_discard(struct registry *r, struct entry *e);
  * definition. */
 void entry_discard_if_unused(struct registry *r, struct entry *e);
 void entry_free(struct entry *e);
+/* Gives the entry a reference to `spec`, which may be NULL, and updates the usage of the authors. The old spec becomes
+ * r->dead_spec. */
+void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec);
+/* Blocks the ID of an unregistered entry until `end_ms`, or ends the block if that is 0. */
+void entry_set_block(struct entry *e, uint64_t end_ms);
 /* Sets the state, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
  * drained host, the instance shows STATE_MAINTENANCE instead and `overlaid` keeps `state`, unless that is none,
  * draining or lost. A service that becomes visible moves to the end of the iteration order. */

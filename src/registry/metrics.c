@@ -2,6 +2,7 @@
 #include "registry/registry.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "registry/private.h"
 
@@ -16,6 +17,53 @@ static void emit_states(const void *registry, struct metric_sink *sink)
     for (enum instance_state s = STATE_STARTING; s <= STATE_LOST; s++) {
         metric_field(sink, instance_state_name(s), "%" PRIu64, r->counts.by_state[s]);
         metric_sample(sink, r->counts.by_state[s], "state", instance_state_name(s), NULL);
+    }
+}
+
+/* Lists the usage and the quotas of each token in INFO, and its storage for Prometheus. */
+static void emit_usage(const void *registry, struct metric_sink *sink)
+{
+    const struct accounts *all = &((const struct registry *)registry)->accounts;
+    size_t n = 0;
+    LIST_FOR_EACH (const struct account, a, &all->order, link) {
+        struct quota q = {0};
+        char key[24];
+        (void)accounts_quota(all, a->token, &q);
+        snprintf(key, sizeof(key), "%zu", n++);
+        metric_field(sink, key,
+                     "name=%s,stored_bytes=%" PRIu64 ",storage_quota=%" PRIu64 ",storage_refusals=%" PRIu64
+                     ",written_bytes=%" PRIu64 ",rate_quota=%" PRIu64 ",rate_refusals=%" PRIu64,
+                     a->token, account_storage(a), q.storage_bytes, a->refusals[QUOTA_STORAGE], a->written_bytes,
+                     q.bytes_per_s, a->refusals[QUOTA_RATE]);
+        metric_sample(sink, account_storage(a), "token", a->token, NULL);
+    }
+}
+
+static void emit_written(const void *registry, struct metric_sink *sink)
+{
+    const struct registry *r = registry;
+    LIST_FOR_EACH (const struct account, a, &r->accounts.order, link)
+        metric_sample(sink, a->written_bytes, "token", a->token, NULL);
+}
+
+static void emit_quotas(const void *registry, struct metric_sink *sink)
+{
+    const struct registry *r = registry;
+    LIST_FOR_EACH (const struct account, a, &r->accounts.order, link) {
+        struct quota q;
+        if (!accounts_quota(&r->accounts, a->token, &q))
+            continue;
+        metric_sample(sink, q.storage_bytes, "token", a->token, "quota", "storage", NULL);
+        metric_sample(sink, q.bytes_per_s, "token", a->token, "quota", "rate", NULL);
+    }
+}
+
+static void emit_refusals(const void *registry, struct metric_sink *sink)
+{
+    const struct registry *r = registry;
+    LIST_FOR_EACH (const struct account, a, &r->accounts.order, link) {
+        metric_sample(sink, a->refusals[QUOTA_STORAGE], "token", a->token, "quota", "storage", NULL);
+        metric_sample(sink, a->refusals[QUOTA_RATE], "token", a->token, "quota", "rate", NULL);
     }
 }
 
@@ -39,5 +87,13 @@ static const struct metric rows[] = {
     {"services_protected", "rollcall_services_protected",
      "Services in protection mode, which serves unhealthy instances.", AT(counts.protections)},
     {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.protections_started)},
+    {"token<n>", "rollcall_token_stored_bytes",
+     "Estimated memory of a token's instances, and in INFO its quotas and refusals.", .emit = emit_usage},
+    {NULL, "rollcall_token_written_bytes_total", "Bytes that count towards a token's write rate, at all nodes.",
+     .emit = emit_written},
+    {NULL, "rollcall_token_quota_bytes", "A token's quotas: storage in bytes, and rate in bytes per second.",
+     .emit = emit_quotas},
+    {NULL, "rollcall_quota_refusals_total", "Requests that this server refused, by token and quota.",
+     .emit = emit_refusals},
 };
 const struct metric_table registry_metrics = METRIC_TABLE(INFO_REGISTRY, rows);

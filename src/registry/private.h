@@ -2,9 +2,9 @@
 #ifndef REGISTRY_PRIVATE_H
 #define REGISTRY_PRIVATE_H
 
-#include "base/fair.h"
 #include "base/wheel.h"
 #include "registry/override/override.h"
+#include "registry/quota/account.h"
 #include "registry/registry.h"
 #include "registry/setting/table.h"
 
@@ -23,7 +23,7 @@ struct registry {
     struct list cursors;              /* All open cursors. */
     struct wheel wheel;               /* Entry timers. */
     struct wheel protections;         /* Timeouts of the services in protection mode. */
-    struct fair_queue shares;         /* One share per token; its references count the token's services. */
+    struct accounts accounts;         /* What each token uses. */
     registry_verify_fn *verify;       /* May be NULL. */
     void *verify_arg;
     struct registry_counts counts;

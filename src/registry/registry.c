@@ -37,7 +37,7 @@ static int init_maps(struct registry *r)
     int rc = setting_table_init(&r->settings, r->key);
     if (rc != 0)
         return rc;
-    return fair_init(&r->shares, 0, r->key);
+    return accounts_init(&r->accounts, r->key);
 }
 
 int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
@@ -107,8 +107,7 @@ void registry_free(struct registry *r)
     map_fini(&r->instances);
     map_fini(&r->ops);
     map_fini(&r->sessions);
-    if (r->shares.shares.buckets != NULL)
-        fair_fini(&r->shares);
+    accounts_fini(&r->accounts);
     spec_unref(r->default_check);
     free(r);
 }

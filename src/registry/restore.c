@@ -73,7 +73,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
 static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
 {
     uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */
-    e->pub.deadline_ms = now_ms + MIN(hold_ms, max_ms);
+    entry_set_block(e, now_ms + MIN(hold_ms, max_ms));
     entry_arm(r, e, now_ms);
 }
 

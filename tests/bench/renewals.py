@@ -57,7 +57,8 @@ class Bench:
         with open(os.open(tokens, os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
             f.write(f"bench {TOKEN} read=* write=api-*,db,web\n")
         # The anonymous rights serve the set-up and INFO; the measured connections authenticate.
-        for name, options in (("rollcalld", {}), (SCOPED, {"access.tokens": tokens, "access.anonymous": "write=web"})):
+        scoped = {"access.tokens": tokens, "access.anonymous": "write=web storage_quota=64g rate_quota=1g"}
+        for name, options in (("rollcalld", {}), (SCOPED, scoped)):
             rollcalld = self.servers[name] = servers.Rollcalld(self.args.build, options)
             register(rollcalld, self.count)
             rollcalld.port = rollcalld.registry

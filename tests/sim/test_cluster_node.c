@@ -153,6 +153,7 @@ static void run_start(void)
     o->node = option("node", "a");
     o->address = expand(option("address", "10.0.0.1:5380"), &len);
     o->prefix = format("%s%s", expand(option("prefix", SCRIPTED_PREFIX), &len), option("prefix-end", ""));
+    o->etcd_quota = strtoull(option("quota", "0"), NULL, 10);
     o->compact_ms = (uint32_t)parse_ms(option("compact", "0"));
     o->stale_ms = (uint32_t)parse_ms(option("stale", "10"));
     o->imbalance = (uint32_t)number_option("imbalance", 100);
@@ -844,7 +845,7 @@ static const struct script_command {
     {"show", run_show, false},
     {"count", run_count, false},
     {"hide", run_hide, false},
-    /* start [registry | only] [node= address= prefix= compact= stale= imbalance= check= replaces=]
+    /* start [registry | only] [node= address= prefix= compact= quota= stale= imbalance= check= replaces=]
      * `only` frees it again. */
     {"start", run_start, false},
     {"at", run_at, false},         /* at SECONDS: runs until then */

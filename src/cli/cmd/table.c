@@ -87,7 +87,9 @@ const struct cli_command cli_commands[] = {
      NULL, cli_cmd_notify},
     {"token", "create [--file FILE] NAME RIGHTS...", "generate an access token and add it to the token file",
      "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such as\n"
-     "'web,api-*'. The token becomes valid when the server reloads.\n",
+     "'web,api-*'. The token becomes valid when the server reloads.\n"
+     "storage_quota=SIZE (default: 96m) and rate_quota=SIZE (per second, default: 100k) change its quotas.\n"
+     "`rollcall status registry` shows what each token uses.\n",
      token_options, cli_cmd_token},
     {"doctor", "[OPTIONS] [NAME]", "diagnose service name resolution on this host and suggest fixes",
      "Checks the server, /etc/nsswitch.conf, /etc/resolv.conf and the resolvers listed there, then resolves NAME\n"

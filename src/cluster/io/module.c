@@ -198,6 +198,7 @@ static int make_cluster(struct local_node *n, struct err *e)
         .grace_ms = n->config->node_grace_ms,
         .compact_ms = n->config->compact_ms,
         .max_proxied = PEERS_PROXIED_MAX,
+        .etcd_quota = n->config->quota,
         .imbalance = IMBALANCE,
         .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
         .seed = random_u64(),

@@ -11,6 +11,9 @@
 #define SWEEP_MAX 100 /* Maximum deletes per scan. */
 
 #define COMPACT_RETRY_MS 60000 /* Short, so that the alert ends soon after the operator has repaired the cause. */
+#define REVISION_BYTES   64    /* What etcd stores for a revision of a key, besides the key and the value. */
+/* etcd holds the writes of two runs, and its pages can be half empty. History then takes a quarter of the quota. */
+#define RUNS_PER_QUOTA 16
 
 /* Receives the result of a compaction. A failure is kept for the status, logged if it is new, and retried. */
 static void on_compacted(void *arg, int code, const char *reason)
@@ -43,16 +46,29 @@ static void retry_compaction_if_due(struct cluster_store *s)
         compact(s, c->compacted);
 }
 
-/* Compacts etcd up to the revision recorded compact_ms ago, and records the current revision for the next run. */
+void cleanup_count_event(struct cluster_store *s, const struct etcd_kv *kv)
+{
+    s->cleanup.history_bytes += REVISION_BYTES + kv->key_len + kv->value_len;
+}
+
+/* Returns whether so much has been written since the previous run that the next one cannot wait for its time. */
+static bool is_history_large(const struct cluster_store *s)
+{
+    uint64_t quota = s->ctx->options.etcd_quota;
+    return quota > 0 && s->cleanup.history_bytes >= quota / RUNS_PER_QUOTA;
+}
+
+/* Compacts etcd up to the revision that the previous run has recorded, and records the current one for the next. */
 static void compact_if_due(struct cluster_store *s)
 {
     struct cleanup *c = &s->cleanup;
     bool is_first_run = c->compact_to == 0;
-    if (!is_first_run && !context_due_or_schedule(s->ctx, c->compact_at_ms))
+    if (!is_first_run && !is_history_large(s) && !context_due_or_schedule(s->ctx, c->compact_at_ms))
         return;
     if (c->compact_to > c->compacted)
         compact(s, c->compact_to);
     c->compact_to = s->replica.received;
+    c->history_bytes = 0;
     c->compact_at_ms = context_schedule_in(s->ctx, s->ctx->options.compact_ms);
 }
 

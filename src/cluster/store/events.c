@@ -466,6 +466,7 @@ static void apply_transaction(struct cluster_store *s, const struct etcd_event *
         return;
     }
     for (size_t i = 0; i < n; i++) {
+        cleanup_count_event(s, &events[i].kv);
         if (apply(s, &events[i].kv, events[i].is_delete, &txn) != 0) {
             replica_resync(s, "out of memory while applying an etcd event");
             return;

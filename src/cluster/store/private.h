@@ -63,6 +63,7 @@ struct cleanup {
     int64_t compact_to;     /* 0 until this node has begun to lead. */
     int64_t compacted;      /* `compact_to` of the previous compaction. */
     uint64_t retry_ms;      /* When to repeat that compaction, or 0 unless it has failed. */
+    uint64_t history_bytes; /* Estimated size of the revisions after `compact_to`. */
     uint64_t sweep_ms;
 };
 
@@ -139,6 +140,8 @@ bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner);
 /* ── cleanup.c, audit.c ── */
 /* On a leader with a current replica, compacts etcd and deletes expired re-registration blocks when that is due. */
 void cleanup_begin(struct cluster_store *s);
+/* Counts an event of the watch as history that etcd keeps until a compaction. */
+void cleanup_count_event(struct cluster_store *s, const struct etcd_kv *kv);
 /* Starts the periodic comparison of the replica with etcd, or sends its next read. A mismatch triggers a resync. */
 void audit_begin(struct cluster_store *s);
 

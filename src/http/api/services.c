@@ -155,6 +155,8 @@ static uint16_t status_of(int code)
 {
     if (code == ERR_UNAVAILABLE)
         return 503;
+    if (code == ERR_QUOTA)
+        return 429;
     if (code == ERR_NOTFOUND || code == ERR_NOLEASE)
         return 404;
     return 400;

@@ -93,12 +93,12 @@ static enum http_outcome fail_without_ttl(struct http_call *call)
     return http_fail(call, 500, "CheckID \"%.200s\" does not have associated TTL", call->args[0]);
 }
 
-/* Responds to the result of a TTL check update. As in Consul, every failure except an unavailable store or node is
- * reported as a check without a TTL. */
+/* Responds to the result of a TTL check update. As in Consul, every failure except an unavailable store or node or
+ * an exceeded quota is reported as a check without a TTL. */
 static enum http_outcome finish_report(struct http_call *call)
 {
     int code = call->result->u.reply.code;
-    if (code != 0 && code != ERR_UNAVAILABLE)
+    if (code != 0 && code != ERR_UNAVAILABLE && code != ERR_QUOTA)
         return fail_without_ttl(call);
     return respond_with_result(call);
 }

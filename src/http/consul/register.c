@@ -34,6 +34,8 @@ enum http_outcome consul_fail_event(struct http_call *call, const struct effect 
         status = 400;
     else if (code == ERR_NOLEASE)
         status = 404;
+    else if (code == ERR_QUOTA)
+        status = 429;
     return http_fail(call, status, "%s", result->u.reply.text);
 }
 

@@ -28,6 +28,7 @@
 #include "registry/lease/overdue.h"
 #include "registry/override/apply.h"
 #include "registry/private.h"
+#include "registry/quota/enforce.h"
 #include "registry/resolved.h"
 #include "registry/write/install.h"
 #include "registry/write/op.h"
@@ -55,8 +56,7 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
     } else if (c->kind == CHANGE_TAGS) {
         check_tags_install(r, e, c->rec->spec);
     } else if (c->kind != CHANGE_STATE) {
-        r->dead_spec = e->pub.spec;
-        e->pub.spec = spec_ref(c->rec->spec);
+        entry_set_spec(r, e, c->rec->spec);
         resolved_spec_changed(r, e, r->dead_spec);
         override_update_flags(r, e);
     }
@@ -170,7 +170,20 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
     }
     if (entry_is_registered(e))
         entry_unregister(r, e, kind, now_ms, out);
-    e->pub.deadline_ms = block_end_ms;
+    entry_set_block(e, block_end_ms);
+}
+
+/* Counts another node's write towards the rate of the client that requested it, unless it only renews the lease. */
+static void count_write(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+{
+    const struct instance *i = &c->entry->pub;
+    const struct store_record *rec = c->rec;
+    if (rec->actor == NULL || rec->spec == NULL)
+        return;
+    enum instance_state stored = instance_stored_state(i);
+    bool has_new_state = stored != STATE_LOST && rec->state != stored;
+    if (c->kind != CHANGE_STATE || has_new_state || rec->is_draining != i->is_draining)
+        quota_count_write(r, rec->actor, rec->spec, now_ms);
 }
 
 /* Applies another node's write, which update_prepare has prepared: updates or removes the instance, adopts the record's
@@ -184,6 +197,7 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
         replica_advance_revision(r, rec->revision);
         e->is_delete_in_doubt = false; /* It was based on an older revision, so it can no longer commit. */
     }
+    count_write(r, c, now_ms);
     if (rec->spec != NULL)
         update_instance(r, c, now_ms, out);
     else

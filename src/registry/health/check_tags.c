@@ -39,8 +39,7 @@ int check_tags_prepare(struct registry *r, struct op *op, const char *tags)
 void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec)
 {
     must(r->dead_spec == NULL);
-    r->dead_spec = e->pub.spec;
-    e->pub.spec = spec_ref(spec);
+    entry_set_spec(r, e, spec);
 }
 
 void check_tags_restore(struct instance_checks *checks, const char *tags)

@@ -221,6 +221,16 @@ int report_validate(const struct op *op, struct err *x)
                    id);
 }
 
+bool report_is_recovery(const struct op *op)
+{
+    const struct entry *e = op->entry;
+    const struct ttl_selection reported = select_reported(e, op->check);
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
+        if (is_selected(e, i, reported) && op->status < e->pub.checks->states[i].status)
+            return true;
+    return false;
+}
+
 int report_apply(const struct op *op, uint64_t now_ms)
 {
     return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);

@@ -15,6 +15,8 @@ int checks_expire(struct entry *e, uint64_t now_ms) MUST_CHECK;
 
 /* Returns ERR_NOLEASE or ERR_BADARG unless a REPORT selects at least one TTL check of a registered instance. */
 int report_validate(const struct op *op, struct err *x) MUST_CHECK;
+/* Returns whether a REPORT would give one of the checks that it selects a better status than it has. */
+bool report_is_recovery(const struct op *op);
 /* Gives the local TTL checks that a REPORT selects, if any, its status and note, and restarts their countdown. The
  * instance's state does not change yet. Returns 0 or ERR_NOMEM. */
 int report_apply(const struct op *op, uint64_t now_ms) MUST_CHECK;

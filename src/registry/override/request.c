@@ -6,6 +6,7 @@
 
 #include "base/must.h"
 #include "registry/emit.h"
+#include "registry/quota/enforce.h"
 #include "registry/write/commit.h"
 
 /* ── the handler for SETTING_OVERRIDE ── */
@@ -146,14 +147,27 @@ static int read_request(const struct registry *r, const struct event *ev, struct
     return rc;
 }
 
+/* Returns ERR_QUOTA if the client has written too much. It can always drain a host. */
+static int check_write_rate(struct registry *r, const struct event *ev, uint64_t now_ms, struct err *e)
+{
+    if (ev->u.override.is_off)
+        return quota_admit_recovery(r, ev->actor, now_ms, e);
+    if (ev->service == NULL)
+        return 0;
+    return quota_admit_change(r, ev->actor, now_ms, e);
+}
+
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct override_encoding buffers;
     struct registry_setting setting;
     struct err e = {0};
-    if (read_request(r, ev, &buffers, &setting, &e) == 0)
+    int rc = read_request(r, ev, &buffers, &setting, &e);
+    if (rc == 0)
+        rc = check_write_rate(r, ev, now_ms, &e);
+    if (rc == 0)
         return setting_submit(r, ev, &setting, now_ms, out);
-    int rc = effects_reserve(out, 1, 1);
+    rc = effects_reserve(out, 1, 1);
     if (rc != 0)
         return rc;
     reply_err(r, out, ev->request, &e);

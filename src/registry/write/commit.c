@@ -144,7 +144,7 @@ static void static_row_deleted(struct entry *e)
     e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
     e->retry_ms = 0;
     if (!entry_is_registered(e))
-        e->pub.deadline_ms = 0; /* End the re-registration block. */
+        entry_set_block(e, 0);
 }
 
 void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
@@ -163,7 +163,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
     revision_advance(r, update->revision);
     entry_unregister(r, e, kind, now_ms, out);
     if (op->hold_ms > 0)
-        e->pub.deadline_ms = now_ms + op->hold_ms;
+        entry_set_block(e, now_ms + op->hold_ms);
     if (kind == CHANGE_EXPIRED)
         r->counts.expiries++;
     if (kind == CHANGE_DEREGISTERED)

@@ -211,9 +211,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
         checks_clear(e->pub.checks);
         checks_free(checks);
     }
-    service_charge(r, service_of(e), spec);
-    r->dead_spec = e->pub.spec;
-    e->pub.spec = spec_ref(spec);
+    entry_set_spec(r, e, spec);
     (void)overdue_restart(e, now_ms);
     resolved_spec_changed(r, e, r->dead_spec);
     override_update_flags(r, e);
@@ -243,10 +241,9 @@ static void uninstall(struct registry *r, struct entry *e)
     entry_set_owner(e, NULL);
     entry_unbind(r, e);
     checks_clear(e->pub.checks);
-    r->dead_spec = e->pub.spec;
     cursors_step_back(r, &e->pub.link);
     list_remove(&e->pub.link);
-    e->pub.spec = NULL;
+    entry_set_spec(r, e, NULL);
     resolved_spec_changed(r, e, r->dead_spec);
     e->pub.is_draining = e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;

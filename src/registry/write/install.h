@@ -13,7 +13,7 @@ char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, u
 /* Appends a newly registered instance to its service's list. */
 void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
 /* Gives the entry a reference to `spec`, and the preallocated `checks`, which it takes over. Unchanged checks keep
- * their state. It also restarts RENEW_TIMEOUT, counts the service towards its token's quota, and updates the resolved
+ * their state. It also restarts RENEW_TIMEOUT, charges the instance to its author, and updates the resolved
  * addresses and override flags. The next step releases the old spec. */
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms);

@@ -39,6 +39,7 @@ void put_release(struct registry *r, struct op *op)
 
 void op_clear(struct registry *r, struct op *op)
 {
+    quota_unreserve(r, op);
     put_release(r, op);
     spec_unref(op->spec);
     spec_unref(op->base);
@@ -158,6 +159,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
         e->pub.service->n_leaving++;
     struct instance_spec *d = op->spec != NULL ? op->spec : e->pub.spec;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
+    quota_reserve(r, op);
     to->service = e->pub.service->name;
     to->id = d != NULL ? d->id : e->folded;
     if (kind == STORE_PUT || kind == STORE_STATE)
@@ -173,6 +175,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
 void op_untrack(struct registry *r, struct op *op)
 {
     map_remove(&r->ops, &op->node);
+    quota_unreserve(r, op);
     if (op->entry != NULL)
         op->entry->pending = NULL;
     if (op->is_leaving)

@@ -10,6 +10,7 @@
 #define REGISTRY_WRITE_OP_H
 
 #include "registry/entry.h"
+#include "registry/quota/enforce.h"
 
 #define START_EFFECTS 4 /* Maximum number of effects from starting one operation or reconciling one entry. */
 
@@ -51,6 +52,7 @@ struct op {
     bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
+    struct quota_reservation reservation;
     struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
     struct instance_checks *checks; /* Check state for `spec`, preallocated before the write is sent. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
@@ -62,12 +64,12 @@ struct op {
     char *check;                    /* For REPORT: see struct event. Owned. */
 
     /* The remaining members are used only in a cluster. */
-    bool is_proxied;   /* Another node proxied this request here. */
-    uint8_t n_tries;   /* Number of times that the operation was restarted. */
-    uint64_t since_ms; /* Submission time on the lease clock. */
-    enum op_sync sync;
+    uint64_t since_ms;         /* Submission time on the lease clock. */
     struct owner *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
     bool must_take_over;       /* That node may be reachable, but the store wants the instance to move. */
+    bool is_proxied;           /* Another node proxied this request here. */
+    uint8_t n_tries;           /* Number of times that the operation was restarted. */
+    enum op_sync sync;
 };
 
 static inline bool entry_has_waiting(const struct entry *e)

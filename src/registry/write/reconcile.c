@@ -74,6 +74,8 @@ int op_complete(struct registry *r, const struct store_update *update, uint64_t 
     int rc = effects_reserve(out, (size_t)START_EFFECTS * (op->n_waiting + 3), op->n_waiting + 1);
     if (rc != 0)
         return rc;
+    if (update->kind == UPDATE_DONE)
+        quota_commit(r, op, now_ms);
     op_untrack(r, op);
     bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
     if (update->kind != UPDATE_DONE && !is_deferred)
@@ -102,6 +104,7 @@ static void start_waiting(struct registry *r, struct entry *e, struct op *comple
 {
     while (e->pending == NULL && completed->n_waiting > 0) {
         struct op *op = op_pop_waiting(completed);
+        quota_unreserve(r, op);
         if (start(r, op, now_ms, out) == 0)
             continue;
         reply_error(r, out, op->request, ERR_NOMEM, "out of memory");

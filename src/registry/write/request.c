@@ -189,9 +189,9 @@ static int add_service(struct registry *r, const char *name, const struct instan
     if (rc != 0)
         return rc;
     service_charge(r, *out, spec);
-    if ((*out)->share == NULL)
+    if ((*out)->account == NULL)
         return 0;
-    size_t n_created_before = (*out)->share->refs - 1;
+    size_t n_created_before = (*out)->account->n_services - 1;
     size_t n_free = max - r->services.len;
     if (n_created_before <= n_free)
         return 0;
@@ -231,11 +231,12 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
     return rc;
 }
 
-/* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Returns 0
- * or ERR_NOMEM. */
+/* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Replies
+ * with an error if the quota has no room in the queue. Returns 0 or ERR_NOMEM. */
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct op *op;
+    struct err x;
     int rc = op_new(OP_REGISTER, e, ev, &op);
     if (rc != 0)
         return rc;
@@ -243,6 +244,10 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     if (ev->u.reg.base != NULL)
         op->base = spec_ref(ev->u.reg.base);
     op->no_takeover = ev->u.reg.no_takeover;
+    if (e->pending != NULL && quota_admit_waiting(r, op, now_ms, &x) != 0) {
+        op_free(r, op);
+        return reject(r, ev, &x, out);
+    }
     if (ev->u.reg.session != 0)
         rc = binding_new(r, ev->u.reg.session, &op->binding);
     if (rc == 0)

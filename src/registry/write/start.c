@@ -143,6 +143,8 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
     }
     if (check_name_conflicts(r, e, op->spec, &x) != 0)
         return reject(r, op, &x, out);
+    if (quota_admit_registration(r, op, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
     return put_start(r, op, now_ms, out);
 }
 
@@ -188,7 +190,7 @@ static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, 
 }
 
 /* Starts a DRAIN, which sets or clears the draining flag: writes the resulting state, or replies at once if the
- * instance is unknown or nothing changes. Takes ownership of `op`, and always returns 0. */
+ * instance is unknown, nothing changes or the quota forbids it. Takes ownership of `op`, and always returns 0. */
 static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -203,6 +205,9 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         op_free(r, op);
         return 0;
     }
+    struct err x;
+    if (!op->is_draining && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
     if (e->pub.state == STATE_LOST)
         op->state = STATE_LOST;
     else if (op->is_draining)
@@ -220,6 +225,8 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     struct entry *e = op->entry;
     struct err x;
     if (report_validate(op, &x) != 0)
+        return reject(r, op, &x, out);
+    if (report_is_recovery(op) && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
         return reject(r, op, &x, out);
     int rc = report_apply_with_tags(r, op, now_ms);
     if (rc != 0)

@@ -290,6 +290,7 @@ static struct spec_input parse_spec_input(const struct words *a, struct spec_arr
                             .port = a->at[4],
                             .weight = script_option(a, "weight", 0),
                             .priority = script_option(a, "priority", 0),
+                            .author = script_option(a, "author", 0),
                             .renew_timeout = script_option(a, "renew_timeout", 0),
                             .lease_ms = ttl != NULL ? (uint32_t)script_ms(ttl) : o->lease_default_ms,
                             .tags = l->tags,
@@ -328,6 +329,7 @@ static void do_register(struct registry_fixture *w, const struct words *a)
     struct event ev = {.type = EVENT_REGISTER,
                        .request = ++w->next_request,
                        .service = a->at[1],
+                       .actor = script_option(a, "by", 0),
                        .u.reg = {.spec = d,
                                  .session = script_number(script_option(a, "session", 0)),
                                  .is_imported = script_option(a, "imported", 0) != NULL}};
@@ -382,6 +384,7 @@ static void do_write(struct registry_fixture *w, const struct words *a)
 {
     const char *name = a->at[0];
     struct event ev = {.type = EVENT_RENEW, .request = ++w->next_request, .service = a->at[1], .id = a->at[2]};
+    ev.actor = script_option(a, "by", 0);
     ev.is_proxied = strcmp(a->at[a->n - 1], "passed") == 0;
     must(a->n >= 3);
     if (strcmp(name, "deregister") == 0) {

@@ -8,11 +8,11 @@
  * Commands (quote a value that contains spaces, as in key="two words"):
  *     at T                       advances the clock to T
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
- *                                         session= imported=yes check_tags=a,b]
+ *                                         session= imported=yes check_tags=a,b author=]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note check=] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]
- *                                changes an override; both accept by=ACTOR
+ *                                changes an override; these, the requests above and `replicate` accept by=ACTOR
  *     restore-setting KEY VALUE  loads a stored override; a ';' in VALUE stands for a newline
  *     overrides                  prints the stored overrides, and each instance's weight and priority in effect
  *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations

@@ -67,7 +67,12 @@ static void errors_name_the_line_but_no_secret(void **state)
         {"12345678\n", "f:1: expected NAME TOKEN"},
         {"\na 1234567 read=*\n", "f:2: a token must have 8 to 255"},
         {"a read=web write=web\n", "f:1: a token must have 8 to 255"},
-        {"a 12345678 reads=*\n", "f:1: expected read=SERVICES, write=SERVICES or admin"},
+        {"a 12345678 reads=*\n",
+         "f:1: expected read=SERVICES, write=SERVICES, admin, storage_quota=SIZE or rate_quota"},
+        {"a 12345678 read=* rate_quota=0\n", "f:1: expected a number of bytes from 1 to 1024g"},
+        {"a 12345678 read=* storage_quota=1025g\n", "f:1: expected a number of bytes"},
+        {"a 12345678 read=* storage_quota=1mb\n", "f:1: expected a number of bytes"},
+        {"a 12345678 storage_quota=1m\n", "f:1: expected NAME TOKEN RIGHTS"},
         {"build pipeline 12345678 read=*\n", "f:1: expected read=SERVICES"},
         {"a 12345678 read=a*b\n", "f:1: expected a service name, or a prefix followed by '*': \"a*b\""},
         {"a 12345678 read=a,write=b\n", "f:1: expected a service name, or"},
@@ -184,10 +189,33 @@ static void failed_allocation_is_an_error_and_leaks_nothing(void **state)
     }
 }
 
+static void tokens_with_one_name_have_the_largest_quotas(void **state)
+{
+    struct access_tokens *t;
+    struct quota q;
+    assert_int_equal(parse("a aaaaaaaa write=a storage_quota=1024g rate_quota=1\n"
+                           "a bbbbbbbb write=a storage_quota=1m rate_quota=2K\n"
+                           "b cccccccc write=b\n"
+                           "ops dddddddd admin storage_quota=1",
+                           &t, NULL),
+                     0);
+    assert_true(access_quota(t, "a", &q));
+    assert_int_equal(q.storage_bytes, QUOTA_MAX);
+    assert_int_equal(q.bytes_per_s, 2048);
+    assert_true(access_quota(t, "b", &q));
+    assert_int_equal(q.storage_bytes, 96 * 1024 * 1024);
+    assert_true(access_quota(t, "unknown", &q));
+    assert_int_equal(q.bytes_per_s, 100 * 1024);
+    assert_false(access_quota(t, "ops", &q));
+    assert_false(access_quota(NULL, "anonymous", &q));
+    access_tokens_free(t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(tokens_grant_their_rights),
+        cmocka_unit_test(tokens_with_one_name_have_the_largest_quotas),
         cmocka_unit_test(errors_name_the_line_but_no_secret),
         cmocka_unit_test(error_without_a_word_quotes_nothing),
         cmocka_unit_test(names_secrets_and_patterns_have_a_maximum_length),

@@ -2,6 +2,7 @@ unit_tests += \
 	tests/unit/registry/test_check \
 	tests/unit/registry/test_override \
 	tests/unit/registry/test_protection \
+	tests/unit/registry/test_quota \
 	tests/unit/registry/test_reload \
 	tests/unit/registry/test_scale
 
@@ -10,6 +11,8 @@ tests_unit_registry_test_check_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_override_SOURCES = tests/unit/registry/test_override.c $(heap) $(registry_fixture)
 tests_unit_registry_test_override_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_protection_SOURCES = tests/unit/registry/test_protection.c $(dns_fixture)
+tests_unit_registry_test_quota_SOURCES = tests/unit/registry/test_quota.c $(heap) $(registry_fixture)
+tests_unit_registry_test_quota_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_reload_SOURCES = tests/unit/registry/test_reload.c $(heap) $(registry_fixture)
 tests_unit_registry_test_reload_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_scale_SOURCES = tests/unit/registry/test_scale.c $(heap)

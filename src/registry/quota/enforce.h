@@ -1,0 +1,44 @@
+/* Applies the quotas to the path of a write. A request without an actor, or whose token has no quota, is not limited.
+ *
+ *     quota_admit_* ──► quota_reserve ──► the store ──► quota_commit, on success ──► quota_unreserve
+ *
+ * Renewals, deregistrations, drains and failures are never refused. A client can repeat them only by undoing them in
+ * between, so the quota applies to that direction. */
+#ifndef REGISTRY_QUOTA_ENFORCE_H
+#define REGISTRY_QUOTA_ENFORCE_H
+
+#include "registry/quota/account.h"
+#include "registry/setting/setting.h"
+
+struct op;
+
+/* What a waiting operation, or one in flight, holds. */
+struct quota_reservation {
+    struct account *writer; /* NULL if the write does not count towards a rate. */
+    struct account *author; /* NULL unless op->spec is charged in advance. */
+    uint32_t write_bytes, replaced_bytes;
+};
+
+/* These functions return 0, or count a refusal and return ERR_QUOTA. */
+/* For a REGISTER that is about to be written. */
+int quota_admit_registration(struct registry *r, const struct op *op, uint64_t now_ms, struct err *x) MUST_CHECK;
+/* For a REGISTER that is about to wait behind another write of its instance. Until quota_unreserve, its memory counts
+ * towards the rate, which bounds the queue. A renewal instead shares the instance's spec, and so takes no memory. */
+int quota_admit_waiting(struct registry *r, struct op *op, uint64_t now_ms, struct err *x) MUST_CHECK;
+/* For any other change that can wait, such as an override. `actor` may be NULL. */
+int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+/* For the end of a drain or a better check status. These keep DNS true, so they may use a second burst. */
+int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+
+/* Charges an operation that is being sent to the store, so that a pipeline cannot overrun the quotas. */
+void quota_reserve(struct registry *r, struct op *op);
+/* Releases what the operation holds, if anything. */
+void quota_unreserve(struct registry *r, struct op *op);
+/* Counts the reserved write of an operation that has committed. */
+void quota_commit(struct registry *r, const struct op *op, uint64_t now_ms);
+/* Counts another node's write of an instance towards the rate of its actor. */
+void quota_count_write(struct registry *r, const char *actor, const struct instance_spec *spec, uint64_t now_ms);
+/* Counts a committed write of a setting, at any node, towards the rate of its actor, which may be NULL. */
+void quota_count_setting(struct registry *r, const char *actor, const struct registry_setting *s, uint64_t now_ms);
+
+#endif

@@ -1,0 +1,286 @@
+/* Tests what the quotas count and refuse. Only the token "shop" has a quota. */
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "registry/private.h"
+#include "registry/quota/enforce.h"
+#include "tests/lib/c/heap.h"
+#include "tests/lib/c/registry_fixture.h"
+
+#define SHOP " author=remote:shop by=shop"
+
+static struct registry_fixture f;
+static struct quota quota;
+static long live_before;
+
+static bool lookup(void *arg, const char *token, struct quota *out)
+{
+    *out = quota;
+    return strcmp(token, "shop") == 0;
+}
+
+static int setup(void **state)
+{
+    live_before = heap_live();
+    registry_fixture_init(&f);
+    f.is_quiet = true;
+    quota = (struct quota){.storage_bytes = QUOTA_MAX, .bytes_per_s = QUOTA_MAX};
+    registry_set_quotas(f.registry, lookup, NULL);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    registry_fixture_fini(&f);
+    assert_int_equal(heap_live(), live_before);
+    return 0;
+}
+
+/* Runs a command of the fixture and returns its output. */
+static const char *run(const char *line)
+{
+    buf_reset(&f.out);
+    registry_fixture_command(&f, line);
+    return buf_cstr(&f.out);
+}
+
+#define assert_reply(line, part) check_reply(line, part, __LINE__)
+#define assert_ok(line)          assert_reply(line, ": ok")
+static void check_reply(const char *line, const char *part, int number)
+{
+    if (strstr(run(line), part) == NULL)
+        fail_msg("line %d: \"%s\" does not contain \"%s\"", number, buf_cstr(&f.out), part);
+}
+
+static struct account *shop(void)
+{
+    return account_get(&f.registry->accounts, "shop");
+}
+
+static uint64_t stored(void)
+{
+    return account_storage(shop());
+}
+
+static void join_cluster(void)
+{
+    run("shared");
+    registry_set_quotas(f.registry, lookup, NULL);
+    run("resume");
+}
+
+/* ── storage ── */
+
+static void names_are_charged_once_per_service(void **state)
+{
+    static const char *const lines[] = {"register web a 10.0.0.1 80 tag=x.y port=p:1" SHOP,
+                                        "register web b 10.0.0.1 80 tag=x.y port=p:1" SHOP,
+                                        "register api a 10.0.0.1 80 tag=x.y port=p:1" SHOP};
+    assert_ok(lines[0]);
+    uint64_t first = stored();
+    assert_ok(lines[1]);
+    uint64_t second = stored() - first;
+    assert_in_range(second, 640, 1024);
+    assert_in_range(first - second, 3 * 768, 4 * 1024);
+    assert_ok(lines[2]);
+    assert_int_equal(stored(), 2 * first + second);
+    run("deregister api a");
+    run("deregister web a");
+    assert_int_equal(stored(), first);
+    run("at 1h");
+    assert_int_equal(stored(), 0);
+    assert_int_equal(f.registry->accounts.names.len, 0);
+    assert_int_equal(shop()->n_services, 0);
+}
+
+static void usage_follows_the_author_and_ignores_check_tags(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 check=\"ttl 10s tag=primary\"" SHOP);
+    uint64_t before = stored();
+    assert_reply("report web a passing", "primary");
+    assert_int_equal(stored(), before);
+    assert_ok("register web a 10.0.0.1 80 author=remote:other by=other");
+    assert_int_equal(stored(), 0);
+}
+
+static void full_storage_refuses_only_growth(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 meta=k=long" SHOP);
+    quota.storage_bytes = stored() + 1;
+    assert_ok("register web a 10.0.0.1 80 meta=k=longe" SHOP);
+    assert_reply("register web a 10.0.0.1 80 meta=k=longer" SHOP, "QUOTA token \"shop\" would exceed its storage");
+    assert_reply("register api a 10.0.0.1 80" SHOP, "storage quota");
+    assert_null(registry_service(f.registry, "api"));
+    assert_int_equal(shop()->refusals[QUOTA_STORAGE], 2);
+
+    quota.storage_bytes = 1;
+    assert_ok("register web a 10.0.0.2 81 meta=k=other" SHOP);
+    assert_ok("register web a 10.0.0.2 81" SHOP);
+    assert_ok("register web b 10.0.0.1 80 author=remote:shop by=admin");
+}
+
+static void external_health_may_exceed_the_storage_slightly(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 check=\"ttl 1h\" meta=consul-result-1=passing" SHOP);
+    quota.storage_bytes = stored();
+    assert_ok("register web a 10.0.0.1 80 check=\"ttl 1h\" meta=consul-result-1=critical" SHOP);
+    assert_reply("register web a 10.0.0.1 80 check=\"ttl 1h\" meta=consul-result-1=passing tag=x" SHOP,
+                 "storage quota");
+}
+
+static void registrations_in_flight_are_charged_until_they_fail(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    uint64_t one = stored();
+    quota.storage_bytes = one + 1024;
+    run("store holding");
+    run("register web a 10.0.0.2 80" SHOP);
+    assert_int_equal(stored(), one);
+    run("register web b 10.0.0.1 80" SHOP);
+    assert_reply("register web c 10.0.0.1 80" SHOP, "storage quota");
+    run("refuse 2");
+    assert_int_equal(stored(), one);
+}
+
+static void blocked_ids_are_charged_until_the_block_ends(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    quota.storage_bytes = 1;
+    assert_ok("deregister web a hold=10s by=shop");
+    assert_int_equal(stored(), BLOCK_BYTES);
+    run("at 11s");
+    assert_int_equal(stored(), 0);
+}
+
+static void restored_records_are_charged_in_any_order(void **state)
+{
+    run("restore web b hold=10s");
+    run("restore web a 10.0.0.1 80 tag=x author=remote:shop");
+    uint64_t restored = stored();
+    run("at 1h");
+    assert_int_equal(stored(), 0);
+    assert_ok("register web a 10.0.0.1 80 tag=x" SHOP);
+    assert_int_equal(restored, stored() + BLOCK_BYTES);
+}
+
+static void instances_of_other_nodes_are_charged(void **state)
+{
+    join_cluster();
+    run("replicate web a 10.0.0.1 80 owner=north author=remote:shop revision=200");
+    assert_true(stored() > 0);
+    assert_int_equal(shop()->n_services, 1);
+    run("replicate web a held hold=10s revision=201");
+    assert_int_equal(stored(), BLOCK_BYTES);
+    run("replicate web a gone revision=202");
+    assert_int_equal(stored(), 0);
+}
+
+/* ── the write rate ── */
+
+/* A burst is then 600 bytes, which is slightly more than one write of a small instance. */
+#define LOW_RATE 1
+
+static void rate_refuses_changes_until_the_bucket_has_drained(void **state)
+{
+    quota.bytes_per_s = LOW_RATE;
+    assert_ok("register web a 10.0.0.1 80 ttl=1h" SHOP);
+    assert_int_equal(shop()->written_bytes, 549);
+    assert_ok("register web a 10.0.0.2 80 ttl=1h" SHOP);
+    assert_reply("register web a 10.0.0.3 80 ttl=1h" SHOP, "write rate quota of 1 bytes per second; try again in 499s");
+    assert_ok("register web a 10.0.0.2 80 ttl=1h" SHOP);
+    assert_ok("renew web a by=shop");
+    assert_ok("register api a 10.0.0.1 80 author=remote:other by=other");
+    run("at 498s");
+    assert_reply("set web a weight=2 by=shop", "write rate quota");
+    run("at 499s");
+    assert_ok("set web a weight=2 by=shop");
+    assert_reply("set web a weight=3 by=shop", "write rate quota");
+    assert_ok("set web a reset=yes by=shop");
+    assert_ok("host 10.0.0.9 by=shop");
+    assert_int_equal(shop()->refusals[QUOTA_RATE], 3);
+}
+
+static void loops_are_stopped_on_the_way_back(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 ttl=1h check=\"ttl 1h\"" SHOP);
+    assert_ok("register web b 10.0.0.1 80 ttl=1h check=\"ttl 1h\"" SHOP);
+    assert_ok("report web b passing");
+    run("at 1s");
+    assert_int_equal(quota_admit_change(f.registry, "shop", f.now_ms, NULL), 0);
+    quota.bytes_per_s = LOW_RATE;
+    assert_ok("report web a passing ok by=shop");
+    assert_ok("drain web a by=shop");
+    assert_reply("register web c 10.0.0.1 80" SHOP, "write rate quota");
+    assert_ok("undrain web a by=shop");
+
+    assert_ok("report web b passing ok by=shop");
+    assert_ok("report web b critical down by=shop");
+    assert_reply("report web b passing ok by=shop", "write rate quota");
+    assert_ok("drain web a by=shop");
+    assert_reply("undrain web a by=shop", "write rate quota");
+    assert_ok("deregister web a by=shop");
+    assert_reply("register web c 10.0.0.1 80" SHOP, "try again in 1201s");
+}
+
+static void failed_writes_do_not_count(void **state)
+{
+    quota.bytes_per_s = LOW_RATE;
+    run("store failing");
+    for (int i = 0; i < 5; i++)
+        assert_reply("register web a 10.0.0.1 80" SHOP, "UNAVAILABLE");
+    run("store ok");
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+}
+
+static void waiting_registrations_count_unless_they_are_renewals(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    quota.bytes_per_s = 2 * LOW_RATE;
+    run("store holding");
+    run("drain web a");
+    assert_null(strstr(run("register web a 10.0.0.2 80" SHOP), "QUOTA"));
+    assert_reply("register web a 10.0.0.3 80" SHOP, "write rate quota");
+    assert_null(strstr(run("register web a 10.0.0.1 80" SHOP), "QUOTA"));
+    run("commit 1");
+    assert_ok("commit 1");
+    assert_ok("commit 1");
+    assert_int_equal(shop()->writing_bytes, 0);
+}
+
+static void writes_at_other_nodes_count_unless_they_are_renewals(void **state)
+{
+    join_cluster();
+    quota.bytes_per_s = LOW_RATE;
+    run("replicate web a 10.0.0.1 80 owner=north revision=200" SHOP);
+    run("replicate web a 10.0.0.1 80 owner=south revision=201" SHOP);
+    assert_int_equal(shop()->written_bytes, 549);
+    run("replicate web a 10.0.0.1 80 owner=south state=critical revision=202" SHOP);
+    assert_int_equal(shop()->written_bytes, 2 * 549);
+    assert_reply("register web b 10.0.0.1 80" SHOP, "write rate quota");
+    run("replicate-setting instance/web/a \"weight 2;\" revision=203 by=shop");
+    assert_true(shop()->written_bytes > 2 * 549);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(names_are_charged_once_per_service, setup, teardown),
+        cmocka_unit_test_setup_teardown(usage_follows_the_author_and_ignores_check_tags, setup, teardown),
+        cmocka_unit_test_setup_teardown(full_storage_refuses_only_growth, setup, teardown),
+        cmocka_unit_test_setup_teardown(external_health_may_exceed_the_storage_slightly, setup, teardown),
+        cmocka_unit_test_setup_teardown(registrations_in_flight_are_charged_until_they_fail, setup, teardown),
+        cmocka_unit_test_setup_teardown(blocked_ids_are_charged_until_the_block_ends, setup, teardown),
+        cmocka_unit_test_setup_teardown(restored_records_are_charged_in_any_order, setup, teardown),
+        cmocka_unit_test_setup_teardown(instances_of_other_nodes_are_charged, setup, teardown),
+        cmocka_unit_test_setup_teardown(rate_refuses_changes_until_the_bucket_has_drained, setup, teardown),
+        cmocka_unit_test_setup_teardown(loops_are_stopped_on_the_way_back, setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_writes_do_not_count, setup, teardown),
+        cmocka_unit_test_setup_teardown(waiting_registrations_count_unless_they_are_renewals, setup, teardown),
+        cmocka_unit_test_setup_teardown(writes_at_other_nodes_count_unless_they_are_renewals, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
