@@ -24,7 +24,7 @@ enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
 struct tls {
     SSL_CTX *ctx;
-    bool is_insecure, is_resp;
+    bool is_insecure, is_probe, is_resp;
     struct {
         char *path; /* NULL if this file is not configured */
         struct timespec mtime;
@@ -110,6 +110,14 @@ static bool set_protocols(SSL_CTX *ctx, bool is_resp)
     return SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) == 0; /* Unlike the others, this returns 0 on success. */
 }
 
+void tls_accept_old_servers(void *ssl_ctx, bool is_insecure)
+{
+    int level = is_insecure ? 0 : 1; /* Level 1 demands 80 bits of security, which rules out SHA-1 and MD5. */
+    if (SSL_CTX_get_security_level(ssl_ctx) > level)
+        SSL_CTX_set_security_level(ssl_ctx, level);
+    SSL_CTX_set_options(ssl_ctx, SSL_OP_LEGACY_SERVER_CONNECT | SSL_OP_NO_RENEGOTIATION);
+}
+
 /* Replaces the context with one made from the current files. After an error, the previous context stays. */
 static int load(struct tls *t, struct err *e)
 {
@@ -128,6 +136,8 @@ static int load(struct tls *t, struct err *e)
         return rc;
     }
     SSL_CTX_set_verify(ctx, t->is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
+    if (t->is_probe)
+        tls_accept_old_servers(ctx, t->is_insecure);
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     if (t->is_resp) { /* RESP detects truncation itself. A peer must not cause unbounded work within one read. */
@@ -159,6 +169,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
         }
     }
     t->is_insecure = files->is_insecure;
+    t->is_probe = files->is_probe;
     t->is_resp = files->is_resp;
     poll_file_changes(t); /* records their current state */
     int rc = load(t, e);

@@ -15,6 +15,7 @@ struct tls_files {    /* paths of PEM files */
     const char *cert; /* own certificate chain, or NULL */
     const char *key;  /* private key of that certificate */
     bool is_insecure; /* Do not verify the server's certificate. */
+    bool is_probe;    /* For health checks: see tls_accept_old_servers. */
     bool is_resp;     /* For the rollcall protocol: do not offer HTTP/2 (ALPN "h2"), and read the files only once. */
 };
 
@@ -26,6 +27,9 @@ void tls_free(struct tls *t); /* accepts NULL */
 
 /* Makes another SSL_CTX, such as libcurl's, use the trusted CAs of `t`. Reloads changed files, as tls_open does. */
 void tls_share_ca_store(struct tls *t, void *ssl_ctx);
+/* Makes a client's SSL_CTX accept the old servers that Consul's health checks accept: those with 1024-bit keys or
+ * without secure renegotiation (RFC 5746) and, if it does not verify the certificate, those that sign with SHA-1. */
+void tls_accept_old_servers(void *ssl_ctx, bool is_insecure);
 
 /* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
 uint64_t tls_certificate_expiry_us(const char *pem);

@@ -262,7 +262,8 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
         return 0;
     struct tls **t = &g->tls[spec->is_insecure];
     if (*t == NULL) {
-        int rc = tls_new(&(struct tls_files){.ca = g->ca_file, .is_insecure = spec->is_insecure}, t, e);
+        const struct tls_files files = {.ca = g->ca_file, .is_insecure = spec->is_insecure, .is_probe = true};
+        int rc = tls_new(&files, t, e);
         if (rc != 0)
             return rc;
     }

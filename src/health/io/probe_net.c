@@ -27,6 +27,7 @@
 #include "health/io/lookups.h"
 #include "health/io/request.h"
 #include "net/curl_loop.h"
+#include "net/tls.h"
 #include "base/minmax.h"
 
 #define SHARDS         64    /* targets are spread over this many libcurl multi handles; see get_or_create_shard */
@@ -219,6 +220,22 @@ static int before_request(void *arg, char *address, char *local_address, int por
     return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
+/* Called by libcurl before a TLS handshake, with its SSL_CTX and the transfer. */
+static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
+{
+    const struct probe_transfer *t = arg;
+    tls_accept_old_servers(ctx, t->request.spec->is_insecure);
+    return CURLE_OK;
+}
+
+/* Requires TLS 1.2 or later, but otherwise accepts old servers. Returns false if libcurl rejects an option. */
+static bool set_tls_policy(struct probe_transfer *t)
+{
+    return curl_easy_setopt(t->easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_FUNCTION, on_tls_context) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_DATA, t) == CURLE_OK;
+}
+
 /* Sets the libcurl options that all probes share. Returns false if libcurl rejects one. */
 static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 {
@@ -246,7 +263,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_CACHE_S) == CURLE_OK;
     if (is_set && n->ca_file != NULL)
         is_set = curl_easy_setopt(e, CURLOPT_CAINFO, n->ca_file) == CURLE_OK;
-    return is_set;
+    return is_set && set_tls_policy(t);
 }
 
 static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events);

@@ -54,6 +54,9 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     (void)MHD_run(CONTAINER_OF(io, struct httpd_daemon, io)->mhd);
 }
 
+/* GnuTLS's defaults, without the versions that RFC 8996 forbids. */
+#define TLS_PRIORITIES "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1"
+
 /* libmicrohttpd requires a source of certificates, but peer_start_tls replaces it in each connection. This callback
  * always reports failure. */
 static int no_certificate(void)
@@ -67,10 +70,10 @@ static int start_daemon(struct httpd *h, int which)
 {
     struct httpd_daemon *d = &h->daemons[which];
     unsigned flags = MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET;
-    enum MHD_OPTION last_option = MHD_OPTION_END; /* Without TLS, the list of options ends one earlier. */
+    enum MHD_OPTION tls_option = MHD_OPTION_END; /* Without TLS, the list of options ends here. */
     if (which == DAEMON_TLS) {
         flags |= MHD_USE_TLS;
-        last_option = MHD_OPTION_HTTPS_CERT_CALLBACK;
+        tls_option = MHD_OPTION_HTTPS_CERT_CALLBACK;
     }
     d->httpd = h;
     /* clang-format off */
@@ -81,7 +84,8 @@ static int start_daemon(struct httpd *h, int which)
                               MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MEMORY_LIMIT,
                               MHD_OPTION_CONNECTION_LIMIT, 1000000U,
                               MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
-                              last_option, no_certificate,
+                              tls_option, no_certificate,
+                              MHD_OPTION_HTTPS_PRIORITIES, TLS_PRIORITIES,
                               MHD_OPTION_END);
     /* clang-format on */
     if (d->mhd == NULL)

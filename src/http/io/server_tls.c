@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <gnutls/gnutls.h>
+#include <gnutls/x509.h>
 #include <stdlib.h>
 
 #include "http/io/server_private.h"
@@ -141,10 +142,13 @@ bool peer_verify(struct http_connection *p)
     if (p->tls == NULL || !h->tls->requires_client_cert || p->verified_generation == h->tls_generation)
         return true;
     gnutls_session_t session = session_of(p->connection);
+    /* A certificate that lists its purposes must list client authentication (RFC 5280 section 4.2.1.12). */
+    unsigned char client_auth[] = GNUTLS_KP_TLS_WWW_CLIENT;
+    gnutls_typed_vdata_st purpose = {.type = GNUTLS_DT_KEY_PURPOSE_OID, .data = client_auth};
     /* The current CAs apply, also to a connection from before a reload. */
     int rc = gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, h->tls->credentials);
     if (rc == 0)
-        rc = gnutls_certificate_verify_peers2(session, &status);
+        rc = gnutls_certificate_verify_peers(session, &purpose, 1, &status);
     if (rc == 0 && status == 0)
         p->verified_generation = h->tls_generation;
     (void)gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, p->tls->credentials);

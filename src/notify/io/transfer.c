@@ -286,6 +286,8 @@ static bool set_common(struct transfer *t)
     struct tls *trust = t->delivery->owner->trust;
     if (trust == NULL)
         trust = t->delivery->owner->system;
+    if (curl_easy_setopt(e, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) != CURLE_OK) /* the minimum */
+        return false;
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_debug) == CURLE_OK &&

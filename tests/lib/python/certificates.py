@@ -37,11 +37,12 @@ class Authority:
                 "-addext", "keyUsage=keyCertSign", "-days", 400)
         self._context = self.context()
 
-    def issue(self, stem, names="IP:127.0.0.1", days=365, key_type=EC):
-        """Writes STEM.pem and STEM.key, and returns their paths."""
+    def issue(self, stem, names="IP:127.0.0.1", days=365, key_type=EC, usage=None):
+        """Writes STEM.pem and STEM.key, and returns their paths. `usage` is the extended key usage."""
+        extensions = ("-addext", f"extendedKeyUsage={usage}") if usage else ()
         pem, key = stem.with_suffix(".pem"), stem.with_suffix(".key")
         request = openssl("req", "-newkey", *key_type, "-nodes", "-keyout", key, "-subj", f"/CN={stem.name}",
-                          "-addext", f"subjectAltName={names}")
+                          "-addext", f"subjectAltName={names}", *extensions)
         openssl("x509", "-req", "-CA", self.pem, "-CAkey", self.key, "-copy_extensions", "copy", "-days", days,
                 "-out", pem, stdin=request)
         return pem, key
