@@ -103,7 +103,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
     if (rest == NULL)
         rest = after_prefix(value, "https://");
     if (rest == NULL)
-        return err_set(e, ERR_BADARG, "invalid URL \"%.40s\": must begin with http:// or https://", value);
+        return err_set(e, ERR_BADARG, "invalid URL: must begin with http:// or https://"); /* It may be secret. */
     if (value[strspn(value, URL_CHARS)] != '\0')
         return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
     char authority[CONFIG_HOST_MAX + sizeof(":65535")];

@@ -476,7 +476,7 @@ char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX])
     const char *start = strrchr(url, '@');
     if (start == NULL)
         start = url;
-    const char *end = url + strcspn(url, "?=");
+    const char *end = url + strcspn(url, "?#=");
     int len = 0;
     if (end > start)
         len = (int)(end - start);
@@ -511,8 +511,9 @@ static int parse_url(const char *url, const char *authority, char **storage, str
 {
     char printable[CHECK_LABEL_MAX];
     check_printable_url(url, printable);
-    const char *query = authority + strcspn(authority, "?");
-    s->is_redacted = strncmp(authority, "*@", 2) == 0 || strcmp(query, "?*") == 0;
+    const char *after_path = authority + strcspn(authority, "?#");
+    bool has_redacted_end = strcmp(after_path, "?*") == 0 || strcmp(after_path, "#*") == 0;
+    s->is_redacted = strncmp(authority, "*@", 2) == 0 || has_redacted_end;
     const char *at = authority;
     if (has_traits(s->type, HTTP))
         at += check_userinfo_len(authority);
@@ -663,7 +664,8 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     return verify_options(out, e);
 }
 
-/* Writes the first word of a spec with "*" for its credentials and its query. Returns the end of the output. */
+/* Writes the first word of a spec with "*" for its credentials, and one "*" for its query and fragment. Returns the end
+ * of the output. */
 static char *redact_target(const struct check_spec *s, char *out)
 {
     const struct check_type_row *type = &type_rows[s->type];
@@ -674,12 +676,12 @@ static char *redact_target(const struct check_spec *s, char *out)
         out = stpcpy(out, "*@");
         at += userinfo_len;
     }
-    size_t len = strcspn(at, "? ");
-    if (at[len] == '?')
+    size_t len = strcspn(at, "?# ");
+    if (at[len] == '?' || at[len] == '#')
         len++;
     out += sprintf(out, "%.*s", (int)len, at);
-    bool has_query = at[len] != '\0' && at[len] != ' ';
-    if (has_query)
+    bool has_secret = at[len] != '\0' && at[len] != ' ';
+    if (has_secret)
         out = stpcpy(out, "*");
     return out;
 }

@@ -223,7 +223,9 @@ static void format_excerpt(const struct probe_request *r, char out[CHECK_EXCERPT
     char credentials[CHECK_SPEC_TEXT_MAX], authorization[HEADER_MAX];
     if (!get_credentials(r->spec, credentials, authorization))
         return;
-    const char *query = r->spec->path + strcspn(r->spec->path, "?");
+    char query[CHECK_PATH_MAX]; /* as it is sent, without the fragment */
+    const char *after_path = r->spec->path + strcspn(r->spec->path, "?#");
+    snprintf(query, sizeof(query), "%.*s", (int)strcspn(after_path, "#"), after_path);
     char *decoded_query = curl_easy_unescape(NULL, query, 0, NULL);
     if (decoded_query == NULL)
         return;

@@ -211,6 +211,26 @@ def test_secrets_and_bodies(server, access, t):
         assert "hunter" not in str(error.value)
 
 
+@pytest.mark.parametrize("path, shown", [("/500#hunter1", "/500#*"), ("/500#hunter1?hunter2", "/500#*"),
+                                         ("/500?body=hunter2#hunter1", "/500?*")])
+def test_url_fragment_is_redacted(server, access, t, path, shown):
+    s = server(options=access)
+    assert probe(s, APP, f"http://{t.endpoint}{path}").startswith("HTTP 500")
+    s.wait_log("HTTP 500")
+    listing = str(call(s, APP, "LIST", "web"))
+    assert f"http://{t.endpoint}{shown} " in listing
+    routes = "services/web", "health/service/web", "agent/checks", "explain/web"
+    for text in (listing, s.log(), s.cli("events").stdout, s.cli("export").stdout,
+                 *(http_request(s, "GET", f"/v1/{route}", token=APP)[2] for route in routes)):
+        assert "hunter" not in text
+    assert path in s.cli("backup", "-").stdout
+    assert "is redacted" in rejection(s, APP, f"http://{t.endpoint}{shown}")
+    for scheme in "htp", "tcp":
+        with pytest.raises(redis.ResponseError) as error:
+            probe(s, APP, f"{scheme}://h{path}")
+        assert "hunter" not in str(error.value)
+
+
 @pytest.mark.parametrize("n_services, victim", [(1, APP), (40, OTHER)], ids=["one service", "many services"])
 def test_hanging_checks_leave_slots(server, access, t, n_services, victim):
     s = server(options={**access, "health.max_probes": 32})
