@@ -182,6 +182,7 @@ static int read_operands(struct export *x, struct args *a)
             return cli_usage(x->cli, "%s", e.text);
     x->names = (const char *const *)a->operands;
     x->n_names = n;
+    x->options.is_unlisted = n == 0;
     if (a->dashes < 0)
         return CLI_OK;
     if ((size_t)a->n_operands == n)

@@ -19,6 +19,7 @@ struct format_options {
     const char *backup; /* JSON members that make a service file a backup, or NULL */
     const char *port;   /* named port to export, or NULL for the instance's main port */
     bool is_all;        /* --all: include instances that are not served */
+    bool is_unlisted;   /* The command line lists no services, so their writers chose the names. */
 };
 
 /* The state of one output file. The caller may flush and empty `out` between callbacks. */

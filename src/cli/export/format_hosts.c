@@ -13,7 +13,11 @@ static void write_line(struct format_run *f, const struct catalog_service *s, co
     const char *domain = f->options->domain;
     if (address == NULL)
         return;
-    buf_printf(f->out, "%s\t%s.%s.%s %s.%s", address, label_fold(spec->id, id), s->folded, domain, s->folded, domain);
+    buf_printf(f->out, "%s\t", address);
+    /* NAME.node.DOMAIN may be a cluster node, which takes precedence in DNS but would not in a hosts file. */
+    if (strcmp(s->folded, "node") != 0)
+        buf_printf(f->out, "%s.%s.%s ", label_fold(spec->id, id), s->folded, domain);
+    buf_printf(f->out, "%s.%s", s->folded, domain);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         buf_printf(f->out, " %s.%s", lower, domain);
     buf_putc(f->out, '\n');

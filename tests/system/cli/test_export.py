@@ -107,7 +107,7 @@ def test_import_preserves_draining(server):
     assert export(other) == text and other.query_records("web.service.local", "A") == []
     assert export(s,
                   "--format", "nginx").endswith(
-        "upstream web {\n    server 127.0.0.1:1 down; # placeholder: no instances available\n}\n")
+        "upstream web.rollcall.alt {\n    server 127.0.0.1:1 down; # placeholder: no instances available\n}\n")
     assert "server 10.0.0.1:80 weight=1 down;" in export(s, "--format", "nginx", "--all")
 
 

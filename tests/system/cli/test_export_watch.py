@@ -205,7 +205,7 @@ def test_service_added_by_reload_updates_the_file(server):
         with open(s.path("rollcalld.conf"), "a", encoding="utf-8") as f:
             f.write("[service api]\n")
         s.signal(signal.SIGHUP)
-        wait_until(lambda: "upstream api {" in read(path))
+        wait_until(lambda: "upstream api.rollcall.alt {" in read(path))
         assert p.terminate() == 0
 
 
