@@ -1,4 +1,7 @@
-/* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it. */
+/* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it.
+ *
+ * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
+ * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */
 #include "explain/explain.h"
 
 #include <stdarg.h>
@@ -274,11 +277,13 @@ static void add_sentence(struct explanation *x, const char *fmt, ...)
     writer_text(x->w, NULL, text);
 }
 
-/* Adds the sentence "Did you mean ...?" if a service that the client may read has a similar name. Also considers
+/* Returns a service that the client may read and whose name is similar to the one asked for, or NULL. Also considers
  * services whose last instance left without deregistering. */
-static void suggest_similar_service(struct explanation *x)
+static const char *find_similar_service(const struct explanation *x)
 {
     const struct explain_request *rq = x->rq;
+    if (x->match.owner[0] == '\0')
+        return NULL;
     struct nearest near;
     nearest_init(&near, x->match.owner);
     size_t n_candidates = 0;
@@ -297,8 +302,7 @@ static void suggest_similar_service(struct explanation *x)
             break;
         nearest_offer(&near, down->service);
     }
-    if (nearest_best(&near) != NULL)
-        add_sentence(x, "Did you mean %s?", nearest_best(&near));
+    return nearest_best(&near);
 }
 
 /* Returns true if the service or any of its instances has a check with tag=, which decides a tag instead of health. */
@@ -367,6 +371,10 @@ static void describe_match(struct explanation *x, const char *name)
                      with, label, x->n_served);
     else if (x->service != NULL)
         describe_unknown_label(x);
+    else if (!access_allows(x->rq->client, RIGHT_READ, x->match.owner))
+        add_sentence(x,
+                     "No static record has this name, but a wildcard, delegation or DNAME may cover it, or a service "
+                     "that the token may not read.");
     else if (x->match.may_be_covered)
         add_sentence(
             x,
@@ -381,9 +389,11 @@ static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
         describe_match(x, x->match.owner);
-        bool may_be_mistyped = x->match.owner[0] != '\0' && !x->match.is_static && x->n_expired == 0;
-        if (may_be_mistyped)
-            suggest_similar_service(x);
+        if (x->match.is_static || x->n_expired > 0)
+            return;
+        const char *similar = find_similar_service(x);
+        if (similar != NULL)
+            add_sentence(x, "Did you mean %s?", similar);
         return;
     }
     describe_match(x, x->service->name);
@@ -439,16 +449,26 @@ static void write_sentences(struct explanation *x, const char *full_name, const 
 
 /* ── the whole explanation ── */
 
+/* Returns the service with this name if it exists and the client may read it, or else NULL. */
+static const struct service *readable_service(const struct explain_request *rq, const char *name)
+{
+    if (!access_allows(rq->client, RIGHT_READ, name))
+        return NULL;
+    return registry_service(rq->registry, name);
+}
+
 /* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
- * or ends with a service that is registered or has an alert. */
+ * or ends with a service that is registered or has an alert. Only services that the client may read count. */
 static bool is_relative(const struct explain_request *rq, const char *text)
 {
     const char *dot = strrchr(text, '.');
-    if (dot == NULL || registry_service(rq->registry, text) != NULL)
+    if (dot == NULL || readable_service(rq, text) != NULL)
         return true;
     const char *last_label = dot + 1;
-    if (last_label[0] == '_' || registry_service(rq->registry, last_label) != NULL)
+    if (last_label[0] == '_' || readable_service(rq, last_label) != NULL)
         return true;
+    if (!access_allows(rq->client, RIGHT_READ, last_label))
+        return false;
     return service_name_check(last_label, NULL) == 0 && alert_latest(rq->alerts, last_label, NULL) != NULL;
 }
 
@@ -467,16 +487,28 @@ static int look_up(struct explanation *x, const char *text, struct dns_name *nam
     return publish_lookup(x->rq->publisher, name, &x->match);
 }
 
+/* Removes from the match all that depends on services that the client may not read. */
+static void hide_unreadable(const struct access_client *c, struct publish_lookup *match)
+{
+    size_t n_readable = 0;
+    for (size_t i = 0; i < match->n_at_address; i++)
+        if (access_allows(c, RIGHT_READ, match->at_address[i]->service->name))
+            match->at_address[n_readable++] = match->at_address[i];
+    match->n_at_address = n_readable;
+    if (match->service != NULL && !access_allows(c, RIGHT_READ, match->service->name))
+        publish_lookup_drop_service(match);
+}
+
 /* Returns the service that the name matches, or else the one called `text`, or else the one in the name's service label
- * (match.owner), as when only the tag or instance ID is unknown. Returns NULL if none exists. */
+ * (match.owner), as when only the tag or instance ID is unknown. Returns NULL if there is none to read. */
 static const struct service *find_service(const struct explanation *x, const char *text)
 {
     if (x->match.service != NULL)
         return x->match.service;
-    const struct service *named = registry_service(x->rq->registry, text);
+    const struct service *named = readable_service(x->rq, text);
     if (named != NULL)
         return named;
-    return registry_service(x->rq->registry, x->match.owner);
+    return readable_service(x->rq, x->match.owner);
 }
 
 /* Writes the member "warnings". It has one entry if the name has address records of instances whose ports differ, and
@@ -497,6 +529,28 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
     writer_close_array(x->w);
 }
 
+/* Returns true if the name is in the client's scope or belongs to the zone data. Needs hide_unreadable first. */
+static bool may_explain(const struct explanation *x)
+{
+    if (x->service != NULL || x->match.n_at_address > 0)
+        return true;
+    if (x->match.is_static || x->match.has_static_owner)
+        return true;
+    bool has_owner = x->match.owner[0] != '\0';
+    return access_allows(x->rq->client, RIGHT_READ, has_owner ? x->match.owner : NULL);
+}
+
+/* Returns ERR_NOPERM with a message for the name `text`, which may be a mistyped name in the client's scope. */
+static int deny(const struct explanation *x, const char *text, struct err *e)
+{
+    const char *token = access_name(x->rq->client);
+    const char *similar = find_similar_service(x);
+    if (similar != NULL)
+        return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; did you mean %s?", token, text, similar);
+    return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\": it is not a name of the token's services",
+                   token, text);
+}
+
 int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e)
 {
@@ -508,9 +562,10 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
     (void)publish_strip_own_subdomain(rq->publisher, &name);
     if (look_up(&x, text, &name) != 0)
         w->out->failed = true;
+    hide_unreadable(rq->client, &x.match);
     x.service = find_service(&x, text);
-    if (!explain_may_read(rq->client, x.service, &x.match))
-        return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"", access_name(rq->client), text);
+    if (!may_explain(&x))
+        return deny(&x, text, e);
 
     char full_name[DNS_NAME_TEXT_MAX];
     writer_text(w, "name", dns_name_text(name.wire, full_name));
@@ -522,14 +577,4 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
     if (w->out->failed)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     return 0;
-}
-
-bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match)
-{
-    if (s != NULL && !access_allows(c, RIGHT_READ, s->name))
-        return false;
-    for (size_t i = 0; i < match->n_at_address; i++)
-        if (!access_allows(c, RIGHT_READ, match->at_address[i]->service->name))
-            return false;
-    return true;
 }

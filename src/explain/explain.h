@@ -19,10 +19,9 @@ struct explain_request {
 
 /* Writes why the name `text` does or does not resolve: its instances, an explanation and warnings. They complete an
  * open map, which is then closed; see EXPLAIN in rollcall-protocol(7). `notes` has two further sentences, each of which
- * may be NULL. Returns 0, ERR_BADARG, ERR_NOPERM or ERR_NOMEM. */
+ * may be NULL. Returns 0, ERR_BADARG, ERR_NOMEM, or ERR_NOPERM for a name outside the client's scope, whether or not it
+ * exists. */
 int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e) MUST_CHECK;
-/* Returns true if the client may read `s`, which may be NULL, and the instances of a PTR name. */
-bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match);
 
 #endif

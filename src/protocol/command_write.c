@@ -121,6 +121,15 @@ static bool parse_lease(struct command_call *call, struct register_args *args)
     return true;
 }
 
+/* Returns true if the metadata puts the instance on an external node. Only catalog/register checks whose node it is. */
+static bool names_external_node(const struct spec_input *in)
+{
+    for (size_t k = 0; k < in->n_meta; k++)
+        if (strcmp(in->meta[k].key, META_NODE) == 0)
+            return true;
+    return false;
+}
+
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
  * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
 enum command_outcome command_register(struct command_call *call)
@@ -140,6 +149,8 @@ enum command_outcome command_register(struct command_call *call)
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
     bool names_origin = names_node || args.in.client != NULL;
     if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
+        return COMMAND_REPLIED;
+    if (names_external_node(&args.in) && !command_authorize(call, RIGHT_WRITE, NULL))
         return COMMAND_REPLIED;
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);

@@ -206,6 +206,22 @@ bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *nam
     return true;
 }
 
+/* Returns true if static zone data defines PREFIX + LABEL + the domain. */
+static bool is_static_name(struct publisher *p, const struct snapshot_domain *d, const char *prefix, const char *label)
+{
+    char text[DNS_NAME_MAX + sizeof("*.")];
+    struct dns_name name;
+    snprintf(text, sizeof(text), "%s%s", prefix, label);
+    if (dns_name_parse(text, &name, NULL) != 0)
+        return false;
+    size_t apex_at = name.len - 1U; /* The apex replaces the root label. */
+    if (apex_at + d->apex.len > DNS_NAME_MAX)
+        return false;
+    memcpy(name.wire + apex_at, d->apex.wire, d->apex.len);
+    name.len = (uint8_t)(apex_at + d->apex.len);
+    return snapshot_has_static(p->db, publisher_snapshot(p), &name, false);
+}
+
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
     *out = (struct publish_lookup){.label = ""};
@@ -226,9 +242,10 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     out->is_static = is_static;
     out->may_be_covered = d->has_wildcards || d->has_cuts;
     char text[DNS_NAME_MAX];
-    if (!relative_text(text, name, d->apex.len))
+    if (d->is_reverse || !relative_text(text, name, d->apex.len))
         return 0;
     copy_service_label(text, out->owner);
+    out->has_static_owner = is_static_name(p, d, "", out->owner) || is_static_name(p, d, "*.", out->owner);
     bool is_srv_name = text[0] == '_';
     bool is_all_name = strncmp(text, LABEL_ALL ".", strlen(LABEL_ALL ".")) == 0;
     lookup_service(p, split_text(text), out);
@@ -237,6 +254,17 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     if (!out->is_peers && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);
     return 0;
+}
+
+void publish_lookup_drop_service(struct publish_lookup *lookup)
+{
+    lookup->service = NULL;
+    lookup->label = "";
+    lookup->is_id = false;
+    lookup->is_peers = false;
+    lookup->is_balanced = false;
+    lookup->only = NULL;
+    lookup->at = (struct member_cursor){.list = NULL};
 }
 
 const struct instance *publish_lookup_next(struct publish_lookup *lookup)

@@ -142,6 +142,7 @@ struct publish_lookup {
     bool is_peers;                 /* The name returns all its instances, whatever their state. */
     bool is_balanced;              /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;      /* The name is in a local domain; static zone data defines it. */
+    bool has_static_owner;         /* Static zone data defines OWNER.DOMAIN or *.OWNER.DOMAIN. */
     bool may_be_covered;           /* Its domain has wildcards, delegations or DNAME records. */
     char owner[DNS_NAME_MAX];      /* The normalised service that would own the name, registered or not, or "". */
     const struct instance *only;   /* This and `at` are the private iterator state of publish_lookup_next. */
@@ -150,6 +151,8 @@ struct publish_lookup {
 /* Describes what a lower-case name refers to, after applying any deferred updates to the member lists. The result is
  * valid until the next registry change. Returns 0, also for an unknown name, or ERR_NOMEM. */
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
+/* Makes the result that of a name whose service is not registered. */
+void publish_lookup_drop_service(struct publish_lookup *lookup);
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
 const struct instance *publish_lookup_next(struct publish_lookup *lookup);
 /* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and

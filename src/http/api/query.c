@@ -120,8 +120,8 @@ enum http_outcome api_explain(struct http_call *call)
     return explain(call, (const char *[2]){NULL}, call->args[0], &j);
 }
 
-/* Returns false if `word` is an absolute DNS name that the client may not read, or if its lookup runs out of memory.
- * Any other word is allowed. */
+/* Returns false if `word` is an absolute DNS name of a service outside the client's scope, whether or not that service
+ * exists, or if its lookup runs out of memory. Any other word is allowed. */
 static bool may_read_word(struct http_call *call, const char *word, size_t len)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -133,9 +133,14 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
     if (dns_name_parse(text, &name, NULL) != 0)
         return true;
     dns_name_fold_exact(&name);
+    (void)publish_strip_own_subdomain(call->server->deps->publisher, &name);
     if (publish_lookup(call->server->deps->publisher, &name, &match) != 0)
         return false;
-    return explain_may_read(&call->access, match.service, &match);
+    if (match.owner[0] == '\0' || match.is_static)
+        return true;
+    if (match.has_static_owner && match.service == NULL) /* A wildcard or DNAME may cover the name. */
+        return true;
+    return http_is_allowed(call, RIGHT_READ, match.owner);
 }
 
 /* Checks every absolute name in the text of a response, because aliases and additional records lead to other
@@ -147,7 +152,9 @@ static bool may_read_names(struct http_call *call, const char *text)
         return true;
     while (*text != '\0') {
         size_t len = strcspn(text, spaces);
-        if (!may_read_word(call, text, len))
+        if (strncmp(text, "SOA\t", strlen("SOA\t")) == 0) /* Its mailbox has the form of a service's name. */
+            len = strcspn(text, "\n");
+        else if (!may_read_word(call, text, len))
             return false;
         text += len;
         text += strspn(text, spaces);
@@ -191,7 +198,8 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         else if (q->flags == 0)
             notes[1] = "DNS queries for this name fail over to other clusters.";
         (void)explain(call, notes, dns_name_text(q->name.wire, name), &j);
-        if (!may_read_names(call, buf_cstr(&text)))
+        bool is_explained = call->response != NULL && call->response->status == 200;
+        if (is_explained && !may_read_names(call, buf_cstr(&text)))
             (void)http_fail(call, 403, "Permission denied");
     }
     buf_fini(&text);

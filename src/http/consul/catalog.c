@@ -125,16 +125,58 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
     consul_keep_if_matching(call, j, &mark);
 }
 
-/* Writes the instance's external node (from catalog/register), unless a cluster node has that name. Such nodes exist
- * only in instance metadata, so each is written once, at its newest instance. */
+static bool is_server(const struct http_server *s, const char *node)
+{
+    return consul_names_node(node, s->node) || consul_cluster_node(s, node) != NULL;
+}
+
+/* Returns the instance whose metadata describes an external node to this client: the newest that it may read, and a
+ * guest only if there is no other. Returns NULL if the node does not exist for this client. */
+static const struct instance *find_node_description(const struct http_call *call, const char *node)
+{
+    struct http_ids *ids = call->server->ids;
+    const struct instance *guest = NULL;
+    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i)) {
+        if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+            continue;
+        if (spec_meta(i->spec, META_NODE_GUEST) == NULL)
+            return i;
+        if (guest == NULL)
+            guest = i;
+    }
+    return guest;
+}
+
+/* Adds the node of `newest`, its newest instance, to the JSON object in call->state. Returns false if the node was
+ * there already, or if memory runs out, which fails the output. */
+static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
+{
+    const char *node = spec_meta(newest->spec, META_NODE);
+    if (call->state == NULL) {
+        call->state = json_object();
+        call->free_state = consul_free_json;
+    }
+    if (json_object_get(call->state, node) != NULL)
+        return false;
+    if (json_object_set_new_nocheck(call->state, node, json_null()) == 0)
+        return true;
+    j->out->failed = true;
+    return false;
+}
+
+/* Writes the instance's external node (from catalog/register), unless a server has that name. Such nodes exist only in
+ * instance metadata, so each is written once, at the first of its instances in the list. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
     const char *node = spec_meta(i->spec, META_NODE);
-    if (node == NULL || http_ids_node_instance(call->server->ids, node) != i)
+    if (node == NULL || is_server(call->server, node))
         return;
-    bool is_listed_as_server = consul_cluster_node(call->server, node) != NULL;
-    if (!is_listed_as_server)
-        write_node(call, j, i, NULL);
+    const struct instance *newest = http_ids_node_instance(call->server->ids, node);
+    if (newest == NULL || !mark_as_listed(call, j, newest))
+        return;
+    const struct instance *description = find_node_description(call, node);
+    if (description != NULL)
+        write_node(call, j, description, NULL);
 }
 
 static void write_server(struct http_call *call, struct json *j, const struct owner *node)
@@ -184,12 +226,13 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 static void open_node(struct http_call *call, struct json *j)
 {
     const struct http_server *s = call->server;
-    const struct instance *external = http_ids_node_instance(s->ids, call->args[0]);
     const struct owner *member = consul_cluster_node(s, call->args[0]);
     if (member != NULL)
         consul_write_node(j, "Node", s, NULL, member->name);
+    else if (is_server(s, call->args[0]))
+        consul_write_node(j, "Node", s, NULL, s->node);
     else
-        consul_write_node(j, "Node", s, external, s->node);
+        consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), s->node);
     json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
 }
 
@@ -198,11 +241,10 @@ static void close_services(struct http_call *call, struct json *j)
     json_close(j, lists_services_in_array(call) ? ']' : '}');
 }
 
-/* Returns true for this server, a cluster node or an external node. */
-static bool node_exists(const struct http_server *s, const char *name)
+/* Returns true for this server, a cluster node, or an external node with an instance that the client may read. */
+static bool node_exists(const struct http_call *call, const char *name)
 {
-    return consul_names_node(name, s->node) || consul_cluster_node(s, name) != NULL ||
-           http_ids_node_instance(s->ids, name) != NULL;
+    return is_server(call->server, name) || find_node_description(call, name) != NULL;
 }
 
 /* GET /v1/catalog/node/NODE and node-services/NODE: responds with a node and its instances. An unknown node yields null
@@ -214,7 +256,7 @@ enum http_outcome consul_catalog_node(struct http_call *call)
     uint64_t index = http_latest_index(call->server);
     if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    if (node_exists(call->server, call->args[0]))
+    if (node_exists(call, call->args[0]))
         return consul_list(call, index, &kind);
     struct json j;
     if (!consul_begin(call, index, &j))

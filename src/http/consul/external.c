@@ -1,7 +1,11 @@
 /* catalog/register and catalog/deregister: instances on nodes that have no agent.
  *
  * There is no node object. Each instance records its node in its metadata. As in Consul, a catalog check is never run:
- * it keeps the status that the last request gave it. */
+ * it keeps the status that the last request gave it.
+ *
+ * A node belongs to the tokens that may write its services. Any other token may add a guest instance (META_NODE_GUEST),
+ * as applications that share a node's name do with Consul. A guest neither changes the node's entry in the catalog nor
+ * prevents its removal. */
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
 #include "http/consul/handlers.h"
@@ -128,6 +132,20 @@ static const struct instance *find_trusted_sibling(const struct http_call *call,
     return NULL;
 }
 
+/* Returns true if the node has an instance that is not a guest, and whose service the client may not write. */
+static bool is_foreign_node(const struct http_call *call, const char *node)
+{
+    struct http_ids *ids = call->server->ids;
+    if (http_is_allowed(call, RIGHT_WRITE, NULL))
+        return false;
+    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i)) {
+        bool is_guest = spec_meta(i->spec, META_NODE_GUEST) != NULL;
+        if (!is_guest && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
+            return true;
+    }
+    return false;
+}
+
 /* Fills the draft from the request's Service and node. With SkipNodeUpdate, an existing node keeps its address and
  * metadata, which are therefore copied from one of its instances. */
 static int read_service(const struct http_call *call, json_t *body, const struct catalog_fields *f,
@@ -157,6 +175,11 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     if (d->node == NULL) /* The node is this server. */
         return 0;
 
+    if (is_foreign_node(call, d->node)) {
+        rc = definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_GUEST, "true");
+        if (rc != 0)
+            return rc;
+    }
     if (sibling != NULL)
         rc = copy_node_meta(d, sibling->spec);
     else
@@ -350,12 +373,17 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
 }
 
 /* Returns an instance that must be removed with the node, or NULL. Instances that were registered at a cluster node are
- * removed only if that node is not running, because a running Consul agent would register them again. */
-static const struct instance *find_instance_of_node(const struct http_server *s, const char *node)
+ * removed only if that node is not running, because a running Consul agent would register them again. An external
+ * instance that the client may not write is returned only if the request can remove no other, so that it fails. */
+static const struct instance *find_instance_of_node(const struct http_call *call, const char *node)
 {
-    const struct instance *external = http_ids_node_instance(s->ids, node);
-    if (external != NULL)
-        return external;
+    const struct http_server *s = call->server;
+    const struct instance *newest = http_ids_node_instance(s->ids, node);
+    for (const struct instance *i = newest; i != NULL; i = http_ids_node_next(s->ids, i))
+        if (http_is_allowed(call, RIGHT_WRITE, i->service->name))
+            return i;
+    if (newest != NULL && call->step == 0)
+        return newest;
     if (s->nodes == NULL)
         return NULL;
     const struct owner *member = consul_cluster_node(s, node);
@@ -374,7 +402,7 @@ static enum http_outcome remove_next(struct http_call *call)
     const char *service_id = json_string_value(json_array_get(call->state, 1));
     const struct instance *i = NULL;
     if (service_id == NULL)
-        i = find_instance_of_node(call->server, node);
+        i = find_instance_of_node(call, node);
     else if (call->step == 0)
         i = http_ids_service(call, node, service_id);
     if (i == NULL)

@@ -9,9 +9,11 @@
  * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
 #include "http/consul/ids.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/hash.h"
 #include "base/list.h"
@@ -78,7 +80,22 @@ static bool kind_of(const struct meta *m, uint8_t *kind)
 
 static uint64_t hash_of(const struct http_ids *ids, uint8_t kind, const char *text)
 {
-    return hash_bytes(text, strlen(text), ids->key + kind);
+    if (kind != ENTRY_NODE)
+        return hash_bytes(text, strlen(text), ids->key + kind);
+    char lower[CONSUL_ID_MAX];
+    size_t len = strnlen(text, sizeof(lower));
+    for (size_t k = 0; k < len; k++)
+        lower[k] = (char)tolower((unsigned char)text[k]);
+    return hash_bytes(lower, len, ids->key + kind);
+}
+
+static bool entry_matches(const struct consul_id_entry *e, uint8_t kind, const char *text)
+{
+    if (e->kind != kind)
+        return false;
+    if (kind == ENTRY_NODE)
+        return strcasecmp(e->text, text) == 0;
+    return strcmp(e->text, text) == 0;
 }
 
 static uint64_t hash_of_instance(const struct http_ids *ids, const struct instance *i)
@@ -90,7 +107,7 @@ static uint64_t hash_of_instance(const struct http_ids *ids, const struct instan
 static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
 {
     MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_text, by_text, hash_of(ids, kind, text))
-        if (e->kind == kind && strcmp(e->text, text) == 0)
+        if (entry_matches(e, kind, text))
             return e;
     return NULL;
 }

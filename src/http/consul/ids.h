@@ -18,6 +18,7 @@
 
 #define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
 #define META_NODE_ADDRESS "consul-node-address" /* the address of META_NODE, if the instance has another */
+#define META_NODE_GUEST   "consul-node-guest"   /* That node is another token's; this instance does not describe it. */
 #define META_NODE_META    "consul-node-meta-"   /* key prefix for that node's metadata */
 
 struct http_ids;
@@ -46,7 +47,7 @@ struct instance *http_ids_service(const struct http_call *call, const char *node
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
 /* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
-/* Returns the newest instance of an external node (META_NODE), or NULL. */
+/* Returns the newest instance of an external node (META_NODE), or NULL. As in Consul, its name ignores case. */
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
 /* Returns the next older instance of the same external node, or NULL. */
 struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i);

@@ -73,6 +73,10 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     return 0;
 }
 
+void publish_lookup_drop_service(struct publish_lookup *lookup)
+{
+}
+
 const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 {
     return NULL;

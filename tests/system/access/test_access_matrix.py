@@ -23,7 +23,7 @@ COMMANDS = [
     (ANY, ["PING", "HELLO 3", "INFO", "HELP", "ECHO x", "CLIENT ID", "SELECT 0", "CONFIG GET save", "COMMAND", "LIST",
            "LIST CONSISTENT", "NODES",
            "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
-           "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "EXPLAIN pairoll", "OVERRIDE", "HOST 10.9.9.9"]),
+           "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "OVERRIDE", "HOST 10.9.9.9"]),
     (READ, ["PICK payroll", "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
             "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP", "OVERRIDE payroll"]),
@@ -33,7 +33,7 @@ COMMANDS = [
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
-             "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll"]),
+             "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "EXPLAIN pairoll"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 
@@ -52,7 +52,7 @@ ROUTES = [
            "/v1/status/leader", "/v1/status/peers", "/v1/kv/{key}", "/v1/query?name=static.service.local",
            "/v1/overrides", "/v1/host-instances/{10.9.9.9}",
            "/v1/kv/?keys", ("/v3/discovery:endpoints", {"resource_names": ["payroll"]})]),
-    (ANY, ["/v1/explain/{pairoll}", "/v1/query?name=pairoll.service.local"]),
+    (ADMIN, ["/v1/explain/{pairoll}", "/v1/query?name=pairoll.service.local"]),
     (READ, ["/v1/explain/{payroll}", "/v1/explain/{a.payroll.service.local}"]),
     (READ, ["/v1/health/service/{payroll}", "/v1/catalog/service/{payroll}", "/v1/health/checks/{payroll}",
             "/v1/agent/service/{a}", "/v1/agent/health/service/name/{payroll}", "/v1/agent/health/service/id/{a}",

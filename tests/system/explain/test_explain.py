@@ -114,7 +114,8 @@ def assert_down(s):
     wait_until(lambda: passing(s) == {"web": 0})
     assert explain(s, "web") == ["The service web is down: no instance is registered, and 1 expired.",
                                  "  a is excluded, expired for T: its lease was not renewed"]
-    assert explain(s, "wbe")[1] == "Did you mean web?"
+    typo = s.cli("explain", "wbe", check=False)  # A scoped token gets the suggestion in an error.
+    assert "did you mean web?" in (typo.stdout + typo.stderr).lower()
     assert s.cli("ls").stdout.split()[4:] == ["web", "0", "0", "down"]
     assert [(x["name"], x["served"]) for x in json.loads(http_request(s, "GET", "/v1/services")[2])] == [("web", 0)]
 
@@ -174,7 +175,8 @@ def test_expired_services_respect_scopes(server, tmp_path):
         register(s, name, "a", ttl="1s")
     wait_until(lambda: passing(s, token="admin-secret") == {"web": 0, "payroll": 0})
     assert_down(s)
-    assert explain(s, "payroll") == explain(s, "payrol") == explain(s, "unknown")
+    errors = {s.cli("explain", name, check=False).stderr.replace(name, "") for name in ("payroll", "payrol", "unknown")}
+    assert len(errors) == 1 and "may not read" in errors.pop()
     assert passing(s, headers={"Host": "attacker.example"}) == {}
 
 

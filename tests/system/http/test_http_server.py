@@ -38,7 +38,7 @@ def test_token_permissions_are_enforced(server, tmp_path):
     assert json.loads(http_request(s, "GET", "/v1/health/service/web")[2])[0]["Service"]["Service"] == "web"
     assert http_request(s, "GET", "/v1/health/service/db")[0] == 403
     assert [http_request(s, "GET", f"/v1/query?name={name}.service.local")[0]
-            for name in ("web", "db", "nobody")] == [200, 403, 200]
+            for name in ("web", "db", "nobody")] == [200, 403, 403]
     assert http_request(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
     assert http_request(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
     assert list(json.loads(http_request(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # only readable services
