@@ -15,6 +15,8 @@
 #include "servicefile/io/module.h"
 #include "sys/daemonize.h"
 
+#define LAST_LINES_MS 500
+
 enum { EXIT_USAGE = 2, EXIT_SUPERSEDED = 3 };
 
 static int report_failure(const struct err *e)
@@ -49,6 +51,16 @@ static int exit_status(int start_rc, enum stop_reason stop)
     return EXIT_SUCCESS;
 }
 
+/* Gives a slow reader a moment to take the last lines of the log. */
+static void finish_log(void)
+{
+    for (unsigned waited_ms = 0; waited_ms < LAST_LINES_MS; waited_ms += LOG_RETRY_MS) {
+        if (log_flush())
+            return;
+        usleep(LOG_RETRY_MS * 1000);
+    }
+}
+
 /* Runs the server from start to exit, and returns the exit status. Takes ownership of `in`. `is_init` says that the
  * process was started as PID 1. */
 static int run(const struct options *o, struct inputs *in, bool is_init)
@@ -80,6 +92,7 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
+    finish_log();
     int status = exit_status(rc, s.lifecycle.stop);
     if (status != EXIT_SUCCESS)
         daemonize_fail(&background_fd, status);
@@ -90,6 +103,8 @@ static void open_log(const struct config *c)
 {
     if (strcmp(c->server.log, "syslog") == 0)
         log_open_syslog("rollcalld");
+    else
+        log_unblock_stderr();
     log_set_level(c->server.log_level);
     log_set_format(c->server.log_format);
 }

@@ -16,6 +16,7 @@ struct process_values {
     const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing;
     uint64_t n_missing, pid, uptime_s, start_ms, workers, reloads, failed_reloads;
     bool is_dev, is_ready;
+    struct log_counts log;
     struct main_loop_stats loop;
     struct metric_histogram durations;
 };
@@ -61,6 +62,10 @@ static const struct metric rows[] = {
     {"dev", NULL, "1 in development mode, otherwise 0.", AT(is_dev)},
     {"reloads", "rollcall_reloads_total", "Successful configuration reloads.", AT(reloads)},
     {"failed_reloads", "rollcall_reloads_failed_total", "Failed configuration reloads.", AT(failed_reloads)},
+    {"log_dropped", "rollcall_log_dropped_lines_total",
+     "Log lines dropped because the destination was slow or failing.", AT(log.dropped)},
+    {"log_suppressed", "rollcall_log_suppressed_events_total",
+     "Events not logged because their token or service had too many.", AT(log.suppressed)},
     {"loop_iterations", NULL, "Event loop iterations of the control thread.", AT(loop.iterations)},
     {"loop_max_ms", NULL, "Longest iteration since the process started.", AT(loop.longest_ms)},
     {"loop_recent_max_ms", NULL, "Longest iteration in the current and the previous minute.", AT(loop.recent_ms)},
@@ -131,6 +136,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .workers = s->n_workers,
         .reloads = s->reloads,
         .failed_reloads = s->failed_reloads,
+        .log = log_counts(),
         .is_dev = s->source.is_dev,
         .is_ready = modules_status(&s->modules).not_ready == NULL,
     };

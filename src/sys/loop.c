@@ -141,6 +141,8 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms;
     record_duration(t, spent_ms);
     uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
+    if (!log_flush())
+        sleep_ms = MIN(sleep_ms, LOG_RETRY_MS);
     ev_timer_stop(loop, &t->timer);
     ev_now_update(loop);
     ev_timer_set(&t->timer, (double)sleep_ms / 1e3, 0);

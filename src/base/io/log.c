@@ -4,11 +4,12 @@
  * never interleave. An overlong line is truncated and marked as such. Values may come from the network, so control
  * characters (including C1) and invalid UTF-8 are escaped to prevent forged lines and terminal escape sequences.
  *
- * If the destination would block, the line is dropped. A write happens only after poll(2) reports space, which for a
- * pipe means PIPE_BUF bytes, and a lock keeps other threads from using that space first. */
+ * No write blocks. Lines that the destination does not accept wait in a backlog, because a syslog socket may hold as
+ * few as ten. When the backlog is full, lines are dropped, and their number is logged once it has been written. */
 #include "base/log.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -19,15 +20,29 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/un.h>
 #include <syslog.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/hash.h"
+#include "base/io/clock.h"
+#include "base/minmax.h"
 #include "base/text/utf8.h"
 
 #define LOG_LINE_MAX  2048
 #define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* Leaves space for a quote, the truncation marker and the line end. */
 #define LOG_TIME_MAX  32
+#define BACKLOG_BYTES (256 << 10)
+#define SYSLOG_PATH   "/dev/log"
+#define PTMX_DEVICE   makedev(5, 2) /* Opening it again would create another terminal. */
+
+/* The budget of one client stays below journald's default limit for the whole server, 10,000 lines in 30 s. */
+#define BUDGET_LINES     5000
+#define BUDGET_LINE_MS   10 /* The time in which a client earns another line. */
+#define BUDGET_NOTICE_MS 10000
+#define BUDGETS          1024 /* Clients whose names collide share a budget. */
 
 static const struct log_level_row {
     const char *name;
@@ -45,8 +60,21 @@ enum log_sink { LOG_SINK_STDERR, LOG_SINK_JOURNAL, LOG_SINK_SYSLOG };
 static _Atomic enum log_level log_level = LOG_LEVEL_INFO;
 static _Atomic enum log_sink log_sink = LOG_SINK_STDERR;
 static _Atomic enum log_format log_format = LOG_FORMAT_TEXT;
-static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* Protects the dropped line counter and stderr. */
-static uint64_t log_n_lost;
+static const char *log_ident;
+static _Atomic bool log_has_backlog;
+
+static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* Protects the following, and the order of writes. */
+static struct log_counts log_totals;
+static uint64_t log_n_unreported; /* Dropped lines that the log has not mentioned yet. */
+static int log_syslog_fd = -1;
+static struct {
+    size_t start, end;
+    char text[BACKLOG_BYTES]; /* Lines that end with a newline. The first may have been written in part. */
+} log_backlog;
+static struct log_budget {
+    uint64_t full_ms;        /* When the client will have earned all its lines again. */
+    uint64_t next_notice_ms; /* When log_limited may be logged for it again. */
+} log_budgets[BUDGETS];
 
 struct log_line {
     size_t len;
@@ -75,9 +103,26 @@ void log_open_stderr(void)
     atomic_store(&log_sink, is_journal() ? LOG_SINK_JOURNAL : LOG_SINK_STDERR);
 }
 
+/* O_NONBLOCK on the inherited descriptor would also affect the other processes that write to it. */
+void log_unblock_stderr(void)
+{
+    struct stat st;
+    if (fstat(STDERR_FILENO, &st) != 0)
+        return;
+    bool is_terminal = isatty(STDERR_FILENO) == 1 && st.st_rdev != PTMX_DEVICE;
+    if (!S_ISFIFO(st.st_mode) && !is_terminal)
+        return;
+    int fd = open("/proc/self/fd/2", O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    (void)dup2(fd, STDERR_FILENO);
+    close(fd);
+}
+
 void log_open_syslog(const char *ident)
 {
-    openlog(ident, LOG_PID | LOG_NDELAY, LOG_DAEMON);
+    tzset(); /* Reads the time zone for the timestamps now. */
+    log_ident = ident;
     atomic_store(&log_sink, LOG_SINK_SYSLOG);
 }
 
@@ -193,7 +238,21 @@ static void put_pair(struct log_line *l, const char *key, const char *value)
         l->len = pair_at; /* A key without a value would be a syntax error. */
 }
 
-/* Writes the line prefix: a timestamp for stderr, a priority for the journal, and nothing for syslog. */
+/* Writes the header that syslog(3) would. That function is not used, because it blocks if the daemon stops reading. */
+static void put_syslog_header(struct log_line *l, enum log_level level)
+{
+    char when[LOG_TIME_MAX] = "";
+    char header[128];
+    time_t now = time(NULL);
+    struct tm local;
+    if (localtime_r(&now, &local) != NULL)
+        (void)strftime(when, sizeof(when), "%b %e %H:%M:%S ", &local);
+    snprintf(header, sizeof(header), "<%d>%s%.32s[%d]: ", LOG_DAEMON | log_levels[level].syslog, when, log_ident,
+             (int)getpid());
+    line_puts(l, header);
+}
+
+/* Writes the line prefix: a timestamp for stderr, a priority for the journal, and a header for syslog. */
 static void put_prefix(struct log_line *l, enum log_sink sink, enum log_level level)
 {
     char text[LOG_TIME_MAX];
@@ -202,7 +261,9 @@ static void put_prefix(struct log_line *l, enum log_sink sink, enum log_level le
     if (sink == LOG_SINK_JOURNAL) {
         snprintf(text, sizeof(text), "<%d>", log_levels[level].syslog);
         line_puts(l, text);
-    } else if (sink == LOG_SINK_STDERR) {
+    } else if (sink == LOG_SINK_SYSLOG) {
+        put_syslog_header(l, level);
+    } else {
         clock_gettime(CLOCK_REALTIME, &now);
         gmtime_r(&now.tv_sec, &utc);
         size_t len = strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &utc);
@@ -211,40 +272,155 @@ static void put_prefix(struct log_line *l, enum log_sink sink, enum log_level le
     }
 }
 
-/* Writes the line to stderr. Returns false if that would block or fails, as with a full disk or a broken pipe. */
-static bool try_write(const struct log_line *l, enum log_sink sink)
+static void line_begin(struct log_line *l, enum log_level level, const char *event)
 {
-    ssize_t len = (ssize_t)l->len;
-    if (sink == LOG_SINK_JOURNAL) {
-        ssize_t n = send(STDERR_FILENO, l->text, l->len, MSG_DONTWAIT | MSG_NOSIGNAL);
-        if (n >= 0 || errno != ENOTSOCK)
-            return n == len;
-    }
-    struct pollfd fd = {.fd = STDERR_FILENO, .events = POLLOUT};
-    if (poll(&fd, 1, 0) != 1 || (fd.revents & POLLOUT) == 0)
-        return false;
-    return write(STDERR_FILENO, l->text, l->len) == len;
+    *l = (struct log_line){.is_json = atomic_load(&log_format) == LOG_FORMAT_JSON};
+    put_prefix(l, atomic_load(&log_sink), level);
+    put_pair(l, "level", log_levels[level].name);
+    put_pair(l, "event", event);
 }
 
-/* Ends the line and writes it to stderr without blocking. A line that cannot be written is counted, and the next one
- * that has room reports the count. Preserves errno. */
-static void write_line(struct log_line *l, enum log_sink sink)
+static void line_end(struct log_line *l)
 {
-    int saved = errno;
-    pthread_mutex_lock(&log_lock);
-    size_t len = l->len;
-    if (log_n_lost > 0)
-        put_pair(l, "dropped_lines", LOG_NUM(log_n_lost));
     if (l->is_truncated)
-        l->len = len;
-    bool has_lost_count = l->len > len;
+        line_put_reserved(l, l->is_json ? ",\"truncated\":\"yes\"" : " truncated=yes");
     line_put_reserved(l, l->is_json ? "}\n" : "\n");
-    if (!try_write(l, sink))
-        log_n_lost++;
-    else if (has_lost_count)
-        log_n_lost = 0;
+}
+
+/* ── destinations: these need log_lock, and return the result of write(2) ── */
+
+/* Polls first, because stderr may be a blocking descriptor. A pipe that is writable has room for a whole line. */
+static ssize_t write_stderr(const char *text, size_t len)
+{
+    ssize_t n = send(STDERR_FILENO, text, len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (n >= 0 || errno != ENOTSOCK)
+        return n;
+    struct pollfd fd = {.fd = STDERR_FILENO, .events = POLLOUT};
+    if (poll(&fd, 1, 0) == 0) {
+        errno = EAGAIN;
+        return -1;
+    }
+    if ((fd.revents & POLLOUT) == 0 || (fd.revents & POLLERR) != 0) {
+        errno = EPIPE;
+        return -1;
+    }
+    return write(STDERR_FILENO, text, len);
+}
+
+/* Returns a socket of this type that is connected to the syslog daemon, or -1. */
+static int connect_syslog(int type)
+{
+    const struct sockaddr_un to = {.sun_family = AF_UNIX, .sun_path = SYSLOG_PATH};
+    int fd = socket(AF_UNIX, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return -1;
+    if (connect(fd, (const struct sockaddr *)&to, sizeof(to)) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
+/* Connects if necessary, and disconnects after an error. */
+static ssize_t send_syslog(const char *text, size_t len)
+{
+    if (log_syslog_fd < 0)
+        log_syslog_fd = connect_syslog(SOCK_DGRAM);
+    if (log_syslog_fd < 0)
+        log_syslog_fd = connect_syslog(SOCK_STREAM);
+    if (log_syslog_fd < 0) {
+        errno = ENOTCONN;
+        return -1;
+    }
+    ssize_t n = send(log_syslog_fd, text, len, MSG_NOSIGNAL);
+    if (n < 0 && errno != EAGAIN) {
+        close(log_syslog_fd);
+        log_syslog_fd = -1;
+        errno = ENOTCONN;
+    }
+    return n;
+}
+
+static ssize_t write_text(const char *text, size_t len)
+{
+    if (atomic_load(&log_sink) != LOG_SINK_SYSLOG)
+        return write_stderr(text, len);
+    bool was_connected = log_syslog_fd >= 0;
+    ssize_t n = send_syslog(text, len);
+    if (was_connected && log_syslog_fd < 0) /* The daemon may have been restarted. */
+        n = send_syslog(text, len);
+    return n;
+}
+
+/* ── backlog: these need log_lock ── */
+
+static void count_dropped(void)
+{
+    log_totals.dropped++;
+    log_n_unreported++;
+}
+
+/* Appends a line to the backlog. Returns false if there is no room. */
+static bool backlog_add(const struct log_line *l)
+{
+    size_t len = log_backlog.end - log_backlog.start;
+    if (len + l->len > BACKLOG_BYTES)
+        return false;
+    if (log_backlog.end + l->len > BACKLOG_BYTES) {
+        memmove(log_backlog.text, log_backlog.text + log_backlog.start, len);
+        log_backlog.start = 0;
+        log_backlog.end = len;
+    }
+    memcpy(log_backlog.text + log_backlog.end, l->text, l->len);
+    log_backlog.end += l->len;
+    return true;
+}
+
+/* Writes the backlog line by line, until the destination would block. A line that fails otherwise, as on a full disk,
+ * is dropped. Returns true if the backlog is empty and its last line was written. */
+static bool backlog_write(void)
+{
+    bool is_written = false;
+    while (log_backlog.start < log_backlog.end) {
+        const char *line = log_backlog.text + log_backlog.start;
+        const char *newline = memchr(line, '\n', log_backlog.end - log_backlog.start);
+        size_t len = (size_t)(newline - line) + 1;
+        ssize_t n = write_text(line, len);
+        if (n < 0 && errno == EAGAIN)
+            return false;
+        is_written = n > 0;
+        if (is_written)
+            len = (size_t)n;
+        else
+            count_dropped();
+        log_backlog.start += len;
+    }
+    log_backlog.start = log_backlog.end = 0;
+    return is_written;
+}
+
+/* Writes the backlog and then, if lines have been dropped, their number. */
+static void flush_locked(void)
+{
+    if (backlog_write() && log_n_unreported > 0) {
+        struct log_line l;
+        line_begin(&l, LOG_LEVEL_WARN, "log_resumed");
+        put_pair(&l, "dropped_lines", LOG_NUM(log_n_unreported));
+        line_end(&l);
+        log_n_unreported = 0;
+        (void)backlog_add(&l);
+        (void)backlog_write();
+    }
+    atomic_store(&log_has_backlog, log_backlog.end > 0);
+}
+
+bool log_flush(void)
+{
+    if (!atomic_load(&log_has_backlog))
+        return true;
+    pthread_mutex_lock(&log_lock);
+    flush_locked();
     pthread_mutex_unlock(&log_lock);
-    errno = saved;
+    return !atomic_load(&log_has_backlog);
 }
 
 void log_event(enum log_level level, const char *event, ...)
@@ -252,21 +428,56 @@ void log_event(enum log_level level, const char *event, ...)
     if (level > log_get_level())
         return;
 
-    enum log_sink sink = atomic_load(&log_sink);
-    struct log_line l = {.is_json = atomic_load(&log_format) == LOG_FORMAT_JSON};
-    put_prefix(&l, sink, level);
-    put_pair(&l, "level", log_levels[level].name);
-    put_pair(&l, "event", event);
+    int saved = errno;
+    struct log_line l;
+    line_begin(&l, level, event);
     va_list args;
     va_start(args, event);
     for (const char *key = va_arg(args, const char *); key != NULL; key = va_arg(args, const char *))
         put_pair(&l, key, va_arg(args, const char *));
     va_end(args);
-    if (l.is_truncated)
-        line_put_reserved(&l, l.is_json ? ",\"truncated\":\"yes\"" : " truncated=yes");
+    line_end(&l);
 
-    if (sink == LOG_SINK_SYSLOG)
-        syslog(log_levels[level].syslog, "%.*s%s", (int)l.len, l.text, l.is_json ? "}" : "");
+    pthread_mutex_lock(&log_lock);
+    flush_locked(); /* This may make room. */
+    if (backlog_add(&l))
+        flush_locked();
     else
-        write_line(&l, sink);
+        count_dropped();
+    pthread_mutex_unlock(&log_lock);
+    errno = saved;
+}
+
+/* ── budgets ── */
+
+bool log_admit(const char *key, const char *client)
+{
+    if (log_get_level() == LOG_LEVEL_DEBUG)
+        return true;
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t hash = hash_bytes(client, strlen(client), hash_bytes(key, strlen(key), 0));
+    struct log_budget *budget = &log_budgets[hash % BUDGETS];
+    pthread_mutex_lock(&log_lock);
+    uint64_t full_ms = MAX(budget->full_ms, now_ms) + BUDGET_LINE_MS;
+    bool is_admitted = full_ms <= now_ms + BUDGET_LINES * BUDGET_LINE_MS;
+    bool needs_notice = !is_admitted && now_ms >= budget->next_notice_ms;
+    if (is_admitted)
+        budget->full_ms = full_ms;
+    else
+        log_totals.suppressed++;
+    if (needs_notice)
+        budget->next_notice_ms = now_ms + BUDGET_NOTICE_MS;
+    pthread_mutex_unlock(&log_lock);
+    if (needs_notice)
+        log_event(LOG_LEVEL_WARN, "log_limited", key, client, "reason",
+                  "too many events; some are not logged unless log_level is debug", NULL);
+    return is_admitted;
+}
+
+struct log_counts log_counts(void)
+{
+    pthread_mutex_lock(&log_lock);
+    struct log_counts counts = log_totals;
+    pthread_mutex_unlock(&log_lock);
+    return counts;
 }

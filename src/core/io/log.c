@@ -95,14 +95,30 @@ static void log_protection(enum change_kind kind, const struct service *s)
               "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
 }
 
+/* Charges a change to the token that made it, or else to the one that registered the instance. Administrators often
+ * deploy many services with one token, so their instances are charged by service. `d` may be NULL. Returns false if the
+ * change must not be logged. */
+static bool admit_change(const char *service, const struct instance_spec *d, const struct actor_fields *by)
+{
+    if (d != NULL && spec_token(d) == NULL)
+        return log_admit("service", service);
+    if (by->token[0] != '\0')
+        return log_admit("token", by->token);
+    if (d != NULL)
+        return log_admit("token", spec_token(d));
+    return log_admit("service", service);
+}
+
 /* Logs the target and all values of an override. A value that is not overridden appears as "-". */
 static void log_override(const struct setting_change *change)
 {
     struct override o;
     if (override_decode(change->setting, &o, NULL) != 0)
         return;
-    const char *event = override_event_name(&o, change->setting->value == NULL);
     const struct actor_fields by = actor_split(change->actor);
+    if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
+        return;
+    const char *event = override_event_name(&o, change->setting->value == NULL);
     switch (o.target) {
     case OVERRIDE_INSTANCE:
         log_event(LOG_LEVEL_INFO, event, "service", o.service, "id", o.id, "weight",
@@ -119,6 +135,14 @@ static void log_override(const struct setting_change *change)
     }
 }
 
+/* Returns true if the change of a service or an instance is logged above debug level. */
+static bool has_log_line(const struct effect *x)
+{
+    if (x->u.change.kind == CHANGE_POLICY)
+        return x->u.change.service->is_hidden;
+    return x->u.change.kind != CHANGE_OVERRIDDEN && x->u.change.kind != CHANGE_RESOLVED;
+}
+
 void core_log_change(void *arg, const struct effect *x)
 {
     if (x->type == EFFECT_SETTING) {
@@ -128,15 +152,17 @@ void core_log_change(void *arg, const struct effect *x)
     }
     const struct service *s = x->u.change.service;
     bool is_first_instance = x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1;
-    if (is_first_instance && !service_name_is_in_dns(s->name))
+    if (is_first_instance && !service_name_is_in_dns(s->name) && log_admit("kind", "service_hidden"))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
     const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
+    const struct actor_fields by = actor_split(x->u.change.actor);
+    if (has_log_line(x) && !admit_change(s->name, d, &by))
+        return;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
     char text[ADDRESS_TEXT_MAX];
-    const struct actor_fields by = actor_split(x->u.change.actor);
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);

@@ -284,6 +284,8 @@ static void log_transition(const struct resolver *r, const char *name, const cha
     host_cache_counts(r->hosts, &n);
     if (transition == HOST_UNCHANGED || n.failing > LOGGED_MAX)
         return;
+    if (!log_admit("kind", "host_unresolved"))
+        return;
     if (transition == HOST_RECOVERED)
         log_event(LOG_LEVEL_INFO, "host_resolved", "name", name, NULL);
     else

@@ -273,22 +273,45 @@ static void journald_lines_have_priority_prefix(void **state)
 
 static void log_drops_lines_instead_of_blocking(void **state)
 {
-    char discarded[65536], value[1000];
+    static char text[2 << 20];
+    char value[1000];
     struct capture c;
     memset(value, 'v', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
     capture_begin(&c);
     for (int i = 0; i < 1000; i++)
         log_event(LOG_LEVEL_INFO, "much", "v", value, NULL);
-    while (read(c.read_fd, discarded, sizeof(discarded)) == (ssize_t)sizeof(discarded))
-        continue;
+    uint64_t dropped = log_counts().dropped;
+    size_t len = 0;
+    for (bool is_done = false; !is_done;) {
+        is_done = log_flush();
+        ssize_t n = read(c.read_fd, text + len, sizeof(text) - len - 1);
+        if (n > 0)
+            len += (size_t)n;
+    }
     log_event(LOG_LEVEL_INFO, "a", NULL);
-    log_event(LOG_LEVEL_INFO, "b", NULL);
-    const char *text = capture_end(&c);
-    unsigned dropped = 0;
-    assert_int_equal(sscanf(text, "level=info event=a dropped_lines=%u", &dropped), 1);
-    assert_in_range(dropped, 1, 999);
-    assert_non_null(strstr(text, "event=b\n"));
+    assert_string_equal(capture_end(&c), "level=info event=a\n");
+    unsigned written = 0;
+    for (const char *at = strstr(text, "event=much"); at != NULL; at = strstr(at + 1, "event=much"))
+        written++;
+    assert_in_range(written, 250, 999);
+    assert_int_equal(written + dropped, 1000);
+    snprintf(value, sizeof(value), "level=warn event=log_resumed dropped_lines=%u\n", 1000 - written);
+    assert_string_equal(text + len - strlen(value), value);
+}
+
+static void each_client_has_its_own_log_budget(void **state)
+{
+    struct capture c;
+    capture_begin(&c);
+    unsigned admitted = 0;
+    for (int i = 0; i < 100000; i++)
+        admitted += log_admit("token", "greedy");
+    assert_non_null(strstr(capture_end(&c), "event=log_limited token=greedy "));
+    assert_in_range(admitted, 5000, 50000);
+    assert_int_equal(log_counts().suppressed, 100000 - admitted);
+    assert_true(log_admit("token", "other"));
+    assert_true(log_admit("service", "greedy"));
 }
 
 static void log_level_filters_events(void **state)
@@ -319,6 +342,7 @@ int main(void)
         cmocka_unit_test(long_log_lines_are_truncated),
         cmocka_unit_test(journald_lines_have_priority_prefix),
         cmocka_unit_test(log_drops_lines_instead_of_blocking),
+        cmocka_unit_test(each_client_has_its_own_log_budget),
         cmocka_unit_test(log_level_filters_events),
         cmocka_unit_test(json_log_lines_are_valid_at_every_length),
     };
