@@ -164,7 +164,8 @@ static const struct option dns_options[] = {
              "the one that has been idle longest. A connection is closed after 10 seconds without a complete query."},
     {"dns", "tcp_clients_per_address", &option_count, AT(dns.tcp_clients_per_address), .value = "200", .min = 1,
      .max = 1000000,
-     .help = "Maximum number of DNS connections over TCP per worker thread from one IPv4 address or IPv6 /64 network."},
+     .help = "Maximum number of DNS connections over TCP per worker thread from one IPv4 address or IPv6 /64 network. "
+             "At the limit, a new connection replaces the one from that address that has been idle longest."},
     {"dns", "rate_limit", &option_count, AT(dns.rate_limit), .value = "1000", .max = 1000000,
      .help =
          "Response rate limit against reflection attacks: the maximum number of UDP responses per second that each "

@@ -24,6 +24,8 @@ libforward_a_SOURCES = \
 	src/forward/rename.h \
 	src/forward/retry.c \
 	src/forward/retry.h \
+	src/forward/share.c \
+	src/forward/share.h \
 	src/forward/special.c \
 	src/forward/special.h \
 	src/forward/state.h \

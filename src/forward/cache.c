@@ -6,6 +6,9 @@
  * with a TTL of 0, nor negative responses without an SOA (RFC 2308 section 5), even at the end of a CNAME chain,
  * unless another source is responsible for its target.
  *
+ * New entries and those that have had a hit are evicted separately (segmented LRU), so that a flood of unique names
+ * displaces mostly itself.
+ *
  * A failure is cached for one second, so a flood of queries for a failing name causes one upstream query per second.
  * Failures have a separate table and never evict responses. They are recorded per transport, because UDP may work where
  * TCP port 53 is blocked.
@@ -31,12 +34,13 @@
 #define MALLOC_BYTES     16    /* Estimated allocator overhead per entry. */
 #define KEY_FIXED        8     /* Bytes of a key before the name. */
 #define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
-#define ENTRY_DIVISOR    8     /* One entry may take at most an eighth of the cache. */
+#define ENTRY_DIVISOR    8 /* One entry may take at most an eighth of the cache. */
+#define NEW_DIVISOR      4 /* Entries without a hit are evicted first while they fill over a quarter of the cache. */
 #define FLUSH_STEP_BYTES 65536 /* Size of the entries that one step of a flush examines. */
 
 struct cache_entry {
     struct map_node node;
-    struct list link; /* In forward_cache.lru, with the most recently used entry last. */
+    struct list link; /* In forward_cache.new_entries or .reused, with the most recently used entry last. */
     uint64_t stored_ms, expiry_ms;
     uint64_t failed_ms[2]; /* Time of the last failed refresh over UDP [0] and TCP [1], or 0 if none. */
     uint32_t hits;
@@ -44,6 +48,7 @@ struct cache_entry {
     uint16_t key_len;
     uint16_t first_address, n_addresses; /* The A or AAAA RRset of the answer, as a range of the TTL offsets. */
     uint16_t rotation;                   /* Index of the address that came first in the latest response. */
+    bool is_reused;
     uint8_t bytes[];
 };
 
@@ -56,9 +61,10 @@ struct failure {
 struct forward_cache {
     struct failure failures[FAILURE_SLOTS]; /* Indexed by hash. */
     struct map entries;
-    struct list lru;
+    struct list new_entries, reused;
     uint64_t key, stale_ms;
     size_t bytes, bytes_max;
+    size_t new_bytes; /* The part of `bytes` that is in new_entries. */
     /* The next entry that a flush examines, or NULL. Nothing else adds or removes entries while it is set. */
     struct map_node *flush_next;
     struct dns_name flush_domain;
@@ -116,16 +122,26 @@ static size_t size_of(const struct cache_entry *entry)
 static void entry_drop(struct forward_cache *c, struct cache_entry *entry)
 {
     c->bytes -= size_of(entry);
+    if (!entry->is_reused)
+        c->new_bytes -= size_of(entry);
     map_remove(&c->entries, &entry->node);
     list_remove(&entry->link);
     free(entry);
 }
 
+/* Returns the entry to evict next. The cache must not be empty. */
+static struct cache_entry *next_victim(const struct forward_cache *c)
+{
+    if (c->new_bytes > c->bytes_max / NEW_DIVISOR || list_is_empty(&c->reused))
+        return CONTAINER_OF(c->new_entries.next, struct cache_entry, link);
+    return CONTAINER_OF(c->reused.next, struct cache_entry, link);
+}
+
 /* Evicts the least recently used entries until `bytes` more fit. */
 static void evict_for(struct forward_cache *c, size_t bytes)
 {
-    while (!list_is_empty(&c->lru) && c->bytes + bytes > c->bytes_max)
-        entry_drop(c, CONTAINER_OF(c->lru.next, struct cache_entry, link));
+    while (c->bytes > 0 && c->bytes + bytes > c->bytes_max)
+        entry_drop(c, next_victim(c));
 }
 
 /* ── storing a response ── */
@@ -226,6 +242,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     if (!scan_response(&scan, q, packet, len, is_partial))
         return;
     struct cache_entry *old = entry_find(c, q, &key);
+    bool is_reused = old != NULL;
     if (old != NULL)
         entry_drop(c, old);
     struct cache_entry head = {.stored_ms = now_ms,
@@ -233,7 +250,8 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
                                .len = (uint16_t)len,
                                .n_ttls = scan.n_ttls,
                                .opt_at = scan.opt_at,
-                               .key_len = key.len};
+                               .key_len = key.len,
+                               .is_reused = is_reused};
     size_t bytes = size_of(&head);
     if (bytes > c->bytes_max / ENTRY_DIVISOR)
         return;
@@ -247,7 +265,12 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     memcpy(entry->bytes + key.len, packet, len);
     memcpy(entry->bytes + key.len + len, scan.ttls, scan.n_ttls * sizeof(uint16_t));
     c->bytes += bytes;
-    list_push(&c->lru, &entry->link);
+    if (is_reused) {
+        list_push(&c->reused, &entry->link);
+    } else {
+        list_push(&c->new_entries, &entry->link);
+        c->new_bytes += bytes;
+    }
     map_insert(&c->entries, &entry->node, key.hash);
 }
 
@@ -358,8 +381,12 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
         return 0;
     if (cached->is_stale && !may_serve_stale(c, entry, q->is_tcp, now_ms))
         return 0;
+    if (!entry->is_reused) {
+        entry->is_reused = true;
+        c->new_bytes -= size_of(entry);
+    }
     list_remove(&entry->link);
-    list_push(&c->lru, &entry->link);
+    list_push(&c->reused, &entry->link);
     entry->hits++;
     if (!cached->is_stale && entry->hits >= PREFETCH_HITS && is_about_to_expire(entry, now_ms)) {
         cached->needs_prefetch = true;
@@ -410,7 +437,7 @@ static bool concerns_domain(const struct cache_entry *entry, const struct dns_na
     return false;
 }
 
-/* The flush follows the order of the hash table, because hits change that of the LRU list. */
+/* The flush follows the order of the hash table, because hits change that of the LRU lists. */
 void forward_cache_flush_begin(struct forward_cache *c, const struct dns_name *domain)
 {
     c->flush_domain = *domain;
@@ -446,15 +473,16 @@ struct forward_cache *forward_cache_new(uint64_t key)
         free(c);
         return NULL;
     }
-    list_init(&c->lru);
+    list_init(&c->new_entries);
+    list_init(&c->reused);
     c->key = key;
     return c;
 }
 
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms)
 {
-    while (!list_is_empty(&c->lru))
-        entry_drop(c, CONTAINER_OF(c->lru.next, struct cache_entry, link));
+    while (c->bytes > 0)
+        entry_drop(c, next_victim(c));
     memset(c->failures, 0, sizeof(c->failures));
     c->flush_next = NULL;
     c->bytes_max = bytes;

@@ -1,5 +1,5 @@
 /* Caches upstream responses for their TTL (RFC 1035 section 7.4; RFC 2308 for negative responses). Each worker has its
- * own cache, so there are no locks. When the memory limit is reached, the least recently used entry is evicted.
+ * own cache, so there are no locks. At the memory limit, old entries are evicted, first those without a hit.
  *
  * The key is the case-insensitive question plus the query's flags and EDNS state, so responses with and without DNSSEC
  * records are separate. TTLs count down, and addresses rotate with each hit. Failures are cached briefly, even if

@@ -2,8 +2,8 @@
  * when a burst needs them, so a query allocates nothing. Identical queries are coalesced into one upstream query.
  *
  * A client may hold as many waiter slots as remain free, so one client gets at most half and leaves room for others.
- * Excess queries receive SERVFAIL immediately, which makes the client try another server. While more than half of the
- * slots are in use, the timeout is shortened, so that many clients cannot fill them with names that time out. */
+ * A further query displaces a waiter of a flood (share.c), or else receives SERVFAIL immediately, which makes the
+ * client try another server. */
 #include "forward/inflight.h"
 
 #include <stdlib.h>
@@ -15,10 +15,11 @@
 #include "forward/failover.h"
 #include "forward/loop.h"
 #include "forward/retry.h"
+#include "forward/share.h"
 #include "forward/upstream.h"
 
 #define CLUSTER_MS      1000 /* Timeout for a remote cluster, which responds from memory. */
-#define OVERLOAD_MS     1000 /* Timeout while over half of the waiter slots are in use; most responses are faster. */
+#define RESERVE_DIVISOR 128  /* This part of the slots is kept for queries whose victim has not been released yet. */
 #define STALE_WAIT_MS   1800 /* Timeout if a stale response can be served instead (RFC 8767 section 5). */
 #define TIMERS_PER_TICK 8    /* Maximum timers handled per tick, to avoid delaying queries for local names. */
 
@@ -46,10 +47,26 @@ struct forward_health forward_health(const struct forward *f, size_t server)
 
 /* ── waiters ── */
 
-struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
+/* Ends the wait of a query that should give way to one with these shares. Returns false if there is none. The victim
+ * keeps its slot until the next tick, because forward_submit must not deliver responses. */
+static bool displace_waiter(struct forward *f, const struct forward_shares *shares, uint64_t now_ms)
+{
+    struct forward_waiter *victim = forward_shares_find_victim(f, shares, now_ms);
+    if (victim == NULL)
+        return false;
+    counter_add(&f->counters.displaced, 1);
+    forward_waiter_leave(f, victim, false);
+    list_push(&f->displaced, &victim->link);
+    return true;
+}
+
+struct forward_waiter *forward_waiter_new(struct forward *f, const struct forward_shares *shares, uint64_t now_ms)
 {
     uint32_t n_free = f->n_waiters - f->n_busy;
-    if (f->usage[bucket] >= n_free)
+    if (n_free == 0)
+        return NULL;
+    bool has_room = f->usage[shares->bucket] < n_free && n_free > f->n_waiters / RESERVE_DIVISOR;
+    if (!has_room && !displace_waiter(f, shares, now_ms))
         return NULL;
     struct forward_waiter *w;
     if (list_is_empty(&f->free_waiters)) {
@@ -58,12 +75,12 @@ struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
         w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
         list_remove(&w->link);
     }
-    w->bucket = bucket;
+    w->shares = *shares;
     w->generation = f->generation;
     w->inflight = NULL;
     w->is_failover = w->is_chase = false;
     list_init(&w->link);
-    f->usage[bucket]++;
+    forward_shares_charge(f, shares);
     f->n_busy++;
     return w;
 }
@@ -73,7 +90,7 @@ void forward_waiter_free(struct forward *f, struct forward_waiter *w)
     if (w->is_chase)
         wheel_disarm(&f->chase_wheel, &f->chases[forward_waiter_index(f, w)].timer);
     list_remove(&w->link);
-    f->usage[w->bucket]--;
+    forward_shares_release(f, &w->shares);
     f->n_busy--;
     /* Insert the slot before the first one. Reusing the latest slot first touches little memory. */
     list_push(f->free_waiters.next, &w->link);
@@ -343,8 +360,6 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
     uint32_t timeout_ms = f->options.timeout_ms;
     if (route->is_cluster)
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
-    if (f->n_busy > f->n_waiters / 2)
-        timeout_ms = MIN(timeout_ms, OVERLOAD_MS);
     if (forward_cache_has_stale(f->cache, query, now_ms))
         timeout_ms = MIN(timeout_ms, STALE_WAIT_MS);
     return timeout_ms;
@@ -374,7 +389,7 @@ void forward_waiter_join(struct forward *f, struct forward_waiter *w, const stru
 {
     w->inflight = forward_inflight_find(f, query);
     if (w->inflight == NULL) {
-        w->inflight = inflight_start(f, query, route, w->bucket, now_ms);
+        w->inflight = inflight_start(f, query, route, w->shares.bucket, now_ms);
         w->inflight->generation = w->generation; /* A chase may be following a referral that has been flushed. */
     } else {
         counter_add(&f->counters.coalesced, 1);
@@ -424,8 +439,19 @@ static void run_chase_timers(struct forward *f, uint64_t now_ms)
     }
 }
 
+/* Responds to the displaced waiters with SERVFAIL, and releases them. */
+static void fail_displaced(struct forward *f)
+{
+    while (!list_is_empty(&f->displaced)) {
+        struct forward_waiter *w = CONTAINER_OF(f->displaced.next, struct forward_waiter, link);
+        uint8_t packet[DNS_UDP_MIN];
+        reply(f, w, packet, forward_write_error(&w->query, DNS_SERVFAIL, FORWARD_NO_EDE, packet));
+    }
+}
+
 void forward_tick(struct forward *f, uint64_t now_ms)
 {
+    fail_displaced(f); /* This comes first, because it stops their chase timers. */
     run_retry_timers(f, now_ms);
     run_chase_timers(f, now_ms);
     forward_loop_recheck(f, now_ms);
@@ -433,6 +459,8 @@ void forward_tick(struct forward *f, uint64_t now_ms)
 
 uint64_t forward_next_ms(const struct forward *f)
 {
+    if (!list_is_empty(&f->displaced))
+        return 0;
     uint64_t retry_ms = wheel_next_ms(&f->wheel);
     uint64_t chase_ms = wheel_next_ms(&f->chase_wheel);
     uint64_t next_ms = MIN(retry_ms, chase_ms);
@@ -514,6 +542,7 @@ int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding,
         return ERR_NOMEM;
     }
     list_init(&f->free_waiters);
+    list_init(&f->displaced);
     wheel_init(&f->wheel, now_ms);
     wheel_init(&f->chase_wheel, now_ms);
     *out = f;

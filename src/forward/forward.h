@@ -81,7 +81,7 @@ struct forward_callbacks {
 
 /* The table in metrics.c documents the members. */
 struct forward_counters {
-    _Atomic uint64_t queries, answered_locally, cached, stale, coalesced, refused, overload_rejected,
+    _Atomic uint64_t queries, answered_locally, cached, stale, coalesced, refused, overload_rejected, displaced,
         servfail_cache_hits, answered, prefetched, failed;
     _Atomic uint64_t sent, timeouts, unreachable, unmatched_responses, spoofing_suspected, failovers,
         failover_succeeded, chased;
@@ -100,7 +100,7 @@ struct forward_health {
 struct forward;
 
 /* Creates a forwarder for up to `outstanding` waiting queries. One client may hold only as many of these slots as
- * remain free. Copies `callbacks`. Returns 0 or ERR_NOMEM. */
+ * remain free; beyond that, its queries can only displace others. Copies `callbacks`. Returns 0 or ERR_NOMEM. */
 int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms,
                 struct forward **out) MUST_CHECK;
 void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
@@ -117,6 +117,7 @@ struct forward_request {
     uint8_t *packet; /* A query that answer_batch has validated. An immediate response overwrites it. */
     size_t len, cap; /* `cap` must be at least DNS_UDP_MAX. */
     uint64_t client; /* Keyed hash of the client's address. */
+    uint16_t port;   /* The client's port, in any byte order. It distinguishes the programs of one host. */
     bool is_tcp;
     struct cookie_client address; /* Used to compute the response cookie and to select local records. */
     struct answer_path path;

@@ -11,9 +11,9 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
 /* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede`. Also records the
  * failure in the cache. */
 void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms);
-/* Allocates a waiter, which is the state of one client query, and charges it to the client's quota `bucket`. Returns
- * NULL if that client already holds as many waiters as remain free. */
-struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
+/* Allocates a waiter, which is the state of one client query, and charges it to `shares`. If the client already holds
+ * as many waiters as remain free, another waiter must give way. Returns NULL if none does. */
+struct forward_waiter *forward_waiter_new(struct forward *f, const struct forward_shares *shares, uint64_t now_ms);
 /* Returns a waiter to the pool and to its client's quota, and stops its chase timer. Sends no response. */
 void forward_waiter_free(struct forward *f, struct forward_waiter *w);
 /* Returns the identical in-flight query, or NULL. Ignores those from before the latest flush. */

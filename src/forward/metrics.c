@@ -44,6 +44,8 @@ static const struct metric rows[] = {
     {"refused", "event=refused", "Queries refused because their domain has no upstream.", AT(sum.refused)},
     {"overload_rejected", "event=overload_rejected", "Queries rejected because too many were in flight.",
      AT(sum.overload_rejected)},
+    {"displaced", "event=displaced", "Waiting queries that failed to make room for those of other zones or clients.",
+     AT(sum.displaced)},
     {"servfail_cache_hits", "event=servfail_cache_hits", "Queries answered from the SERVFAIL cache.",
      AT(sum.servfail_cache_hits)},
     {"answered", "event=answered", "Queries answered by an upstream.", AT(sum.answered)},

@@ -20,6 +20,7 @@
 #include "forward/delegation.h"
 #include "forward/inflight.h"
 #include "forward/loop.h"
+#include "forward/share.h"
 #include "forward/upstream.h"
 
 #define UNMATCHED_MAX 16
@@ -109,9 +110,33 @@ static bool is_better_victim(const struct forward *f, const struct forward_socke
     return a->opened_ms < b->opened_ms;
 }
 
+/* Returns the shares of the query's first waiter, or NULL if it has none. */
+static const struct forward_shares *first_shares(const struct forward_inflight *inflight)
+{
+    if (list_is_empty(&inflight->waiters))
+        return NULL;
+    return &CONTAINER_OF(inflight->waiters.next, struct forward_waiter, link)->shares;
+}
+
+/* Closes the attempt on a random TCP socket if it belongs to a flood and `inflight` does not. This separates the
+ * programs that have one address. Returns true if it has closed one. */
+static bool displace_tcp_attempt(struct forward *f, const struct forward_inflight *inflight)
+{
+    size_t sock = FORWARD_TCP_FROM + forward_random(f) % (FORWARD_SOCKETS_MAX - FORWARD_TCP_FROM);
+    if (list_is_empty(&f->sockets[sock].attempts))
+        return false;
+    struct forward_attempt *attempt = CONTAINER_OF(f->sockets[sock].attempts.next, struct forward_attempt, link);
+    const struct forward_shares *theirs = first_shares(attempt->inflight);
+    const struct forward_shares *mine = first_shares(inflight);
+    if (theirs == NULL || mine == NULL || !forward_shares_outweigh(f, theirs, mine))
+        return false;
+    attempt_close(f, attempt, false);
+    return !f->sockets[sock].is_open;
+}
+
 /* Returns true if a TCP socket slot is free or has been freed. Unresponsive upstreams tie up sockets until the timeout,
  * so if all are in use, this closes the oldest attempt of the client with the most sockets, provided that it has at
- * least two more than the query's client. */
+ * least two more than the query's client, or else an attempt of a flood. */
 static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *inflight)
 {
     const struct forward_socket *victim = NULL;
@@ -125,7 +150,7 @@ static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight 
             victim = socket;
     }
     if (victim == NULL || f->tcp_usage[victim->bucket] <= f->tcp_usage[inflight->bucket] + 1)
-        return false;
+        return displace_tcp_attempt(f, inflight);
     attempt_close(f, CONTAINER_OF(victim->attempts.next, struct forward_attempt, link), false);
     return true;
 }
@@ -516,6 +541,16 @@ static void end_race(struct forward *f, const struct forward_inflight *inflight,
             forward_server_lost_race(f, &inflight->attempts[i], now_ms);
 }
 
+/* Blames the upstreams that have timed out on a query to which another one has a usable response. */
+static void blame_silent_servers(struct forward *f, const struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        const struct forward_attempt *attempt = &inflight->attempts[i];
+        if (attempt->is_open && attempt->is_timed_out)
+            f->upstreams[attempt->server].is_at_fault = true;
+    }
+}
+
 /* Ends the query with a usable response from `server`, and caches it. A spare (a later upstream of an ordered route)
  * may not know internal names, so its response is cached only briefly, and a negative one is held back while an earlier
  * upstream can still respond. */
@@ -523,6 +558,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
                           size_t len, uint64_t now_ms)
 {
     forward_loop_mark_usable(f, &inflight->query, server);
+    blame_silent_servers(f, inflight);
     if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
         if (hold_response(f, inflight, server, packet, len, now_ms))
             return;
@@ -621,8 +657,10 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
         /* A VPN's resolver is often probed just before it starts. That must not make it miss the first client. */
         if (!are_all_probes(f, &attempts))
             f->upstreams[socket->server].unreachable_ms = now_ms;
-        if (!list_is_empty(&attempts))
+        if (!list_is_empty(&attempts)) {
             forward_server_timed_out(f, socket->server, now_ms, now_ms);
+            f->upstreams[socket->server].is_at_fault = true;
+        }
     }
     while (!list_is_empty(&attempts)) {
         struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);

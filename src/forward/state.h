@@ -29,17 +29,27 @@
 #define FORWARD_OPEN_MAX       (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
 #define FORWARD_CHAIN_MAX      2048                    /* Bytes for the question and the CNAME chain of a chase. */
 #define FORWARD_ZONE_SERVERS   8                       /* Addresses used per delegation. */
-#define FORWARD_GLUELESS       3 /* Name servers without glue that are looked up per delegation. */
+#define FORWARD_GLUELESS       3     /* Name servers without glue that are looked up per delegation. */
+#define FORWARD_SHARES         16384 /* Counters for the waiters of domains and sockets. */
+#define FORWARD_SHARE_DEPTH    10
+
+/* What a waiter counts against; see share.c. */
+struct forward_shares {
+    uint16_t bucket; /* Quota bucket of the client's address. */
+    uint16_t socket; /* Index in forward.share_usage for the client's address and port. */
+    uint16_t depth;
+    uint16_t path[FORWARD_SHARE_DEPTH]; /* Likewise for its domains from the top down, and last for its question. */
+};
 
 struct forward_waiter {
-    struct list link; /* In inflight->waiters or in the free list. */
+    struct list link; /* In inflight->waiters, forward.displaced or the free list. */
     struct forward_inflight *inflight;
     struct forward_query query; /* The client's query. */
     uint64_t started_ms;
     uint32_t generation; /* The value of forward.generation when the query arrived. */
     uint16_t id;
-    uint16_t limit;  /* Maximum size of the response, excluding the cookie option. */
-    uint16_t bucket; /* Quota bucket of the client. */
+    uint16_t limit; /* Maximum size of the response, excluding the cookie option. */
+    struct forward_shares shares;
     struct forward_case name_case;
     bool has_cookie, wants_nsid;
     bool is_failover; /* Cross-cluster failover: its state is in forward.failovers. */
@@ -157,6 +167,8 @@ struct forward_upstream { /* Health and sockets of one upstream server. */
     _Atomic uint32_t rtt_us, timeouts;
     _Atomic uint32_t errors, rcode; /* Consecutive error responses, and the RCODE of the latest. */
     uint32_t deviation_us;
+    /* Since its last response, it was unreachable or has left a query unanswered that another upstream answered. */
+    bool is_at_fault;
     uint32_t tcp_timeouts;          /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
     uint64_t tried_ms, observed_ms; /* When the upstream was last tried, and when it last responded or timed out. */
     uint64_t sent_ms;               /* When the last UDP query was sent. */
@@ -184,10 +196,11 @@ struct forward {
     uint64_t key;
     uint32_t n_waiters, n_busy, n_ever_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
-    bool has_clusters;                         /* At least one route leads to a remote cluster. */
-    _Atomic uint32_t loops;                    /* Bit i is set if upstream i forwards queries back to this server. */
-    _Atomic uint32_t usable;                   /* Bit i is set if upstream i has ever returned a usable response. */
-    _Atomic uint32_t replaceable;              /* Bit i is set if upstream i is a default upstream with a fallback. */
+    struct list displaced;        /* Waiters that have given way to others, and get SERVFAIL at the next tick. */
+    bool has_clusters;            /* At least one route leads to a remote cluster. */
+    _Atomic uint32_t loops;       /* Bit i is set if upstream i forwards queries back to this server. */
+    _Atomic uint32_t usable;      /* Bit i is set if upstream i has ever returned a usable response. */
+    _Atomic uint32_t replaceable; /* Bit i is set if upstream i is a default upstream with a fallback. */
     uint32_t search_loops[SEARCH_DOMAINS_MAX]; /* Like `loops`, for the names in each of options.search. */
     _Atomic uint32_t any_search_loops;         /* The union of search_loops. */
     uint64_t loop_recheck_ms;                  /* When the loops of upstreams with a fallback are next probed, or 0. */
@@ -208,6 +221,7 @@ struct forward {
     uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */
     uint8_t joined[DNS_TCP_MAX];  /* The result of a chase. */
     uint16_t usage[FORWARD_BUCKETS];
+    uint16_t share_usage[FORWARD_SHARES];
     uint16_t tcp_usage[FORWARD_BUCKETS + 1]; /* Open TCP sockets per client quota bucket. */
     struct forward_upstream upstreams[FORWARD_SERVERS_MAX];
     struct forward_socket sockets[FORWARD_SOCKETS_MAX];

@@ -9,10 +9,13 @@
 #include "forward/failover.h"
 #include "forward/inflight.h"
 #include "forward/loop.h"
+#include "forward/share.h"
 #include "forward/special.h"
 
 #define LOOPBACK_NET    127 /* The first byte of an IPv4 loopback address. */
 #define OPTION_HEAD_LEN 4   /* The code and the length of an EDNS option. */
+/* Prefetches leave the other background slots to the probes of loops and remote clusters. */
+#define PREFETCH_MAX (FORWARD_BACKGROUND_MAX * 3 / 4)
 
 struct submission {
     const struct forward_request *req;
@@ -128,7 +131,7 @@ __attribute__((always_inline)) inline size_t forward_respond_now(struct forward 
     if (len == 0)
         return respond_unforwarded(f, q, route, out, now_ms);
     counter_add(cached.is_stale ? &f->counters.stale : &f->counters.cached, 1);
-    if (cached.needs_prefetch)
+    if (cached.needs_prefetch && f->n_background < PREFETCH_MAX)
         forward_start_background(f, q, route, now_ms);
     if (len > limit)
         return forward_write_truncated(q, out);
@@ -136,6 +139,13 @@ __attribute__((always_inline)) inline size_t forward_respond_now(struct forward 
 }
 
 /* ── waiters ── */
+
+/* Returns a waiter for the query, or NULL if its client may have no more. */
+__attribute__((noinline)) static struct forward_waiter *waiter_new(struct forward *f, const struct submission *s)
+{
+    const struct forward_shares shares = forward_shares_of(f, &s->query, s->req);
+    return forward_waiter_new(f, &shares, s->now_ms);
+}
 
 /* Saves in the waiter all that is needed to build the client's response after the request's buffer is gone. */
 static void waiter_init(struct forward_waiter *w, const struct submission *s)
@@ -351,7 +361,7 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
         needs_waiter = forward_chain_is_partial(f, &s.query, req->packet, len);
     }
     if (needs_waiter) {
-        struct forward_waiter *w = forward_waiter_new(f, (uint16_t)(req->client % FORWARD_BUCKETS));
+        struct forward_waiter *w = waiter_new(f, &s);
         if (w != NULL) {
             *waiter = forward_waiter_index(f, w);
             return waiter_start(f, w, &s, len);

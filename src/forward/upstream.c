@@ -51,6 +51,7 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&upstream->errors, 0, memory_order_relaxed);
     upstream->deviation_us = upstream->tcp_timeouts = 0;
+    upstream->is_at_fault = false;
     upstream->tried_ms = upstream->sent_ms = upstream->observed_ms = 0;
     upstream->unreachable_ms = upstream->probed_ms = 0;
     upstream->waiting_since_ms[false] = upstream->waiting_since_ms[true] = 0;
@@ -103,9 +104,16 @@ bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is
     return sum > 1;
 }
 
+/* Returns true if an ordered route passes over the upstream. Timeouts alone do not suffice: names in a broken zone
+ * cause them at every upstream, and would send the queries for internal names to a spare. */
+static bool is_passed_over(const struct forward *f, uint8_t server, bool is_tcp)
+{
+    return f->upstreams[server].is_at_fault && forward_servers_are_down(f, forward_server_bit(server), is_tcp);
+}
+
 bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
 {
-    if (!forward_servers_are_down(f, forward_server_bit(server), is_tcp))
+    if (!is_passed_over(f, server, is_tcp))
         return false;
     uint64_t waited_ms = now_ms - f->upstreams[server].waiting_since_ms[is_tcp];
     return waited_ms >= f->options.timeout_ms / 4 * 3;
@@ -115,7 +123,7 @@ uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_
 {
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
         uint8_t server = (uint8_t)__builtin_ctz(rest);
-        if (!forward_servers_are_down(f, forward_server_bit(server), is_tcp))
+        if (!is_passed_over(f, server, is_tcp))
             return server;
     }
     return forward_server_best(f, servers, is_tcp);
@@ -200,6 +208,8 @@ void forward_server_responded(struct forward *f, const struct forward_attempt *a
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     upstream->observed_ms = now_ms;
     upstream->waiting_since_ms[is_tcp] = 0;
+    if (is_tcp || upstream->tcp_timeouts == 0) /* A response over UDP does not show that TCP works. */
+        upstream->is_at_fault = false;
     if (is_tcp)
         upstream->tcp_timeouts = 0;
     else
@@ -231,6 +241,8 @@ void forward_server_late_response(struct forward *f, uint8_t server, uint64_t no
     atomic_store_explicit(&upstream->timeouts, 0, memory_order_relaxed);
     upstream->observed_ms = now_ms;
     upstream->waiting_since_ms[false] = 0;
+    if (upstream->tcp_timeouts == 0)
+        upstream->is_at_fault = false;
     if (load_rtt(upstream) == 0)
         update_rtt(upstream, now_ms - upstream->sent_ms);
 }

@@ -8,7 +8,7 @@
 /* Puts a server of unknown health into a slot that has no open attempts. Closes the sockets of the slot's previous
  * server. */
 void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server);
-/* Returns the first of `servers` that is not down, or else the best one. */
+/* Returns the first of `servers` that is not both down and at fault, or else the best one. */
 uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns the upstream that is expected to respond fastest. The bit mask `servers` must not be 0. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
@@ -21,8 +21,8 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
-/* Returns true if the upstream is down and has not responded for three quarters of the query timeout, so that it is not
- * merely slow. */
+/* Returns true if the upstream is down, is at fault and has not responded for three quarters of the query timeout, so
+ * that it is not merely slow. */
 bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);

@@ -19,7 +19,7 @@ static const struct metric rows[] = {
     {"tcp_queries", NULL, "Queries received over TCP.", AT(tcp_queries)},
     {"tcp_closed_idle", NULL, "Connections closed by the idle timeout.", AT(tcp_closed_idle)},
     {"tcp_evicted", NULL, "Idle connections closed to admit new ones.", AT(tcp_evicted)},
-    {"tcp_limited", NULL, "Connections rejected by the per-client limit.", AT(tcp_limited)},
+    {"tcp_limited", NULL, "Connections closed to admit another from the same address.", AT(tcp_limited)},
     {"tcp_malformed", NULL, "Connections closed because of a malformed message.", AT(tcp_malformed)},
     {"tcp_accept_errors", NULL, "Failures to accept a connection.", AT(tcp_accept_errors)},
     {"tcp_open", "rollcall_dns_connections", "Open TCP connections of DNS clients.", AT(tcp_open)},

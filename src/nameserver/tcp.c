@@ -2,8 +2,9 @@
  * closed at its idle timeout, or earlier to admit a new one, so clients that hold connections open displace each other
  * rather than active clients.
  *
- * A new connection over the per-address limit is closed. When file descriptors run out, the oldest connection is closed
- * and accept is retried; if there is none to close, accepting pauses for PAUSE_S. */
+ * At the per-address limit, a new connection replaces one from that address, because all programs of a host share it.
+ * When file descriptors run out, the oldest connection is closed and accept is retried; if there is none to close,
+ * accepting pauses for PAUSE_S. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/tcp.h"
@@ -55,6 +56,7 @@ static struct tcp_client *client_find_or_create(struct tcp *t, const struct conf
     struct tcp_client *client = calloc(1, sizeof(*client));
     if (client != NULL) {
         client->network = network;
+        list_init(&client->conns);
         map_insert(&t->clients, &client->node, hash);
     }
     return client;
@@ -111,6 +113,8 @@ void tcp_conn_touch(struct tcp_conn *c)
     c->active_ms = clock_mono_ms();
     list_remove(&c->link);
     list_push(&c->tcp->conns, &c->link);
+    list_remove(&c->client_link);
+    list_push(&c->client->conns, &c->client_link);
 }
 
 /* Closes the longest idle connection. Returns false if there is none. */
@@ -123,10 +127,35 @@ static bool close_oldest(struct tcp *t)
     return true;
 }
 
+/* Closes the client's longest idle connection that awaits no forwarded response, or else its longest idle one. */
+static void close_oldest_of(struct tcp *t, struct tcp_client *client)
+{
+    struct tcp_conn *victim = CONTAINER_OF(client->conns.next, struct tcp_conn, client_link);
+    LIST_FOR_EACH (struct tcp_conn, c, &client->conns, client_link) {
+        if (!tcp_conn_has_pending(c)) {
+            victim = c;
+            break;
+        }
+    }
+    counter_add(&t->deps.counters->tcp_limited, 1);
+    tcp_conn_close(victim);
+}
+
+/* Closes a connection if the client or the worker is at its limit. */
+static void make_room(struct tcp *t, struct tcp_client *client)
+{
+    bool is_client_full = client->n >= t->o.clients_per_address;
+    client->n++; /* Pin the entry, because the closed connection may be the client's last. */
+    if (is_client_full)
+        close_oldest_of(t, client);
+    else if (t->n_conns >= t->o.clients)
+        (void)close_oldest(t);
+    client->n--;
+}
+
 /* ── accepting connections ── */
 
-/* Starts serving an accepted socket, or closes it if the client is at its limit or memory has run out. At the limit of
- * all connections, first closes the longest idle one. */
+/* Starts serving an accepted socket, or closes it if memory has run out. */
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
     struct config_network remote;
@@ -137,17 +166,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
         close(fd);
         return;
     }
-    if (client->n >= t->o.clients_per_address) {
-        counter_add(&t->deps.counters->tcp_limited, 1);
-        close(fd);
-        client_free_if_unused(t, client);
-        return;
-    }
-    if (t->n_conns >= t->o.clients) {
-        client->n++; /* Pin the entry, because the closed connection may belong to the same client. */
-        (void)close_oldest(t);
-        client->n--;
-    }
+    make_room(t, client);
     struct tcp_conn *c = calloc(1, sizeof(*c));
     if (c == NULL) {
         counter_add(&t->deps.counters->tcp_accept_errors, 1);
@@ -164,10 +183,12 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     c->is_refused = !acl_permits(t->deps.acl, peer);
     c->out_of_zone = (uint8_t)forward_acl_check(t->deps.out_of_zone, peer);
     forwarder_client_init(t->deps.forwarder, &c->forward_client, remote.address, remote.is_v6);
+    c->forward_client.port = c->peer.sin6_port; /* IPv4 has it at the same offset. */
     c->active_ms = clock_mono_ms();
     client->n++;
     t->n_conns++;
     list_push(&t->conns, &c->link);
+    list_push(&client->conns, &c->client_link);
     counter_add(&t->deps.counters->tcp_accepted, 1);
     atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     if (!ev_is_active(&t->idle_timer))
@@ -284,6 +305,7 @@ void tcp_conn_close(struct tcp_conn *c)
     ev_io_stop(t->deps.loop, &c->io);
     close(c->io.fd);
     list_remove(&c->link);
+    list_remove(&c->client_link);
     must(t->n_conns > 0 && c->client->n > 0);
     t->n_conns--;
     c->client->n--;

@@ -1,7 +1,7 @@
 /* One worker's DNS over TCP listeners and connections (RFC 7766). Not thread-safe.
  *
- * At the limit of `clients` connections, the longest idle one is closed to admit a new one. Connections beyond
- * `clients_per_address` from one IPv4 address or IPv6 /64 are rejected. A connection times out after 10 s without
+ * At the limit of `clients` connections, the longest idle one is closed to admit a new one. The same applies
+ * to `clients_per_address` from one IPv4 address or IPv6 /64. A connection times out after 10 s without
  * a complete query or progress in sending. An idle connection takes about 250 bytes. A client that does not read its
  * responses holds about 30 KB (at most TCP_INPUT_MAX + TCP_OUTPUT_MAX), plus 400 KB in the kernel. */
 #ifndef NAMESERVER_TCP_H

@@ -21,11 +21,13 @@
 struct tcp_client {
     struct map_node node;          /* Entry in tcp->clients. */
     struct config_network network; /* An IPv4 address or an IPv6 /64, since one host can use its whole /64. */
+    struct list conns;             /* Its connections, the longest idle first. */
     uint32_t n;
 };
 
 struct tcp_conn {
-    struct list link; /* Entry in tcp->conns, which lists the longest idle connection first. */
+    struct list link;        /* Entry in tcp->conns, which lists the longest idle connection first. */
+    struct list client_link; /* Entry in client->conns. */
     struct ev_io io;
     struct tcp *tcp;
     struct tcp_client *client;

@@ -388,13 +388,14 @@ static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, b
 
 /* Passes a client's query to the forwarder. Returns NULL if the response is already in `item`. Otherwise sets item->len
  * to 0 and returns the waiter, in which the caller stores the destination of the response. */
-static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp,
+static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint64_t client, uint16_t port, bool is_tcp,
                              uint64_t now_ms)
 {
     struct forward_request q = {.packet = item->packet,
                                 .len = item->forward_len,
                                 .cap = item->cap,
                                 .client = client,
+                                .port = port,
                                 .is_tcp = is_tcp,
                                 .address = item->client,
                                 .path = item->path,
@@ -414,7 +415,8 @@ void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, s
                           uint64_t now_ms)
 {
     struct cookie_client client = acl_client(h->msg_name, NULL);
-    struct waiter *w = submit(f, item, client_hash(f, client.address, client.len == 16), false, now_ms);
+    uint16_t port = ((const struct sockaddr_in *)h->msg_name)->sin_port; /* IPv6 has it at the same offset. */
+    struct waiter *w = submit(f, item, client_hash(f, client.address, client.len == 16), port, false, now_ms);
     if (w == NULL)
         return;
     must(h->msg_namelen <= sizeof(w->peer) && h->msg_controllen <= sizeof(w->control));
@@ -431,7 +433,7 @@ void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, s
 
 void forwarder_submit_tcp(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
 {
-    struct waiter *w = submit(f, item, c->address, true, now_ms);
+    struct waiter *w = submit(f, item, c->address, c->port, true, now_ms);
     if (w != NULL) {
         w->client = c;
         list_push(&c->waiting, &w->link);

@@ -16,6 +16,7 @@ struct forwarder;
 /* Forwarding state of a TCP client, which may have many pending queries. Embed it in the connection's struct. */
 struct forwarder_client {
     struct list waiting;
+    uint16_t port;    /* The client's port, which the owner sets. */
     uint64_t address; /* Keyed hash of the client's address. */
     /* Delivers one response. The callback may modify `packet` until it returns, but must not submit a query. */
     void (*on_response)(struct forwarder_client *c, uint8_t *packet, size_t len);

@@ -342,8 +342,8 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 assert s.query_records("web.service.local") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
-        wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "overload_rejected")) == 10000,
-                   what="every query gets a response")
+        outcomes = ("answered", "failed", "overload_rejected", "displaced")
+        wait_until(lambda: sum(counter(s, name) for name in outcomes) == 10000, what="every query gets a response")
         assert (counter(s, "answered") > 0) == dies and counter(s, "failed") > 0
 
 

@@ -73,8 +73,11 @@ def test_connection_limit_per_address(server):
     held = [s.dns.tcp() for _ in range(5)]
     for tcp in held:
         tcp.query(NAME)
-    with s.dns.tcp() as one_more:
-        assert one_more.is_closed()
+    held[0].query(NAME)
+    held.append(s.dns.tcp())
+    held[-1].query(NAME)
+    with held.pop(1) as longest_idle:
+        assert longest_idle.is_closed()
     assert counter(s, "tcp_limited") == 1
     held.pop().socket.close()
     wait_until(lambda: counter(s, "tcp_open") == 4, what="the closed connection is released")
@@ -100,8 +103,8 @@ def test_ipv6_64_prefix_counts_as_one_client(server):
 
         held = [connect("2001:db8::2"), connect("2001:db8::3")]
         wait_until(lambda: counter(s, "tcp_open") == 2, what="both connections are accepted")
-        with connect("2001:db8::1") as third, connect("2001:db8:0:1::1") as other:
-            assert third.recv(1) == b""
+        with connect("2001:db8::1"), connect("2001:db8:0:1::1") as other:
+            assert held[0].recv(1) == b""
             other.sendall(struct.pack("!H", len(query_wire())) + query_wire())
             assert len(other.recv(2)) > 0
         for one in held:

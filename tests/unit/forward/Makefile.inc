@@ -16,6 +16,7 @@ unit_tests += \
 	tests/unit/forward/test_order \
 	tests/unit/forward/test_rename \
 	tests/unit/forward/test_retry \
+	tests/unit/forward/test_share \
 	tests/unit/forward/test_spoofing \
 	tests/unit/forward/test_submit \
 	tests/unit/forward/test_transport \
@@ -48,6 +49,7 @@ tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(co
 tests_unit_forward_test_order_SOURCES = tests/unit/forward/test_order.c $(upstreams)
 tests_unit_forward_test_rename_SOURCES = tests/unit/forward/test_rename.c $(packets)
 tests_unit_forward_test_retry_SOURCES = tests/unit/forward/test_retry.c $(upstreams)
+tests_unit_forward_test_share_SOURCES = tests/unit/forward/test_share.c $(upstreams)
 tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(upstreams)
 tests_unit_forward_test_submit_SOURCES = tests/unit/forward/test_submit.c $(upstreams)
 tests_unit_forward_test_transport_SOURCES = tests/unit/forward/test_transport.c $(dns_fixture) $(heap) $(packets)

@@ -315,9 +315,10 @@ static void longest_name_keeps_its_case(void **state)
     assert_memory_equal(u.response + DNS_HEADER_LEN, query + DNS_HEADER_LEN, DNS_NAME_MAX);
 }
 
+/* No client has enough waiters here to be displaced. */
 static void client_quota_is_half_of_free_slots(void **state)
 {
-    upstreams_init(&u, 1, 64);
+    upstreams_init(&u, 1, 32);
     u.servers[0].is_unresponsive = true;
     char name[16];
     size_t waiting[3] = {0};
@@ -325,28 +326,13 @@ static void client_quota_is_half_of_free_slots(void **state)
         snprintf(name, sizeof(name), "n%d", i);
         waiting[i / 100] += upstreams_submit(&u, name, (uint64_t)i / 100) == 0;
     }
-    assert_int_equal(waiting[0], 32);
-    assert_int_equal(waiting[1], 16);
-    assert_int_equal(waiting[2], 8);
+    assert_int_equal(waiting[0], 16);
+    assert_int_equal(waiting[1], 8);
+    assert_int_equal(waiting[2], 4);
     u.is_quiet = true;
     upstreams_run(&u, 4010);
-    assert_int_equal(u.n_responses, 56);
+    assert_int_equal(u.n_responses, 28);
     assert_int_equal(upstreams_submit(&u, "again", 0), 0);
-}
-
-static void timeout_shrinks_under_load(void **state)
-{
-    upstreams_init(&u, 1, 64);
-    u.is_quiet = u.servers[0].is_unresponsive = true;
-    for (uint64_t i = 0; i < 60; i++) { /* Each query comes from a different client. */
-        char name[16];
-        snprintf(name, sizeof(name), "n%u", (unsigned)i);
-        assert_int_equal(upstreams_submit(&u, name, i), 0);
-    }
-    upstreams_run(&u, 1000);
-    assert_in_range(u.n_responses, 25, 30);
-    upstreams_run(&u, 3000);
-    assert_int_equal(u.n_responses, 60);
 }
 
 /* Each TCP query occupies an upstream socket. */
@@ -610,7 +596,6 @@ int main(void)
         TEST(coalescing_ignores_and_restores_case),
         TEST(longest_name_keeps_its_case),
         TEST(client_quota_is_half_of_free_slots),
-        TEST(timeout_shrinks_under_load),
         TEST(tcp_queries_leave_sockets_for_udp),
         TEST(tcp_timeout_demotes_upstream),
         TEST(excess_tcp_queries_are_queued),

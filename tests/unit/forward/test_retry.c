@@ -281,18 +281,6 @@ static void prefetch_outlives_a_client_that_joined_it(void **state)
     assert_true(upstreams_resolve(&u, "n1 A", 0));
 }
 
-static void timeout_shrinks_only_above_half_of_the_slots(void **state)
-{
-    setup(1, 4);
-    u.servers[0].is_unresponsive = true;
-    upstreams_submit(&u, "one", 1);
-    upstreams_submit(&u, "two", 2);
-    upstreams_submit(&u, "three", 3);
-    upstreams_run(&u, 1000);
-    assert_int_equal(u.n_responses, 1);
-    assert_memory_equal(u.response + DNS_HEADER_LEN, "\5three", 6);
-}
-
 static void chase_timeouts_are_handled_in_batches(void **state)
 {
     char name[32];
@@ -481,7 +469,6 @@ int main(void)
         TEST(query_continues_while_another_client_waits),
         TEST(at_most_64_queries_run_in_the_background),
         TEST(prefetch_outlives_a_client_that_joined_it),
-        TEST(timeout_shrinks_only_above_half_of_the_slots),
         TEST(chase_timeouts_are_handled_in_batches),
         TEST(reload_restarts_the_attempts_and_closes_the_sockets),
         TEST(sixteenth_unmatched_packet_forces_tcp),

@@ -110,6 +110,8 @@ static void set_is_down_after_two_timeouts_that_include_every_member(void **stat
     assert_true(forward_servers_are_down(f, 3, false));
     assert_false(forward_servers_are_down(f, 7, false));
     time_out(A, 2);
+    assert_int_equal(forward_server_first(f, 7, false), A); /* The names may be to blame. */
+    f->upstreams[A].is_at_fault = f->upstreams[B].is_at_fault = true;
     assert_int_equal(forward_server_first(f, 7, false), B);
     time_out(B, 1);
     assert_int_equal(forward_server_first(f, 7, false), C);
@@ -120,6 +122,7 @@ static void upstream_is_dead_after_three_quarters_of_the_timeout(void **state)
 {
     setup();
     f->upstreams[A].waiting_since_ms[false] = u.now_ms;
+    f->upstreams[A].is_at_fault = true;
     time_out(A, 1);
     assert_false(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
     time_out(A, 1);
@@ -127,6 +130,7 @@ static void upstream_is_dead_after_three_quarters_of_the_timeout(void **state)
     assert_true(forward_server_is_long_down(f, A, false, u.now_ms + 3000));
     respond(A, UDP_SOCKET, 0, 1);
     assert_int_equal(f->upstreams[A].waiting_since_ms[false], 0);
+    assert_false(f->upstreams[A].is_at_fault);
 }
 
 static void recheck_backs_off_from_one_to_thirty_seconds(void **state)

@@ -250,6 +250,7 @@ static size_t submit(struct upstreams *u, const char *name, uint8_t *packet, siz
                                 .len = len,
                                 .cap = cap,
                                 .client = client,
+                                .port = u->port,
                                 .is_tcp = is_tcp,
                                 .address = u->client,
                                 .has_no_ra = u->has_no_ra,

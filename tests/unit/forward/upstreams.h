@@ -75,6 +75,7 @@ struct upstreams {
     uint16_t local_rcode;             /* RCODE of the local response during failover. */
     bool has_no_local_response;       /* Simulates a name that a reload has just made remote. */
     bool may_recurse, is_partial;     /* Copied to subsequent requests. */
+    uint16_t port;                    /* Copied to subsequent requests. */
     bool has_no_ra;                   /* Copied to subsequent requests. */
     bool is_verbose;                  /* Logs the text of each query. */
     bool cannot_open;                 /* Opening a socket fails. */
