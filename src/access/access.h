@@ -38,6 +38,7 @@ struct access_client {
     const struct access_token *token; /* points into the current token set; NULL if the client has no rights */
     bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
     bool is_local;                    /* The client is on this machine. */
+    int fd;                           /* the connection's socket; borrowed */
     char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
     char actor[ACTOR_MAX];            /* set by access_login, for event.actor */
 };

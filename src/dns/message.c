@@ -9,6 +9,7 @@
 #include "base/minmax.h"
 #include "dns/header.h"
 #include "dns/name.h"
+#include "dns/records.h"
 
 uint16_t message_type(const char *name)
 {
@@ -23,6 +24,15 @@ static void put(struct buf *out, char *text)
     else
         buf_puts(out, text);
     free(text);
+}
+
+static void put_hex(struct buf *out, const uint8_t *bytes, size_t len)
+{
+    static const char digits[] = "0123456789abcdef";
+    for (size_t i = 0; i < len; i++) {
+        buf_putc(out, digits[bytes[i] >> 4]);
+        buf_putc(out, digits[bytes[i] & 0xf]);
+    }
 }
 
 static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
@@ -41,6 +51,21 @@ static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
                ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
 }
 
+/* Appends a record as one line. WKS is written in hex (RFC 3597), because ldns reads /etc/services for each port. */
+static void write_record(const ldns_rr *rr, struct buf *out)
+{
+    if (ldns_rr_get_type(rr) != LDNS_RR_TYPE_WKS || ldns_rr_is_question(rr)) {
+        put(out, ldns_rr2str(rr));
+        return;
+    }
+    put(out, ldns_rdf2str(ldns_rr_owner(rr)));
+    buf_printf(out, "\t%u\tIN\tWKS\t\\# %zu ", ldns_rr_ttl(rr),
+               ldns_rr_uncompressed_size(rr) - ldns_rdf_size(ldns_rr_owner(rr)) - DNS_RR_FIXED);
+    for (size_t i = 0; i < ldns_rr_rd_count(rr); i++)
+        put_hex(out, ldns_rdf_data(ldns_rr_rdf(rr, i)), ldns_rdf_size(ldns_rr_rdf(rr, i)));
+    buf_putc(out, '\n');
+}
+
 /* Appends a section's title and its records in the style of dig, unless it is empty. */
 static void write_section(const char *name, const ldns_rr_list *records, struct buf *out)
 {
@@ -48,7 +73,7 @@ static void write_section(const char *name, const ldns_rr_list *records, struct 
         return;
     buf_printf(out, "\n;; %s SECTION:\n", name);
     for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++)
-        put(out, ldns_rr2str(ldns_rr_list_rr(records, i)));
+        write_record(ldns_rr_list_rr(records, i), out);
 }
 
 /* Writes the mnemonic of an RCODE, or "RCODEn" for an extended one or if memory runs out. */
@@ -122,6 +147,17 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
 #define SUMMARY_RECORDS  16
 #define SUMMARY_DATA_MAX 1000 /* Bytes of the answer section that are formatted; bounds the time per message. */
 
+/* The types that ldns formats. The data may come from any name server, and ldns is slow for some other types. */
+static const struct common_type {
+    uint16_t type;
+    uint8_t names_at, n_names; /* The offset and the number of the consecutive domain names in the RDATA. */
+} common_types[] = {
+    {LDNS_RR_TYPE_A, 0, 0},   {LDNS_RR_TYPE_AAAA, 0, 0},  {LDNS_RR_TYPE_CNAME, 0, 1}, {LDNS_RR_TYPE_DNAME, 0, 1},
+    {LDNS_RR_TYPE_NS, 0, 1},  {LDNS_RR_TYPE_PTR, 0, 1},   {LDNS_RR_TYPE_SOA, 0, 2},   {LDNS_RR_TYPE_MX, 2, 1},
+    {LDNS_RR_TYPE_SRV, 6, 1}, {LDNS_RR_TYPE_TXT, 0, 0},   {LDNS_RR_TYPE_HINFO, 0, 0}, {LDNS_RR_TYPE_CAA, 0, 0},
+    {LDNS_RR_TYPE_DS, 0, 0},  {LDNS_RR_TYPE_SSHFP, 0, 0}, {LDNS_RR_TYPE_TLSA, 0, 0},
+};
+
 /* Writes `text` as a JSON string, and empties it. */
 static void flush_text(struct writer *w, const char *key, ldns_buffer *text)
 {
@@ -144,23 +180,64 @@ static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
     }
 }
 
-/* Writes the array "answer", with the RDATA text of up to SUMMARY_RECORDS answer records from offset `at`. Stops at one
- * that is malformed or ends beyond SUMMARY_DATA_MAX bytes. `text` is an empty scratch buffer. */
-static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct writer *w)
+/* Returns true if the latest record has a common type and valid names. ldns would follow a loop of compression pointers
+ * 65,535 times. */
+static bool is_safe_to_format(const struct dns_records *r)
+{
+    for (size_t i = 0; i < sizeof(common_types) / sizeof(common_types[0]); i++) {
+        const struct common_type *common = &common_types[i];
+        if (common->type != r->type)
+            continue;
+        struct dns_name name;
+        size_t at = r->at - r->rdata_len + common->names_at;
+        for (unsigned k = 0; k < common->n_names && at != 0; k++)
+            at = dns_read_name(r->packet, r->at, at, &name);
+        return at != 0;
+    }
+    return false;
+}
+
+/* Appends the RDATA of the latest record, which starts at `record_at`, to `text`. Returns false if it is malformed. */
+static bool format_rdata(const struct dns_records *r, size_t record_at, ldns_buffer *text)
 {
     ldns_rr *rr;
-    size_t end = MIN(len, at + SUMMARY_DATA_MAX);
+    if (ldns_wire2rr(&rr, r->packet, r->at, &record_at, LDNS_SECTION_ANSWER) != LDNS_STATUS_OK)
+        return false;
+    for (size_t k = 0; k < ldns_rr_rd_count(rr); k++) {
+        if (k > 0)
+            ldns_buffer_printf(text, " ");
+        ldns_rdf2buffer_str(text, ldns_rr_rdf(rr, k));
+    }
+    ldns_rr_free(rr);
+    return true;
+}
+
+/* Writes the RDATA of the latest record as a JSON string in the generic format of RFC 3597 section 5. */
+static void write_generic_rdata(const struct dns_records *r, struct writer *w)
+{
+    struct buf text = {0};
+    buf_printf(&text, "\\# %u", r->rdata_len);
+    if (r->rdata_len > 0)
+        buf_putc(&text, ' ');
+    put_hex(&text, dns_records_rdata(r), r->rdata_len);
+    writer_text(w, NULL, buf_cstr(&text));
+    buf_fini(&text);
+}
+
+/* Writes the array "answer", with the RDATA text of up to SUMMARY_RECORDS answer records from offset `at`. Stops at one
+ * that is incomplete or ends beyond SUMMARY_DATA_MAX bytes. `text` is an empty scratch buffer. */
+static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct writer *w)
+{
+    struct dns_records r = {.packet = wire, .len = MIN(len, at + SUMMARY_DATA_MAX), .at = at};
     writer_open_array(w, "answer");
     for (unsigned i = 0; i < dns_answer_count(wire) && i < SUMMARY_RECORDS; i++) {
-        if (ldns_wire2rr(&rr, wire, end, &at, LDNS_SECTION_ANSWER) != LDNS_STATUS_OK)
+        size_t record_at = r.at;
+        if (!dns_records_next(&r))
             break;
-        for (size_t k = 0; k < ldns_rr_rd_count(rr); k++) {
-            if (k > 0)
-                ldns_buffer_printf(text, " ");
-            ldns_rdf2buffer_str(text, ldns_rr_rdf(rr, k));
-        }
-        flush_text(w, NULL, text);
-        ldns_rr_free(rr);
+        if (is_safe_to_format(&r) && format_rdata(&r, record_at, text))
+            flush_text(w, NULL, text);
+        else
+            write_generic_rdata(&r, w);
     }
     writer_close_array(w);
 }

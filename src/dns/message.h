@@ -18,7 +18,8 @@ uint16_t message_type(const char *name);
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 /* Writes the JSON members "name", "type", "rcode", "answer_count" and "answer", the data of the first 16 answer
- * records. The message must have a complete header. The name and type are empty if it has no question. */
+ * records. Uncommon types and malformed data are written in hex (RFC 3597). The message must have a complete header.
+ * The name and type are empty if it has no question. */
 void message_summary(const uint8_t *wire, size_t len, struct writer *w);
 
 struct ldns_struct_pkt;

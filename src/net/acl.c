@@ -74,6 +74,7 @@ void acl_identify(int fd, struct access_client *out)
 {
     struct sockaddr_storage peer = {0}, local = {0};
     socklen_t peer_len = sizeof(peer), local_len = sizeof(local);
+    out->fd = fd;
     if (getpeername(fd, (struct sockaddr *)&peer, &peer_len) != 0 ||
         getsockname(fd, (struct sockaddr *)&local, &local_len) != 0) {
         strcpy(out->address, "unknown");

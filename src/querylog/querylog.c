@@ -11,7 +11,9 @@
 #include "querylog/ranking.h"
 #include "spec/spec.h"
 
-#define PAGE_ENTRIES 250 /* Bounds the time that one poll spends on formatting. */
+/* These two bound the time that one poll spends on formatting. */
+#define PAGE_ENTRIES 250
+#define PAGE_BYTES   (128 << 10)
 #define TOP_ROWS     100
 
 enum ranking_kind { BY_NAME, BY_CLIENT, BY_NXDOMAIN, RANKING_KINDS };
@@ -285,6 +287,17 @@ static void write_ranking(struct writer *w, const struct ranking *r, enum rankin
     writer_close_array(w);
 }
 
+/* Writes and removes the reader's next entries, until the page is full. */
+static void write_page(struct query_reader *r, struct writer *w)
+{
+    size_t end = w->out->len + PAGE_BYTES;
+    for (size_t i = 0; i < PAGE_ENTRIES && w->out->len < end; i++) {
+        if (query_ring_drain(r->ring, 1, write_entry, w) == 0)
+            return;
+        r->delivered++;
+    }
+}
+
 /* Writes the reader's rankings, or the next page of its entries, which it removes. */
 static void write_reply(const struct querylog *q, struct query_reader *r, struct writer *w)
 {
@@ -299,7 +312,7 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
     } else {
         writer_number(w, "dropped", dropped_by_workers + r->ring->dropped);
         writer_open_array(w, "queries");
-        r->delivered += query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, w);
+        write_page(r, w);
         writer_close_array(w);
         writer_number(w, "backlog", r->matched - r->ring->dropped - r->delivered);
     }
@@ -307,14 +320,30 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
 }
 
 /* Returns 0, or ERR_NOPERM if the client may not read these queries. The queries for one service need its read scope.
- * Any other filter needs the admin scope. */
-static int authorize(const struct access_client *client, const struct querylog_filter *filter, struct err *e)
+ * Any other filter shows what the users of this host look up. It needs the admin scope, and a client that has that
+ * without a token must be an operator of the host. */
+static int authorize(const struct querylog *q, const struct access_client *client, const struct querylog_filter *filter,
+                     struct err *e)
 {
     bool has_service = filter->service[0] != '\0';
-    if (access_allows(client, has_service ? RIGHT_READ : RIGHT_ADMIN, filter->service))
+    if (!access_allows(client, has_service ? RIGHT_READ : RIGHT_ADMIN, filter->service))
+        return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", access_name(client),
+                       has_service ? "read=" : "admin", filter->service);
+    if (has_service || access_is_authenticated(client) || q->is_operator(q->arg, client))
         return 0;
-    return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", access_name(client),
-                   has_service ? "read=" : "admin", filter->service);
+    return err_set(e, ERR_NOPERM,
+                   "permission denied for the queries of all programs: name a service, run as root on the server's "
+                   "host, join the group " QUERYLOG_GROUP " and use the Unix socket, or present an admin token");
+}
+
+/* Returns the hash of the owner that a new reader is charged to: its token. Readers that only an operator can
+ * create are kept apart from those of the other local users. */
+static uint64_t owner_of(const struct querylog *q, const struct access_client *client,
+                         const struct querylog_filter *filter)
+{
+    const char *name = access_name(client);
+    bool needs_operator = filter->service[0] == '\0' && !access_is_authenticated(client);
+    return hash_bytes(name, strlen(name), q->seed + needs_operator);
 }
 
 int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e)
@@ -323,7 +352,7 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     int rc = filter_parse(q, rq->name, &filter, e);
     if (rc != 0)
         return rc;
-    rc = authorize(rq->client, &filter, e);
+    rc = authorize(q, rq->client, &filter, e);
     if (rc != 0)
         return rc;
 
@@ -337,8 +366,7 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     } else {
         if (q->n_readers == QUERYLOG_READERS_MAX)
             evict_reader(q);
-        const char *token = access_name(rq->client);
-        r = reader_new(q, rq, hash_bytes(token, strlen(token), q->seed));
+        r = reader_new(q, rq, owner_of(q, rq->client, &filter));
         if (r == NULL)
             return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
         r->filter = filter;

@@ -3,6 +3,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/duration.h"
 #include "base/io/clock.h"
@@ -19,6 +20,7 @@
 #define TOP_DURATION_MS 10000
 #define TOP_ROWS        10
 #define TOP_ROWS_MAX    100
+#define DEFAULT_SOCKET  "/run/rollcall/rollcall.sock"
 
 enum { KEY_TOP = 1, KEY_DURATION, KEY_COUNT, KEY_LOCAL };
 
@@ -254,6 +256,18 @@ static int find_sources(struct query_view *v)
     return CLI_OK;
 }
 
+/* Switches a refused source from the default address to the default Unix socket, on which the server can see the
+ * user's groups. Returns false if the source has another address, or there is no such socket. */
+static bool switch_to_unix_socket(struct query_source *s)
+{
+    if (strcmp(s->options.server, CLIENT_DEFAULT_SERVER) != 0 || access(DEFAULT_SOCKET, W_OK) != 0)
+        return false;
+    client_close(&s->client);
+    s->options.server = "unix:" DEFAULT_SOCKET;
+    client_init(&s->client, &s->options);
+    return true;
+}
+
 /* Polls all sources and prints their queries until --count or --duration is reached, or a signal ends a ranking. Fails
  * at once if the first request to the user's server fails. Returns an exit status. */
 static int follow(struct query_view *v)
@@ -263,6 +277,8 @@ static int follow(struct query_view *v)
     bool is_last = false;
     struct err e;
     int status = fetch(v, &v->sources[0], &e);
+    if (status == CLI_REFUSED && switch_to_unix_socket(&v->sources[0]))
+        status = fetch(v, &v->sources[0], &e);
     if (status == CLI_REFUSED)
         return cli_fail(status, "%s", e.text);
     if (status != CLI_OK)

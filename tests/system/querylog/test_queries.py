@@ -5,13 +5,16 @@ import json
 import os
 import signal
 import socket
+import struct
 import subprocess
 import time
 
 import dns.message
 import pytest
 
+import hosts
 from http_client import http_request
+from resp_client import Error, RespClient
 from tools import Tool
 from upstream import ADDRESS, Upstream
 from listing import pairs
@@ -82,6 +85,75 @@ def test_a_service_name_selects_all_its_names(server):
             s.query(name)
         lines = output(process).splitlines()
     assert [x.split()[1:] for x in lines] == [["127.0.0.1", n, "A", "NXDOMAIN"] for n in names]
+
+
+def test_uncommon_types_are_printed_in_hex(server):
+    """ldns would look up each of these 7,200 ports in /etc/services."""
+    rdata = bytes([192, 0, 2, 1, 6]) + b"\xff" * 900
+
+    def with_wks(query):
+        record = struct.pack("!HHHIH", 0xc00c, 11, 1, 60, len(rdata)) + rdata
+        response = dns.message.make_response(query)
+        response.use_edns(False)
+        wire = response.to_wire()
+        return wire[:6] + b"\0\1" + wire[8:] + record
+
+    with Upstream(with_wks) as upstream:
+        s = server(options={"forward.upstreams": upstream.address})
+        with queries([s], "--json", "-n", "1") as process:
+            s.dns.send_udp(dns.message.make_query("example.com", "WKS", use_edns=0).to_wire())
+            assert json.loads(output(process))["answer"] == ["\\# 905 " + rdata.hex()]
+
+
+@contextlib.contextmanager
+def as_user(uid, gid=65534, groups=()):
+    """Gives the sockets that are opened meanwhile these credentials."""
+    before = os.getgroups()
+    os.setgroups(groups)
+    os.setegid(gid)
+    os.seteuid(uid)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(0)
+        os.setgroups(before)
+
+
+@pytest.mark.invariant
+@pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
+def test_only_operators_read_all_queries_without_a_token(server):
+    s = server(files={"group": "root:x:0:\nrollcall:x:4242:\n"},
+               through=["unshare", "--mount", "sh", "-c", 'mount --bind group /etc/group && exec "$@"', "sh"])
+    os.chmod(s.directory, 0o755)
+    tcp = (s.registry_host, s.registry_port)
+
+    def is_allowed(address, *args):
+        with RespClient(address) as c:
+            reply = c.call("QUERIES", *args)
+        if isinstance(reply, Error):
+            assert reply.startswith("NOPERM") and "run as root" in reply and "group rollcall" in reply
+        return not isinstance(reply, Error)
+
+    assert is_allowed(s.unix_path, "*") and is_allowed(tcp, "*")
+    assert http_request(s, "GET", "/v1/queries")[0] == 200
+    with as_user(65534, groups=[4241]):
+        for address in s.unix_path, tcp:
+            assert is_allowed(address, "web")
+            for args in ["*"], ["*", "TOP"], ["."], ["debian.org"], ["service.local"]:
+                assert not is_allowed(address, *args)
+        assert http_request(s, "GET", "/v1/queries?top")[0] == 403
+    with as_user(65534, gid=4242):
+        assert is_allowed(s.unix_path, "*")
+    with as_user(65534, groups=range(4000, 4300)):
+        assert is_allowed(s.unix_path, "*")
+
+
+@pytest.mark.invariant
+def test_health_check_cannot_read_all_queries(server):
+    s = server()
+    s.cli("register", "spy", "127.0.0.1", 80, "--check", f"http://{s.http}/v1/queries")
+    assert "403" in s.wait_log("new=critical")[0]
 
 
 def test_rankings_cover_the_cluster(cluster):

@@ -2,6 +2,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -49,6 +50,11 @@ static void random_keys_do_not_displace_frequent_ones(void **state)
     assert_in_range(r.counts[slots[1]], 990, 1000);
 }
 
+static bool is_operator(void *arg, const struct access_client *client)
+{
+    return true;
+}
+
 static void readers_are_limited_and_expire(void **state)
 {
     struct querylog q = {.seed = 1};
@@ -58,6 +64,7 @@ static void readers_are_limited_and_expire(void **state)
     struct writer w = writer_json(&j);
     struct err e;
     list_init(&q.readers);
+    q.is_operator = is_operator;
     access_login(&client, NULL, NULL);
     for (uint64_t ms = 0; ms < 100; ms++)
         assert_int_equal(querylog_poll(&q, &(struct querylog_request){"*", false, NULL, &client, ms}, &w, &e), 0);
@@ -86,6 +93,27 @@ static void summary_accepts_arbitrary_records(void **state)
     }
 }
 
+static void expect_summary(uint8_t type, const char *rdata, uint8_t len, const char *answer)
+{
+    uint8_t message[64] = {[5] = 1, [7] = 1, [14] = 1, [16] = 1, [19] = type, [21] = 1, [27] = len};
+    struct buf out = {.limit = 0};
+    struct json j = json_begin(&out, false);
+    struct writer w = writer_json(&j);
+    memcpy(message + 28, rdata, len);
+    message_summary(message, 28U + len, &w);
+    assert_string_equal(strchr(buf_cstr(&out), '['), answer);
+    buf_fini(&out);
+}
+
+static void uncommon_and_malformed_data_is_written_in_hex(void **state)
+{
+    expect_summary(DNS_MX, "\0\12\1a\0", 5, "[\"10 a.\"]");
+    expect_summary(11, "\1\2\3\4\6\377", 6, "[\"\\\\# 6 0102030406ff\"]"); /* WKS */
+    expect_summary(DNS_MX, "\0\12\300\36", 4, "[\"\\\\# 4 000ac01e\"]");   /* The name points to itself. */
+    expect_summary(DNS_A, "\1\2", 2, "[\"\\\\# 2 0102\"]");
+    expect_summary(200, "", 0, "[\"\\\\# 0\"]");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -93,6 +121,7 @@ int main(void)
         cmocka_unit_test(random_keys_do_not_displace_frequent_ones),
         cmocka_unit_test(readers_are_limited_and_expire),
         cmocka_unit_test(summary_accepts_arbitrary_records),
+        cmocka_unit_test(uncommon_and_malformed_data_is_written_in_hex),
     };
     return cmocka_run_group_tests_name("querylog", tests, NULL, NULL);
 }
