@@ -79,8 +79,10 @@ int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
 /* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
  * about a node that is omitted. */
 size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX]);
-/* Gets the host's search domains, followed by the service domain unless it is one of them. */
+/* Gets the host's search domains, separated by spaces. */
 void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
+/* Returns true if the service domain is one of them, so that short names such as "web" resolve. */
+bool doctor_searches_services(const struct doctor *d);
 
 /* Opens a system file under --root for reading. Returns NULL on failure. */
 FILE *doctor_open(const struct doctor *d, const char *path);
@@ -98,8 +100,6 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
 /* Lists the upstreams that rollcalld would lose if this host's resolv.conf named only rollcalld, as
  * "10.0.0.6, 10.0.0.7" or "". */
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
-/* Advises adding the service domain to the resolver's search list. */
-void doctor_advise_search(struct doctor *d);
 /* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */
 void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
 /* Returns true if the name server on port 53 of `address` says that it is rollcalld. */

@@ -205,23 +205,6 @@ static void advise_for(struct doctor *d, const char *server, const struct err *c
         advise_sole_server(d);
 }
 
-void doctor_advise_search(struct doctor *d)
-{
-    char search[DOCTOR_SEARCH_MAX];
-    doctor_search_list(d, search);
-    if (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0)
-        buf_printf(&d->advice,
-                   "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n"
-                   "# Then: systemctl restart systemd-resolved\n"
-                   "# This replaces Domains=~%s\n"
-                   "Domains=%s\n",
-                   d->domain, d->domain);
-    else if (d->resolv.is_from_networkmanager)
-        doctor_advise(d, "networkmanager");
-    else
-        buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", search);
-}
-
 /* Warns if the host has a search list, and `ndots` is so high that full service names count as relative. */
 static void check_options(struct doctor *d)
 {

@@ -246,8 +246,6 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     const char *unexpected = "!out of memory";
     if (!resolved.failed)
         unexpected = find_unexpected(d, (char *)resolved.data, expected);
-    if (unexpected != NULL && is_short)
-        doctor_advise_search(d);
     if (unexpected == NULL)
         doctor_report(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)resolved.data);
     else if (unexpected[0] == '!')
@@ -258,6 +256,17 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
                       unexpected);
     buf_fini(&resolved);
     return unexpected == NULL;
+}
+
+/* Looks up a name such as "web" if the host's search list should complete it, and otherwise says why it need not. */
+static void check_short_name(struct doctor *d, struct buf *expected)
+{
+    if (doctor_searches_services(d))
+        (void)check_lookup(d, d->requested_name, expected, true);
+    else
+        doctor_report(d, DOCTOR_OK,
+                      "programs need the full name %s; as a search domain, %s would let services capture other names",
+                      d->service, d->domain);
 }
 
 void doctor_lookup(struct doctor *d)
@@ -287,7 +296,7 @@ void doctor_lookup(struct doctor *d)
         d->is_name_resolved = check_lookup(d, d->service, &expected, false);
         bool is_short_name = d->requested_name != NULL && strchr(d->requested_name, '.') == NULL;
         if (d->is_name_resolved && is_short_name)
-            (void)check_lookup(d, d->requested_name, &expected, true);
+            check_short_name(d, &expected);
     }
     buf_fini(&expected);
 }

@@ -1,4 +1,6 @@
 /* Checks that the host's search domains and per-link domains resolve through rollcalld if they resolve without it. */
+#include "config.h" /* _GNU_SOURCE */
+
 #include "cli/doctor/doctor.h"
 
 #include <stdlib.h>
@@ -23,15 +25,17 @@ enum outcome {
 void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
 {
     const char *list = d->resolv.search; /* Each domain has a space on both sides. */
-    char word[DOCTOR_NAME_MAX + 2];
-    snprintf(word, sizeof(word), " %s ", d->domain);
-    bool has_domain = strstr(list, word) != NULL;
-    if (list[0] == ' ')
-        list++;
-    if (has_domain)
-        snprintf(out, DOCTOR_SEARCH_MAX, "%.*s", (int)strlen(list) - 1, list);
-    else
-        snprintf(out, DOCTOR_SEARCH_MAX, "%s%s", list, d->domain);
+    out[0] = '\0';
+    if (strlen(list) > 2)
+        snprintf(out, DOCTOR_SEARCH_MAX, "%.*s", (int)strlen(list) - 2, list + 1);
+}
+
+bool doctor_searches_services(const struct doctor *d)
+{
+    char relative[DOCTOR_NAME_MAX + 3], absolute[DOCTOR_NAME_MAX + 3];
+    snprintf(relative, sizeof(relative), " %s ", d->domain);
+    snprintf(absolute, sizeof(absolute), " %s. ", d->domain);
+    return strcasestr(d->resolv.search, relative) != NULL || strcasestr(d->resolv.search, absolute) != NULL;
 }
 
 /* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. Returns how well it knows the
@@ -223,6 +227,14 @@ static void check_links(struct doctor *d)
 void doctor_search(struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
+    if (doctor_searches_services(d)) {
+        buf_puts(&d->advice,
+                 "Remove it from the search domains and use full names, unless you trust every such client.\n");
+        doctor_report(d, DOCTOR_WARNING,
+                      "%s is a search domain: a client that may register the service `org` can capture "
+                      "deb.debian.org whenever its lookup fails",
+                      d->domain);
+    }
     doctor_search_list(d, list);
     for (char *domain = strtok_r(list, " ", &rest); domain != NULL; domain = strtok_r(NULL, " ", &rest))
         if (is_external(d, domain))

@@ -9,6 +9,7 @@
 
 #define DOMAIN  "service.local"
 #define ADDRESS "127.0.0.1"
+#define SEARCH  "#search"
 #define CONFIG  "/etc/rollcall/rollcalld.conf"
 
 #define SETTING_MAX 512 /* the text before an address on its line */
@@ -102,25 +103,26 @@ static const char *fill_servers(const char *at, size_t line_start, const struct 
     return rest;
 }
 
-/* Appends the service domain or, in a line that sets the search list, the whole list. */
-static void fill_domain(const char *line, const struct snippet_values *v, struct buf *out)
+/* Appends a sample line such as "#search corp.example" without its '#', and with the host's search domains. Returns the
+ * end of the line. */
+static const char *fill_search(const char *line, const char *search, struct buf *out)
 {
-    if (starts_with(line, "searches=")) /* NetworkManager separates the domains with commas. */
-        for (const char *c = v->search; *c != '\0'; c++)
-            buf_putc(out, *c == ' ' ? ',' : *c);
-    else if (starts_with(line, "search"))
-        buf_puts(out, v->search);
-    else
-        buf_puts(out, v->domain);
+    size_t key_len = strcspn(line, " =");
+    char separator = line[key_len] == '=' ? ',' : ' '; /* NetworkManager separates the domains with commas. */
+    buf_append(out, line + 1, key_len);
+    for (const char *c = search; *c != '\0'; c++)
+        buf_putc(out, *c == ' ' ? separator : *c);
+    return line + strcspn(line, "\n");
 }
 
 void snippet_fill(const char *text, const struct snippet_values *v, struct buf *out)
 {
-    const char *line = text;      /* the current line in the input */
-    size_t line_start = out->len; /* its offset in the output */
+    size_t line_start = out->len; /* the offset of the current line in the output */
     while (*text != '\0') {
-        if (starts_with(text, DOMAIN)) {
-            fill_domain(line, v, out);
+        if (starts_with(text, SEARCH) && v->search[0] != '\0') {
+            text = fill_search(text, v->search, out);
+        } else if (starts_with(text, DOMAIN)) {
+            buf_puts(out, v->domain);
             text += strlen(DOMAIN);
         } else if (starts_with(text, CONFIG)) {
             buf_puts(out, v->config);
@@ -130,10 +132,8 @@ void snippet_fill(const char *text, const struct snippet_values *v, struct buf *
         } else {
             char c = *text++;
             buf_putc(out, c);
-            if (c == '\n') {
-                line = text;
+            if (c == '\n')
                 line_start = out->len;
-            }
         }
     }
 }

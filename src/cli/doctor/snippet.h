@@ -3,7 +3,8 @@
  *
  * A snippet starts with "# File: PATH", "# Then: COMMAND" or both. An optional "# With: ..." line between them names
  * required server settings; the doctor omits it, because it checks those itself. The strings service.local, 127.0.0.1
- * (with an optional port) and /etc/rollcall/rollcalld.conf are placeholders for the actual values. */
+ * (with an optional port) and /etc/rollcall/rollcalld.conf are placeholders for the actual values. A line that starts
+ * with "#search" stands for the host's search domains, if it has any. */
 #ifndef CLI_DOCTOR_SNIPPET_H
 #define CLI_DOCTOR_SNIPPET_H
 
@@ -15,7 +16,7 @@ struct snippet_server {
 
 struct snippet_values {
     const char *domain;
-    const char *search; /* the host's search list, including `domain`, separated by spaces */
+    const char *search; /* the host's search list, separated by spaces; may be empty */
     const struct snippet_server *servers;
     size_t n_servers;   /* at least 1 */
     const char *config; /* path of the server's configuration file */

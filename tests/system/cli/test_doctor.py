@@ -16,8 +16,7 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 
-RESOLV, HOSTS = "nameserver 127.0.0.1\nsearch service.local\n", \
-    "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"
+RESOLV, HOSTS = "nameserver 127.0.0.1\n", "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +70,7 @@ def test_correct_configuration_has_no_findings(host, root):
     ("nameserver 127.0.0.8\n", "error", "the name server 127.0.0.8 cannot resolve service.local: Connection refused"),
     ("nameserver 127.0.0.1:5300\n", "error",
      "invalid `nameserver 127.0.0.1:5300` is ignored: expected an IP address without a port"),
-    (RESOLV + "options edns0 ndots:5\n", "warning",
+    (RESOLV + "search example.org\noptions edns0 ndots:5\n", "warning",
      "ndots:5 causes extra queries: service names are first tried with each search domain appended"),
 ])
 def test_resolv_conf(host, root, resolv, state, what):
@@ -193,7 +192,7 @@ def test_unreachable_server_is_an_error(host, root):
 
 def test_server_is_detected_through_dns(host):
     """This happens on a client-only host, or if the registration port is wrong."""
-    host.write("resolv.conf", RESOLV)
+    host.write("resolv.conf", RESOLV + "search service.local\n")
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
     assert status == 0, found
     assert found[0]["state"] == "warning" \
@@ -350,8 +349,14 @@ def test_short_names(host):
     host.write("resolv.conf", "nameserver 127.0.0.1\n")
     status, found = host.doctor("web")
     assert status == 0
-    assert (found[-2]["state"], found[-1]["state"]) == ("ok", "warning")
-    assert (found[-1]["file"], found[-1]["lines"]) == ("/etc/resolv.conf", "search service.local\n")
+    assert {f["state"] for f in found} == {"ok"}
+    assert texts(found, "lookup")[-1].startswith(f"programs need the full name {SERVICE}; ")
+    host.write("resolv.conf", "nameserver 127.0.0.1\nsearch Service.Local.\n")
+    status, found = host.doctor("web")
+    assert status == 0
+    assert texts(found, "lookup")[-1].startswith("the system resolver resolves web: ")
+    risk, = [f for f in found if f["state"] != "ok"]
+    assert risk["message"].startswith("service.local is a search domain: a client that may register")
 
 
 def test_unresponsive_name_server_times_out(host):
@@ -375,7 +380,8 @@ def test_text_output_includes_the_fix(host, root):
     assert f"""error    resolv.conf the name server {UPSTREAM} cannot resolve service.local: NXDOMAIN
          in /etc/resolv.conf:
 """ in done
-    assert "\n             nameserver 127.0.0.1\n             search service.local\n" in done
+    assert "\n             nameserver 127.0.0.1\n" in done
+    assert "search service.local" not in done
 
 
 def test_snippets(host):

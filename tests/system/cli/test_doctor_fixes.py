@@ -108,7 +108,7 @@ def test_network_manager(host):
     with open(path, encoding="utf-8") as f:  # NetworkManager cannot replace the bind-mounted file
         h.write("resolv.conf", f.read())
     assert_resolves(h)
-    assert h.resolve("web") == [SERVICE_ADDRESS]
+    assert SERVICE_ADDRESS not in h.resolve("web")
 
 
 def test_resolv_conf_and_nsswitch_conf(host):
@@ -121,4 +121,4 @@ def test_resolv_conf_and_nsswitch_conf(host):
             h.write(os.path.basename(finding["file"]), finding["lines"])
             assert finding["lines"] == snippet(os.path.basename(finding["file"]))
     assert_resolves(h)
-    assert h.resolve("web") == [SERVICE_ADDRESS]
+    assert SERVICE_ADDRESS not in h.resolve("web")

@@ -21,8 +21,9 @@ import hosts
 from cluster import Cluster
 from lone_host import ETC
 from resolver_host import EXTERNAL, MAIN, SERVICE_ADDRESS, UPSTREAM, ResolverHost
+from source_tree import source_path
 from tools import Tool
-from upstream import ADDRESS, Upstream, drop, found
+from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 pytestmark = [pytest.mark.third_party,
@@ -240,7 +241,22 @@ def test_reverse_zone_through_unbound_keeps_other_names(host):
 def test_search_domains_are_kept(host, name):
     host.write("resolv.conf", f"nameserver {UPSTREAM}\nsearch example.org corp.local\n")
     install(host, name, snippet(host, name))
-    assert [host.resolve(short) for short in ("www", "dc1", "web")] == [[ADDRESS], ["192.0.2.9"], [SERVICE_ADDRESS]]
+    assert [host.resolve(short) for short in ("www", "dc1", "web")] == [[ADDRESS], ["192.0.2.9"], []]
+
+
+@pytest.mark.parametrize("source", ["sample", "doctor"])
+def test_service_cannot_capture_a_name_that_fails(host, source):
+    """glibc tries the search domains after SERVFAIL or NXDOMAIN."""
+    host.write("resolv.conf", f"nameserver {UPSTREAM}\n")
+    lines = snippet(host, "resolv")
+    if source == "sample":
+        lines = pathlib.Path(source_path("contrib/resolver/resolv.conf")).read_text(encoding="utf-8")
+    host.server.call("REGISTER", "org", "203.0.113.66", 80, "TAG", "deb.debian")
+    host.public_dns.handler = failed("SERVFAIL")
+    install(host, "resolv", lines)
+    assert host.resolve("deb.debian.org") == []
+    install(host, "resolv", lines + "search service.local\n")
+    assert host.resolve("deb.debian.org") == ["203.0.113.66"]
 
 
 @pytest.fixture

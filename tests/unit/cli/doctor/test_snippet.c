@@ -69,12 +69,12 @@ static void every_snippet_is_fully_substituted(void **state)
 static void servers_and_search_domains_are_listed(void **state)
 {
     static const struct snippet_server servers[] = {{"10.0.0.1", "53"}, {"::2", "54"}, {"10.0.0.3", "53"}};
-    const struct snippet_values v = {"s", "corp s", servers, 3, ""};
+    const struct snippet_values v = {"s", "corp lab", servers, 3, ""};
     struct buf out;
     buf_init(&out, 0);
-    snippet_fill("# 127.0.0.1\nservers=127.0.0.1\nsearches=service.local\nserver=/service.local/127.0.0.1#53\n", &v,
+    snippet_fill("# 127.0.0.1\nservers=127.0.0.1\n#searches=corp.example\nserver=/service.local/127.0.0.1#53\n", &v,
                  &out);
-    assert_string_equal(buf_cstr(&out), "# 10.0.0.1\nservers=10.0.0.1,10.0.0.3\nsearches=corp,s\n"
+    assert_string_equal(buf_cstr(&out), "# 10.0.0.1\nservers=10.0.0.1,10.0.0.3\nsearches=corp,lab\n"
                                         "server=/s/10.0.0.1#53\nserver=/s/::2#54\nserver=/s/10.0.0.3#53\n");
     buf_fini(&out);
 }
