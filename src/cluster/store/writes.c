@@ -322,7 +322,8 @@ static bool has_room_in_flight(struct cluster_store *s)
 }
 
 /* Refuses the queued writes that it is too late to send, and those that would time out even at twice the current rate,
- * which fluctuates. One pipeline's worth, and the node's own expiries and health changes, are exempt from that. */
+ * which fluctuates. One pipeline's worth, and the node's own expiries and health changes, are exempt from the
+ * latter. */
 static void refuse_excess(struct cluster_store *s)
 {
     struct write_queue *q = &s->writes;
