@@ -64,6 +64,7 @@ static void count_result(struct check_state *c, const struct check_result *resul
 {
     if (result->status != CHECK_CRITICAL) {
         c->fall = 0;
+        c->is_assumed = false;
         if (c->rise < UINT16_MAX)
             c->rise++;
         return;
@@ -82,10 +83,10 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
 {
     must(result->status != CHECK_NONE);
     bool has_results = c->rise > 0 || c->fall > 0;
-    bool is_assumed = spec->initial != CHECK_NONE && !has_results; /* The status is only that of `initial=`. */
+    bool has_only_initial_status = c->is_assumed && !has_results;
     count_result(c, result, now_ms);
     enum check_status next;
-    if (result->is_immediate || is_assumed || c->status == CHECK_NONE)
+    if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
         next = result->status;
     else if (result->status == CHECK_CRITICAL)
         next = status_after_failure(c, spec, result, now_ms);
@@ -105,6 +106,8 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
 bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
     if (!spec->is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
+        return false;
+    if (c->is_assumed) /* Its first result has decided, whether or not the service could spare the instance. */
         return false;
     return now_ms - c->failing_since_ms < SLOW_FAILURE_MS;
 }

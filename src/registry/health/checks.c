@@ -14,6 +14,7 @@
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
     *c = (struct check_state){.status = spec->initial, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
+    c->is_assumed = spec->initial != CHECK_NONE;
     if (spec->type == CHECK_TTL)
         c->expiry_ms = now_ms + spec->interval_ms;
 }
@@ -86,9 +87,12 @@ enum check_status check_status_of(enum instance_state state)
 
 void checks_restore(struct instance_checks *checks, enum instance_state state)
 {
-    for (size_t i = 0; checks != NULL && i < checks->n; i++)
-        if (!checks->states[i].is_external && !checks->specs[i].has_tag)
-            checks->states[i].status = check_status_of(state);
+    for (size_t i = 0; checks != NULL && i < checks->n; i++) {
+        if (checks->states[i].is_external || checks->specs[i].has_tag)
+            continue;
+        checks->states[i].status = check_status_of(state);
+        checks->states[i].is_assumed = false;
+    }
 }
 
 /* ── states ── */

@@ -88,6 +88,14 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     return &e->pub.checks->states[i];
 }
 
+/* Returns whether check `k` of `spec` continues none of the checks of `old_spec`. */
+static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, struct instance_spec *spec, size_t k)
+{
+    if (spec_same_checks(old_spec, spec))
+        return false;
+    return previous_check(check_owner_for(e, old_spec), check_owner_for(e, spec), k) < 0;
+}
+
 /* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
  * instance's state is known here, and not the results of the single checks. */
 static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
@@ -95,10 +103,8 @@ static enum check_status inherited_remote_status(const struct entry *e, struct i
 {
     if (spec_same_checks(old_spec, spec))
         return check_status_of(old_state);
-    const struct instance_spec *check_owner = check_owner_for(e, spec);
-    bool is_new = previous_check(check_owner_for(e, old_spec), check_owner, k) < 0;
-    if (is_new)
-        return (enum check_status)check_owner->more->checks[k].initial;
+    if (is_new_check(e, old_spec, spec, k))
+        return (enum check_status)check_owner_for(e, spec)->more->checks[k].initial;
     if (old_state == STATE_PASSING)
         return CHECK_PASSING;
     return CHECK_NONE; /* The check that failed may be another one. */
@@ -107,9 +113,13 @@ static enum check_status inherited_remote_status(const struct entry *e, struct i
 void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state)
 {
     struct instance_checks *checks = e->pub.checks;
-    for (size_t k = 0; k < instance_n_checks(&e->pub); k++)
-        if (!checks->states[k].is_external && !checks->specs[k].has_tag)
-            checks->states[k].status = inherited_remote_status(e, old_spec, old_state, e->pub.spec, k);
+    for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
+        if (checks->states[k].is_external || checks->specs[k].has_tag)
+            continue;
+        checks->states[k].status = inherited_remote_status(e, old_spec, old_state, e->pub.spec, k);
+        if (!is_new_check(e, old_spec, e->pub.spec, k))
+            checks->states[k].is_assumed = false;
+    }
 }
 
 enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
