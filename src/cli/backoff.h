@@ -3,6 +3,7 @@
 #ifndef CLI_BACKOFF_H
 #define CLI_BACKOFF_H
 
+#include <poll.h>
 #include <stdbool.h>
 #include <unistd.h>
 
@@ -31,6 +32,19 @@ static inline uint32_t backoff_next_ms(struct backoff *b)
     else
         b->ms = MIN(2 * b->ms, BACKOFF_MAX_MS);
     return b->ms / 2 + rng_below(&b->rng, b->ms);
+}
+
+/* Returns true once the delay has reached its maximum, after about 11 s of waiting. A command that is expected to end
+ * then gives up. */
+static inline bool backoff_is_exhausted(const struct backoff *b)
+{
+    return b->ms == BACKOFF_MAX_MS;
+}
+
+/* Sleeps until the next attempt. Call it once per failure. */
+static inline void backoff_sleep(struct backoff *b)
+{
+    (void)poll(NULL, 0, (int)backoff_next_ms(b));
 }
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "base/duration.h"
 #include "base/text/nearest.h"
+#include "cli/backoff.h"
 #include "cli/screen.h"
 
 #define TIMEOUT_MAX_MS 3600000
@@ -280,12 +281,28 @@ static int call_with_failover(struct client *c, const char *const *argv, size_t 
     }
 }
 
+/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server says to try again. */
+static int call_with_retries(struct cli *cli, struct client *c, const char *const *argv, size_t n, struct reply *out,
+                             struct err *e)
+{
+    struct backoff backoff = backoff_new();
+    for (;;) {
+        int rc = call_with_failover(c, argv, n, out, e);
+        bool is_refused = rc == 0 && reply_asks_for_retry(out);
+        if (!is_refused || !cli->retries || backoff_is_exhausted(&backoff))
+            return rc;
+        reply_fini(out);
+        client_failover(c);
+        backoff_sleep(&backoff);
+    }
+}
+
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
 {
     struct client c;
     struct err e = {.code = 0};
     client_init(&c, &cli->client);
-    int rc = call_with_failover(&c, argv, n, out, &e);
+    int rc = call_with_retries(cli, &c, argv, n, out, &e);
     client_close(&c);
     if (rc != 0)
         return cli_fail_err(&e);

@@ -26,6 +26,7 @@ struct cli_command;
 struct cli {
     struct client_options client;
     bool is_json;
+    bool retries;                      /* cli_request repeats a request for about 11 s while the server asks for that */
     const struct cli_command *command; /* the running command; NULL until its name has been parsed */
 };
 

@@ -1,8 +1,8 @@
 /* Converts a service file to pipelined REGISTER requests.
  *
  * The whole file is validated first, so an invalid file registers nothing. If the server rejects an instance, for
- * example because of a configured limit, the others are still registered. An interrupted run can safely be repeated,
- * because an identical registration only renews the lease. */
+ * example because of a configured limit, the others are still registered. A request, or a whole run, can safely be
+ * repeated, because an identical registration only renews the lease. */
 #include "cli/registrar.h"
 
 #include <errno.h>
@@ -20,6 +20,8 @@
 #define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
 #define FIXED_ARGS       8    /* fixed arguments: REGISTER service address port ID id TTL duration */
 #define REPORTED_MAX     20   /* rejected instances that are reported individually */
+
+#define BATCH_MAX (CLIENT_PIPELINE / 2) /* instances, each with up to two requests: REGISTER and DRAIN */
 
 /* ── reading the file ── */
 
@@ -194,6 +196,21 @@ static void build_request(struct registrar_request *w, const struct registrar *r
 
 /* ── sending the requests ── */
 
+/* An instance of the current batch. */
+struct batch_item {
+    const struct service_file_item *item;
+    bool is_registered; /* Only its DRAIN remains. */
+    bool is_deferred;   /* The server has asked to repeat its latest request. */
+};
+
+/* Returns true if the request of this reply is to be sent again. A success renews the patience for that. */
+static bool should_repeat(struct registrar *r, const struct reply *reply)
+{
+    if (reply->type != REPLY_ERROR)
+        r->backoff.ms = 0;
+    return reply_asks_for_retry(reply) && !backoff_is_exhausted(&r->backoff);
+}
+
 /* Counts a rejected instance, and prints the reason for the first REPORTED_MAX rejections. */
 static void report_rejection(struct registrar *r, const struct service_file_item *item, const char *reason)
 {
@@ -238,25 +255,49 @@ static int handle_drain_reply(struct registrar *r, const struct service_file_ite
     return CLI_OK;
 }
 
-/* Reads and counts the replies to an instance's REGISTER and to its DRAIN, if it has one. Returns an exit status, which
- * is CLI_OK even if the server rejected one of them. */
-static int read_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
+/* Reads the reply to an instance's REGISTER, and counts it unless the request is to be repeated. Returns an exit
+ * status, which is CLI_OK even if the server rejected it. */
+static int read_register_reply(struct registrar *r, struct client *c, struct batch_item *b)
 {
     struct reply reply;
     struct err e = {.code = 0};
     if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
-    int status = handle_reply(r, item, &reply);
-    bool is_registered = reply.type != REPLY_ERROR;
-    reply_fini(&reply);
-    if (status != CLI_OK || !item->is_draining)
-        return status;
-    if (client_receive(c, &reply, &e) != 0)
-        return cli_fail_err(&e);
-    if (is_registered) /* Otherwise the instance has already been reported. */
-        status = handle_drain_reply(r, item, &reply);
+    int status = CLI_OK;
+    b->is_registered = reply.type != REPLY_ERROR;
+    b->is_deferred = should_repeat(r, &reply);
+    if (!b->is_deferred)
+        status = handle_reply(r, b->item, &reply);
     reply_fini(&reply);
     return status;
+}
+
+/* The same for its DRAIN. The reply is ignored if the REGISTER has failed, which has then decided what happens. */
+static int read_drain_reply(struct registrar *r, struct client *c, struct batch_item *b)
+{
+    struct reply reply;
+    struct err e = {.code = 0};
+    if (client_receive(c, &reply, &e) != 0)
+        return cli_fail_err(&e);
+    int status = CLI_OK;
+    if (b->is_registered) {
+        b->is_deferred = should_repeat(r, &reply);
+        if (!b->is_deferred)
+            status = handle_drain_reply(r, b->item, &reply);
+    }
+    reply_fini(&reply);
+    return status;
+}
+
+/* Reads the replies to the requests that send_batch has sent for an instance. Returns an exit status. */
+static int read_replies(struct registrar *r, struct client *c, struct batch_item *b)
+{
+    int status = CLI_OK;
+    if (!b->is_registered)
+        status = read_register_reply(r, c, b);
+    if (status != CLI_OK || !b->item->is_draining)
+        return status;
+    return read_drain_reply(r, c, b);
 }
 
 /* Counts a rejected override, and prints the reason for the first REPORTED_MAX rejections. */
@@ -271,39 +312,52 @@ static void report_rejected_override(struct registrar *r, const struct override 
     buf_fini(&target);
 }
 
-/* Reads the reply to one override, and counts it as set or as rejected; both return CLI_OK. A connection or
- * authentication error is printed and returns a failure status. */
-static int read_override_reply(struct registrar *r, struct client *c, const struct override *o)
+/* Reads the reply to one override, and counts it as set or as rejected, or else sets *is_deferred; all return CLI_OK.
+ * A connection or authentication error is printed and returns a failure status. */
+static int read_override_reply(struct registrar *r, struct client *c, const struct override *o, bool *is_deferred)
 {
     struct reply reply;
     struct err e = {.code = 0};
     if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
     int status = CLI_OK;
+    *is_deferred = should_repeat(r, &reply);
     if (reply_is_error(&reply, "NOAUTH"))
         status = cli_fail(CLI_REFUSED, "%s", reply.text);
-    else if (reply.type == REPLY_ERROR)
-        report_rejected_override(r, o, reply.text);
-    else
+    else if (reply.type != REPLY_ERROR)
         r->n_overrides_set++;
+    else if (!*is_deferred)
+        report_rejected_override(r, o, reply.text);
     reply_fini(&reply);
     return status;
 }
 
-/* Sends `n` overrides in one pipeline, and reads their replies. */
-static int set_override_batch(struct registrar *r, struct client *c, const struct override *overrides, size_t n)
+/* Sends and frees the requests. Prints any error and returns an exit status. */
+static int send_requests(struct client *c, struct buf *requests)
 {
-    struct buf requests = {0};
     struct err e = {.code = 0};
-    for (size_t i = 0; i < n; i++)
-        override_encode_request(&overrides[i], &requests);
-    int rc = client_send(c, &requests, &e);
-    buf_fini(&requests);
+    int rc = client_send(c, requests, &e);
+    buf_fini(requests);
     if (rc != 0)
         return cli_fail_err(&e);
-    int status = CLI_OK;
-    for (size_t i = 0; i < n && status == CLI_OK; i++)
-        status = read_override_reply(r, c, &overrides[i]);
+    return CLI_OK;
+}
+
+/* Sends *n overrides in one pipeline, and reads their replies. Leaves those to repeat in `batch` and *n. */
+static int try_overrides(struct registrar *r, struct client *c, const struct override **batch, size_t *n)
+{
+    struct buf requests = {0};
+    for (size_t i = 0; i < *n; i++)
+        override_encode_request(batch[i], &requests);
+    int status = send_requests(c, &requests);
+    size_t n_deferred = 0;
+    for (size_t i = 0; i < *n && status == CLI_OK; i++) {
+        bool is_deferred = false;
+        status = read_override_reply(r, c, batch[i], &is_deferred);
+        if (is_deferred)
+            batch[n_deferred++] = batch[i];
+    }
+    *n = n_deferred;
     return status;
 }
 
@@ -311,55 +365,82 @@ static int set_override_batch(struct registrar *r, struct client *c, const struc
  * with the wrong weight or on a drained host. */
 static int set_overrides(struct registrar *r, struct client *c)
 {
-    int status = CLI_OK;
-    for (size_t at = 0; at < r->file.n_overrides && status == CLI_OK; at += CLIENT_PIPELINE) {
-        size_t n_left = r->file.n_overrides - at;
-        status = set_override_batch(r, c, &r->file.overrides[at], MIN(n_left, CLIENT_PIPELINE));
+    const struct override *batch[CLIENT_PIPELINE];
+    size_t n = 0;
+    size_t at = 0;
+    while (at < r->file.n_overrides || n > 0) {
+        if (n > 0)
+            backoff_sleep(&r->backoff);
+        for (; n < CLIENT_PIPELINE && at < r->file.n_overrides; at++)
+            batch[n++] = &r->file.overrides[at];
+        int status = try_overrides(r, c, batch, &n);
+        if (status != CLI_OK)
+            return status;
     }
-    return status;
+    return CLI_OK;
 }
 
-/* Names the draining instances among the items from `first` to before `end`, whose requests were sent but not answered.
- * The server may have executed a REGISTER without its DRAIN, and a second `restore` would skip that instance. */
-static void report_unconfirmed_drains(const struct registrar *r, size_t first, size_t end)
+/* Names the draining instances among `n` whose requests were sent but not confirmed. The server may have executed a
+ * REGISTER without its DRAIN, and a second `restore` would skip that instance. */
+static void report_unconfirmed_drains(const struct registrar *r, const struct batch_item *batch, size_t n)
 {
-    for (size_t i = first; i < end; i++) {
-        const struct service_file_item *item = &r->file.items[i];
+    for (size_t i = 0; i < n; i++) {
+        const struct service_file_item *item = batch[i].item;
         if (item->is_draining)
             (void)cli_fail(CLI_REFUSED, "%s:%u: may be registered but not drained (run `rollcall drain %s %s`)",
                            r->label, item->line, item->service, item->spec->id);
     }
 }
 
-int registrar_run(struct registrar *r, struct client *c)
+/* Sends the outstanding requests of `n` instances in one pipeline. Prints any error and returns an exit status. */
+static int send_batch(const struct registrar *r, struct client *c, const struct batch_item *batch, size_t n)
 {
     struct registrar_request w;
-    struct buf requests;
-    struct err e = {.code = 0};
-    int status = set_overrides(r, c);
-    const size_t batch_size = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
-    buf_init(&requests, 0);
-    for (size_t at = 0; at < r->file.n && status == CLI_OK;) {
-        size_t end = MIN(at + batch_size, r->file.n);
-        buf_reset(&requests);
-        for (size_t i = at; i < end; i++) {
-            const struct service_file_item *item = &r->file.items[i];
+    struct buf requests = {0};
+    for (size_t i = 0; i < n; i++) {
+        const struct service_file_item *item = batch[i].item;
+        if (!batch[i].is_registered) {
             build_request(&w, r, item);
             client_encode(&requests, w.items, w.n);
-            if (item->is_draining)
-                client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->spec->id}, 3);
         }
-        if (client_send(c, &requests, &e) != 0)
-            status = cli_fail_err(&e);
-        while (at < end && status == CLI_OK) {
-            status = read_replies(r, c, &r->file.items[at]);
-            if (status == CLI_OK)
-                at++;
-        }
-        report_unconfirmed_drains(r, at, end);
-        screen_progress(at, r->file.n);
+        if (item->is_draining)
+            client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->spec->id}, 3);
     }
-    buf_fini(&requests);
+    return send_requests(c, &requests);
+}
+
+/* Sends the requests of *n instances, and reads their replies. Leaves the unfinished instances in `batch` and *n: those
+ * to repeat and, if the exit status that it returns is a failure, those without a reply. */
+static int try_instances(struct registrar *r, struct client *c, struct batch_item *batch, size_t *n)
+{
+    int status = send_batch(r, c, batch, *n);
+    size_t n_unfinished = 0;
+    for (size_t i = 0; i < *n; i++) {
+        if (status == CLI_OK)
+            status = read_replies(r, c, &batch[i]);
+        if (status != CLI_OK || batch[i].is_deferred)
+            batch[n_unfinished++] = batch[i];
+    }
+    *n = n_unfinished;
+    return status;
+}
+
+int registrar_run(struct registrar *r, struct client *c)
+{
+    struct batch_item batch[BATCH_MAX];
+    size_t n = 0;
+    size_t at = 0;
+    r->backoff = backoff_new();
+    int status = set_overrides(r, c);
+    while (status == CLI_OK && (at < r->file.n || n > 0)) {
+        if (n > 0)
+            backoff_sleep(&r->backoff);
+        for (; n < BATCH_MAX && at < r->file.n; at++)
+            batch[n++] = (struct batch_item){.item = &r->file.items[at]};
+        status = try_instances(r, c, batch, &n);
+        screen_progress(at - n, r->file.n);
+    }
+    report_unconfirmed_drains(r, batch, n);
     return status;
 }
 

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "cli/backoff.h"
 #include "cli/cli.h"
 #include "servicefile/file.h"
 
@@ -17,6 +18,7 @@ struct registrar {
     size_t n_registered, n_refused, n_leased;
     size_t n_undrained; /* registered instances whose DRAIN was rejected */
     size_t n_overrides_set;
+    struct backoff backoff; /* for requests that the server asks to repeat; any success resets it */
 };
 
 /* Reads and validates a file; "-" is standard input. `address` is the default instance address, or NULL. Prints any
@@ -25,7 +27,8 @@ int registrar_read(struct registrar *r, const char *path, const char *address);
 void registrar_fini(struct registrar *r);
 
 /* Sets the overrides of a backup, and then registers all instances over an open connection, with pipelining, and drains
- * those marked as draining. A rejected override, instance or drain is reported and does not stop the others. A
+ * those marked as draining. Requests that a busy server refuses are repeated until it has accepted none for about
+ * 11 s. A rejected override, instance or drain is reported and does not stop the others. A
  * connection, protocol or authentication error is printed, with the instances that it may have left undrained, and
  * returned as an exit status. */
 int registrar_run(struct registrar *r, struct client *c);

@@ -44,6 +44,7 @@ static int register_once(struct cli *cli, const struct registration *r)
     const char *argv[CLIENT_ARGS_MAX + 4];
     struct reply reply;
     struct buf out;
+    cli->retries = true;
     int status = cli_request(cli, argv, registration_argv(r, argv), REPLY_LIST, &reply);
     if (status == CLI_OK)
         status = cli_expect(&reply, REPLY_LIST, 3);

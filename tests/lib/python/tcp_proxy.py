@@ -11,6 +11,8 @@ class TcpProxy:
         self.server, self.sockets = server, []
         self.is_blocked = False
         self.bytes_per_s = None  # Limits what each client sends.
+        self.last_reply = b""  # The latest data from the server.
+        self.held = None  # After hold(): what the clients have sent, by connection to the server.
         self.lock = threading.Lock()
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
@@ -42,6 +44,17 @@ class TcpProxy:
     def unblock(self):
         self.is_blocked = False
 
+    def hold(self):
+        """Keeps what the clients send from now on, and their connections to the server, but accepts no new ones."""
+        self.is_blocked = True
+        self.held = {}
+
+    def deliver_until(self, text):
+        """Delivers the data that was held on the connection that has carried `text`, up to the chunk with it."""
+        sink, chunks = next((sink, chunks) for sink, chunks in list(self.held.items()) if text in b"".join(chunks))
+        last = next(n for n in range(len(chunks)) if text in b"".join(chunks[:n + 1]))
+        sink.sendall(b"".join(chunks[:last + 1]))
+
     def _accept(self):
         while True:
             try:
@@ -69,7 +82,13 @@ class TcpProxy:
             while data := source.recv(4096):
                 if is_from_client and self.bytes_per_s is not None:
                     time.sleep(len(data) / self.bytes_per_s)
+                if not is_from_client:
+                    self.last_reply = data
+                if is_from_client and self.held is not None:
+                    self.held.setdefault(sink, []).append(data)
+                    continue
                 sink.sendall(data)
-            sink.shutdown(socket.SHUT_WR)
+            if self.held is None:
+                sink.shutdown(socket.SHUT_WR)
         except OSError:
             pass

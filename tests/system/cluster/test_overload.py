@@ -1,6 +1,8 @@
 """More registrations arrive at once than etcd can commit. A proxy makes etcd slow, so the test needs little CPU."""
 
 import itertools
+import json
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
@@ -46,4 +48,34 @@ def test_excess_registrations_are_refused_and_the_rest_acknowledged(cluster):
         wait_until(is_handled_without_timeouts, what="a burst without timeouts")
         assert node.call("INFO", "cluster")["cluster_writes_refused"] > 0
         proxy.bytes_per_s = None
+        node.stop()
+
+
+def test_commands_repeat_refused_writes(cluster, server, tmp_path):
+    """A node without etcd refuses like an overloaded one, but regardless of the machine's speed."""
+    source = server()
+    for n in range(300):  # Two batches.
+        source.call("REGISTER", "saved", "10.0.0.1", 80, "ID", f"i{n}", "TTL", 0)
+    source.call("DRAIN", "saved", "i0")
+    source.call("OVERRIDE", "saved", "i1", "WEIGHT", 7)
+    source.cli("backup", tmp_path / "backup.json")
+    services = [{"name": "imported", "id": f"i{n}", "address": "10.0.0.2", "port": 80} for n in range(300)]
+    (tmp_path / "services.json").write_text(json.dumps({"services": services}))
+    commands = [("restore", tmp_path / "backup.json"), ("import", "--ttl=0", tmp_path / "services.json"),
+                ("register", "single", "10.0.0.3", 80, "--ttl=0")]
+
+    c = cluster(nodes=0)
+    host, port = c.etcd.endpoints.split(":")
+    with TcpProxy((host, int(port))) as etcd, ExitStack() as stack, ThreadPoolExecutor() as pool:
+        node = c.add("n", options={"etcd.endpoints": etcd.address, "etcd.max_staleness": "1s"})
+        etcd.block()
+        wait_until(lambda: "lost contact" in node.cli("drain", "none", "x", check=False).stderr)
+        proxies = [stack.enter_context(TcpProxy(("127.0.0.1", node.registry_port))) for _ in commands]
+        runs = [pool.submit(node.cli, "-s", proxy.address, *words) for proxy, words in zip(proxies, commands)]
+        wait_until(lambda: all(b"-UNAVAILABLE" in proxy.last_reply for proxy in proxies))
+        etcd.unblock()
+        assert [run.result().stderr for run in runs] == ["", "", ""]
+        assert [len(node.call("LIST", name)) for name in ("saved", "imported", "single")] == [300, 300, 1]
+        assert node.query_records(node.name("i1", "saved"), "SRV")[0].split()[1] == "7"
+        assert "draining" in node.cli("ls", "saved").stdout
         node.stop()
