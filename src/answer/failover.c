@@ -45,8 +45,8 @@ static bool mark_name_failover(struct response *resp, const struct answer_node *
     const struct member_list *list = name_list(node_members(node));
     if (list->owner != NULL)
         return false;
-    struct failover_list targets = {
-        .ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose, .is_remote_only = list->n == 0};
+    struct failover_list targets = {.ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose};
+    targets.has_failed_here = list->n_failed > 0;
     memcpy(targets.clusters, list->failover, sizeof(targets.clusters));
     return mark_failover(resp, &targets);
 }

@@ -131,14 +131,14 @@ static size_t finish_local(struct forward *f, const struct forward_waiter *w, si
 }
 
 /* Returns true if the local response denies a service that may run in a cluster that has not responded. The empty
- * response of a service with unhealthy local instances is no such denial: it reports what this cluster has observed. */
+ * response of a service whose local instances have failed is no such denial: this cluster has observed that. */
 static bool is_unfounded_denial(const struct forward_failover *failover, const uint8_t *packet, size_t len)
 {
     if (failover->unanswered == 0)
         return false;
     if (dns_rcode(packet) == DNS_NXDOMAIN)
         return true;
-    return failover->targets.is_remote_only && !forward_has_records(packet, len);
+    return !failover->targets.has_failed_here && !forward_has_records(packet, len);
 }
 
 /* Responds from local data or with SERVFAIL, with an EDE that lists the clusters that were tried. */
@@ -223,6 +223,10 @@ size_t forward_failover_result(struct forward *f, const struct forward_waiter *w
         response_len = respond_remote(f, w, route, &reason, packet, len);
     } else { /* The cluster has an instance, but no record of this type. */
         size_t local_len = respond_without_failover(f, w, &failover->query);
+        if (local_len > 0 && dns_rcode(f->copy) == DNS_SERVFAIL) { /* A node that serves its snapshot denies nothing. */
+            dns_clear_flags(f->copy, DNS_RCODE_MASK);
+            dns_set_flags(f->copy, DNS_AA);
+        }
         response_len = finish_local(f, w, local_len, &reason);
     }
     if (response_len > 0)

@@ -7,9 +7,9 @@
 
 struct failover_list {
     uint8_t clusters[FAILOVER_MAX]; /* The clusters to try, copied from service_policy.failover. */
-    uint32_t ttl_s;      /* Caps the TTL of remote answers, so that clients soon return to local instances. */
-    uint32_t apex_len;   /* Wire length of the local domain in which the name lies. */
-    bool is_remote_only; /* The name is known here, but has no local instance, not even an unhealthy one. */
+    uint32_t ttl_s;       /* Caps the TTL of remote answers, so that clients soon return to local instances. */
+    uint32_t apex_len;    /* Wire length of the local domain in which the name lies. */
+    bool has_failed_here; /* A local instance has failed, as opposed to being drained, starting or unresolved. */
 };
 
 #endif

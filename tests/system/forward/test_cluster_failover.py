@@ -132,8 +132,9 @@ def test_mutual_failover_does_not_loop(clusters):
 
 def test_unreachable_clusters_yield_the_local_response(clusters):
     dc1, dc2, dc3 = clusters.servers
-    dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
-    dc1.call("DRAIN", "web", "a1")
+    dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1", "CHECK", "ttl 1h")
+    dc1.call("REPORT", "web", "a1", "passing")
+    dc1.call("REPORT", "web", "a1", "critical")
     dc2.stop()
     dc3.stop()
     answer = dc1.query("web.service.local", use_edns=0)
@@ -149,7 +150,12 @@ def test_remote_service_is_not_denied_while_its_cluster_is_cut_off(server):
     with Upstream(drop) as wan:
         dc1 = server(config=f"[dns]\nfailover = dc2.{DOMAIN}\n[service known]\nttl = 2\n"
                             f"[forward dc2.{DOMAIN}]\nupstreams = {wan.address}\nremote_domain = {DOMAIN}\n")
-        for name, rdtype in (("web", "A"), ("web", "HTTPS"), ("_web._tcp", "SRV"), ("known", "A"), ("web.dc2", "A")):
+        dc1.call("REGISTER", "alias", f"web.dc2.{DOMAIN}", 80, "TTL", 0)
+        dc1.call("REGISTER", "starting", "10.1.0.1", 80, "TTL", 0, "CHECK", "ttl 1h")
+        dc1.call("REGISTER", "drained", "10.1.0.1", 80, "TTL", 0, "ID", "a", "TAG", "v1")
+        dc1.call("DRAIN", "drained", "a")
+        names = ("web", "known", "web.dc2", "alias", "starting", "drained", "v1.drained")
+        for name, rdtype in (("web", "HTTPS"), ("_web._tcp", "SRV"), *((name, "A") for name in names)):
             answer = dc1.query(dc1.name(name), rdtype, use_edns=0)
             assert answer.rcode() == dns.rcode.SERVFAIL and "aa" not in flags(answer), name
         # A resolver must be able to continue with its search list.

@@ -84,11 +84,11 @@ static uint16_t rcode_with(const struct failover_list *targets, const char *loca
 
 static void service_is_not_denied_while_a_cluster_is_cut_off(void **state)
 {
-    struct failover_list targets = {.clusters = {dc2}, .ttl_s = 5, .apex_len = 5};
+    struct failover_list targets = {.clusters = {dc2}, .ttl_s = 5, .apex_len = 5, .has_failed_here = true};
     u.servers[1].is_closed = true;
     assert_int_equal(rcode_with(&targets, "NXDOMAIN aa"), DNS_SERVFAIL);
     assert_int_equal(rcode_with(&targets, "NOERROR aa"), DNS_NOERROR);
-    targets.is_remote_only = true;
+    targets.has_failed_here = false;
     assert_int_equal(rcode_with(&targets, "NOERROR aa"), DNS_SERVFAIL);
     assert_int_equal(rcode_with(&targets, "NOERROR aa | web.lan A 10.0.0.1"), DNS_NOERROR);
 }
