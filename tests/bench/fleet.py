@@ -29,11 +29,18 @@ RENEW_S = 10
 OUTAGE_S = 10
 WINDOW = 100  # queries in flight
 ETCD_METRICS = {"requests": "grpc_server_msg_received_total", "bytes": "etcd_network_client_grpc_sent_bytes_total"}
+SLOWEST = 3  # changes that the report explains
 
 
 def peak_mb(pid):
     with open(f"/proc/{pid}/status", encoding="ascii") as status:
         return int(re.search(r"VmHWM:\s*(\d+)", status.read())[1]) * 1024 / 1e6
+
+
+def waited_for_cpu_s(pid):
+    """Returns the time for which the process's main thread was runnable but not running."""
+    with open(f"/proc/{pid}/schedstat", encoding="ascii") as schedstat:
+        return int(schedstat.read().split()[1]) / 1e9
 
 
 class Node(servers.Rollcalld):
@@ -67,7 +74,7 @@ class Bench:
     def __init__(self, args, directory, progress):
         self.args, self.directory, self.progress = args, directory, progress
         self.etcd, self.nodes = Etcd(1 if args.quick else 3, syncs=True), []
-        self.phases, self.delays_ms = {}, []
+        self.phases, self.changes = {}, []
 
     def close(self):
         for node in self.nodes:
@@ -79,7 +86,7 @@ class Bench:
 
     def counters(self):
         total = collections.Counter(seconds=time.monotonic(), revisions=self.etcd.revision())
-        total["node CPU"] = sum(processes.cpu_seconds(node.pid) for node in self.nodes) / len(self.nodes)
+        total["node CPU"] = self.node_cpu_s() / len(self.nodes)
         for member in self.etcd.members:
             total["etcd CPU"] += processes.cpu_seconds(member.process.pid)
             with urllib.request.urlopen(member.health_url + "/metrics", timeout=30) as response:
@@ -132,13 +139,30 @@ class Bench:
             node.pipeline([("RENEW", service, f"i{i}") for service, i in node.instances])
             time.sleep(max(0, begin + (step + 1) * step_s - time.monotonic()))
 
+    def snapshot_times(self):
+        return {entry.stat().st_mtime_ns for entry in os.scandir(self.directory) if entry.name.endswith(".db")}
+
+    def node_cpu_s(self):
+        return sum(processes.cpu_seconds(node.pid) for node in self.nodes)
+
+    def change(self, number):
+        """Registers a service and waits until every node serves it. Returns the duration, and what may explain it."""
+        cpu_s, snapshots = self.node_cpu_s(), self.snapshot_times()
+        waited_s = [waited_for_cpu_s(node.pid) for node in self.nodes]
+        begin = time.monotonic()
+        self.nodes[number % len(self.nodes)].pipeline([("REGISTER", f"new-{number}", "10.0.0.1", 80, "TTL", "1h")])
+        acknowledged = time.monotonic()
+        for node in self.nodes:
+            node.await_answer(f"new-{number}", 1)
+        end = time.monotonic()
+        waited_s = [waited_for_cpu_s(node.pid) - before for node, before in zip(self.nodes, waited_s)]
+        return {"change": number + 1, "ms": 1000 * (end - begin), "until acknowledged": 1000 * (acknowledged - begin),
+                "longest wait of a node for the CPU": 1000 * max(waited_s),
+                "CPU of all nodes": 1000 * (self.node_cpu_s() - cpu_s),
+                "snapshots saved": len(self.snapshot_times() - snapshots)}
+
     def propagate(self):
-        for i in range(self.args.pairs):
-            begin = time.monotonic()
-            self.nodes[i % len(self.nodes)].pipeline([("REGISTER", f"new-{i}", "10.0.0.1", 80, "TTL", "1h")])
-            for node in self.nodes:
-                node.await_answer(f"new-{i}", 1)
-            self.delays_ms.append(1000 * (time.monotonic() - begin))
+        self.changes = [self.change(number) for number in range(self.args.pairs)]
 
     def run(self):
         args = self.args
@@ -161,16 +185,19 @@ class Bench:
 def text(bench):
     args, goals = bench.args, report.Goals()
     goals.at_most("peak resident memory of a node, MB", max(bench.full_mb), MEMORY_MB, "{:.1f}")
-    series = {"REGISTER until every node has answered a query with it, ms": bench.delays_ms,
+    series = {"REGISTER until every node has answered a query with it, ms": [c["ms"] for c in bench.changes],
               "memory of an empty node, MB": bench.empty_mb,
               "peak memory of a node, all services queried, MB": bench.full_mb,
               "peak memory of an etcd member, MB": bench.etcd_mb,
               "file descriptors of a node while etcd is paused": bench.descriptors}
+    slowest = sorted(bench.changes, key=lambda change: change["ms"], reverse=True)[:SLOWEST]
     return "\n\n".join([
         f"{args.nodes} nodes with two workers each, {args.services * names.PER_SERVICE:,} instances and "
         f"{len(bench.etcd.members)} members of etcd {cluster.etcd_version()}, all on two cores. The etcd columns are "
         "sums over the members.",
         report.table(("", "median", "maximum"), [(k, f"{median(v):.1f}", f"{max(v):.1f}") for k, v in series.items()]),
+        "The slowest changes, with times in ms:",
+        report.table(tuple(slowest[0]), [[f"{value:.0f}" for value in change.values()] for change in slowest]),
         report.table(("phase", "seconds", "etcd writes", "etcd requests/s", "etcd kB/s sent", "etcd CPU", "node CPU"),
                      [(name, f"{p['seconds']:.1f}", p["revisions"], f"{p['requests'] / p['seconds']:,.0f}",
                        f"{p['bytes'] / p['seconds'] / 1000:,.0f}", f"{p['etcd CPU'] / p['seconds']:.1%}",
