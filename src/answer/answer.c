@@ -534,8 +534,8 @@ static void record_query(const struct answer_batch *b, const struct pending *p)
         atomic_store_explicit(&service->queried_s, now_s, memory_order_relaxed);
 }
 
-/* Applies the freshness of the registry data to the batch's name lookups. Marks them as stale unless no data is loaded
- * (VIEW_NONE), and diverts those for local names to answer_not_ready while the registry is loading. */
+/* Applies the freshness of the registry data to the batch's name lookups. Records them, marks them as stale if the view
+ * asks for that, and diverts those for local names to answer_not_ready while the registry is loading. */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
 {
     bool is_loading = b->view == VIEW_SAVED || b->view == VIEW_NONE;
@@ -544,7 +544,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
         if (p->kind != PENDING_NAME)
             continue;
         record_query(b, p);
-        if (b->view != VIEW_NONE)
+        if (b->view == VIEW_STALE || b->view == VIEW_SAVED)
             p->q.extras |= QUERY_STALE;
         if (is_loading && needs_registry(b->resp.snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;

@@ -230,6 +230,16 @@ static void put_missing(struct response *resp, const struct snapshot_domain *d, 
     put_denial(resp, d, name_at);
 }
 
+/* Marks the query for failover if saved data has no instance for the name, as current data would. */
+static void try_failover_while_loading(struct response *resp, const struct snapshot_domain *d,
+                                       const struct name_match *m, const struct selection *sel)
+{
+    if (m->kind == MATCH_MISSING && resp->snapshot->has_failover)
+        resp->is_forwarded = response_try_failover_missing(resp, d);
+    else if (sel->tmpl != NULL && sel->tmpl->is_failing_over)
+        resp->is_forwarded = response_try_failover(resp, sel);
+}
+
 /* Looks up the name in resp->q, and selects its records in `*sel` if it exists. */
 static struct name_match match_and_select(struct response *resp, const struct snapshot_domain *d, struct selection *sel)
 {
@@ -250,8 +260,11 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     if (is_empty_non_terminal) /* It may have been a tag until the selection, and be an instance's name now. */
         m = match_and_select(resp, d, &sel);
     c->needs_registry = c->view != VIEW_CURRENT && !is_known_while_loading(&m, &sel, c->view);
-    if (c->needs_registry)
+    if (c->needs_registry) {
+        if (c->view == VIEW_SAVED)
+            try_failover_while_loading(resp, d, &m, &sel);
         return NULL;
+    }
     switch (m.kind) {
     case MATCH_NODE:
         return put_node_link(resp, &m, &sel, c);
@@ -314,6 +327,8 @@ bool answer_search_while_loading(struct response *resp, enum answer_db_view view
     struct chain c = {.name_at = DNS_HEADER_LEN, .view = view};
     resp->flags = DNS_AA;
     follow_chain(resp, &c, put_link(resp, d, &c));
+    if (resp->is_forwarded)
+        return true;
     return !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
 }
 

@@ -27,6 +27,8 @@ libcluster_a_SOURCES = \
 	src/cluster/membership/session.c \
 	src/cluster/store/adopt.c \
 	src/cluster/store/audit.c \
+	src/cluster/store/barrier.c \
+	src/cluster/store/barrier.h \
 	src/cluster/store/cleanup.c \
 	src/cluster/store/epoch.c \
 	src/cluster/store/events.c \

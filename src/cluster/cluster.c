@@ -20,8 +20,6 @@
 #include "cluster/store/store.h"
 #include "spec/spec.h"
 
-#define PREFIX_MAX 128
-
 struct cluster {
     struct cluster_context ctx;
     struct membership *membership;
@@ -59,11 +57,11 @@ static bool on_saved_failure(void *arg, const struct store_record *r, bool was_c
 
 /* ── lifecycle ── */
 
-/* Returns true for at most PREFIX_MAX printable ASCII characters, without spaces, that end with a slash. */
+/* Returns true for at most KEY_PREFIX_MAX printable ASCII characters, without spaces, that end with a slash. */
 static bool is_valid_prefix(const char *prefix)
 {
     size_t len = strlen(prefix);
-    if (len == 0 || len > PREFIX_MAX || prefix[len - 1] != '/')
+    if (len == 0 || len > KEY_PREFIX_MAX || prefix[len - 1] != '/')
         return false;
     for (size_t i = 0; i < len; i++)
         if (prefix[i] <= ' ' || prefix[i] > '~')
@@ -78,7 +76,7 @@ static int check_options(const struct cluster_options *o, struct err *e)
     if (!is_valid_prefix(o->prefix))
         return err_set(e, ERR_BADARG,
                        "invalid prefix \"%.64s\": expected at most %d printable characters that end with a slash",
-                       o->prefix, PREFIX_MAX);
+                       o->prefix, KEY_PREFIX_MAX);
     if (strlen(o->address) >= NODE_ADDRESS_MAX || strpbrk(o->address, "\n ") != NULL)
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected address:port", o->address);
     return 0;
@@ -156,6 +154,29 @@ int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_
     return cluster_store_preload(c->store, saved, snapshot_revision);
 }
 
+void cluster_save_nodes(const struct cluster *c, struct buf *out)
+{
+    LIST_FOR_EACH (const struct node, n, membership_nodes(c->membership), link)
+        if (n->token != NULL && node_is_listed(n))
+            buf_printf(out, "%s %s %s\n", n->name, n->address, n->token);
+}
+
+uint64_t cluster_saved_nodes_version(const struct cluster *c)
+{
+    return membership_process_count(c->membership);
+}
+
+void cluster_preload_nodes(struct cluster *c, const char *text)
+{
+    char name[256], address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
+    int len;
+    while (sscanf(text, "%255s %255s %32s%n", name, address, token, &len) == 3) {
+        if (cluster_store_preload_node(c->store, name, address, token) != 0)
+            return;
+        text += len;
+    }
+}
+
 /* ── each event loop iteration ── */
 
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
@@ -189,11 +210,8 @@ void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_
     shared_health_confirm(c->health);
     if (session_status(c->membership)->has_left)
         return;
-    if (!cluster_store_is_ready(c->store)) {
-        if (cluster_store_has_preloaded(c->store))
-            shared_health_run_overlay(c->health, false);
+    if (!cluster_store_is_ready(c->store) && !cluster_store_has_preloaded(c->store))
         return;
-    }
     bool have_nodes_changed = heartbeat_begin(c->membership);
     shared_health_run_overlay(c->health, have_nodes_changed);
 }
@@ -206,17 +224,21 @@ void cluster_stop_checks(struct cluster *c)
     c->health = NULL;
 }
 
-void cluster_receive(struct cluster *c, const struct proxy_request *q)
+bool cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
+    /* After a reply, the peers would rely on this node for its instances, which it neither renews nor reports. */
+    if (q->kind == PEER_PING)
+        return session_previous_token(c->membership) == NULL;
     const struct node *from = node_find(c->membership, q->from);
-    if (from == NULL || c->health == NULL || q->kind == PEER_PING)
-        return;
+    if (from == NULL || c->health == NULL)
+        return true;
     if (cluster_store_receive(c->store, from, q))
-        return;
+        return true;
     if (q->kind == PEER_FAILED)
         heartbeat_receive(c->membership, q);
     else
         shared_health_receive(c->health, from, q);
+    return true;
 }
 
 /* ── status ── */
@@ -229,6 +251,11 @@ bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms)
 bool cluster_is_ready(const struct cluster *c)
 {
     return cluster_store_is_ready(c->store);
+}
+
+bool cluster_is_behind(const struct cluster *c)
+{
+    return cluster_store_age_ms(c->store) >= c->ctx.options.max_staleness_ms;
 }
 
 bool cluster_is_stale(const struct cluster *c)
@@ -303,6 +330,9 @@ bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_mem
 
 bool cluster_verify_token(const struct cluster *c, const char *token)
 {
+    const char *previous = session_previous_token(c->membership);
+    if (previous != NULL && access_secret_equals(previous, token))
+        return true;
     return access_secret_equals(session_status(c->membership)->token, token);
 }
 

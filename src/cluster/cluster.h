@@ -24,6 +24,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/buf.h"
 #include "etcd/etcd.h"
 #include "protocol/peer.h"
 #include "registry/store.h"
@@ -87,8 +88,8 @@ void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_
 /* Frees the state of cluster_run_checks. It must follow the last callback of a probe or a peer. Accepts NULL. */
 void cluster_stop_checks(struct cluster *c);
 /* Handles a peer's health message. Ignores pings, unknown senders, and messages that arrive before
- * cluster_run_checks. */
-void cluster_receive(struct cluster *c, const struct proxy_request *q);
+ * cluster_run_checks. Returns false for a ping that must fail, because it is meant for this node's previous process. */
+bool cluster_receive(struct cluster *c, const struct proxy_request *q);
 
 /* Returns true if the replica has exceeded max_staleness_ms during this event loop iteration, so that nothing may be
  * acknowledged. Call it before sending the iteration's replies, with a new clock reading in `boot_ms`. */
@@ -99,9 +100,17 @@ bool cluster_may_preload(const struct cluster *c);
 /* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
  * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
+/* Appends a line "NAME ADDRESS TOKEN" for each recent node, for a local snapshot. The tokens are secret. */
+void cluster_save_nodes(const struct cluster *c, struct buf *out);
+uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Changes when that text gains a line or a token. */
+/* Assumes until the initial load that the nodes in such a text still run, so that this node can talk to them. Stops at
+ * an invalid line, or if out of memory. */
+void cluster_preload_nodes(struct cluster *c, const char *text);
 
 /* Returns true once the initial load from etcd is complete, so that queries can be answered. */
 bool cluster_is_ready(const struct cluster *c);
+/* Returns true if the replica is older than max_staleness_ms. */
+bool cluster_is_behind(const struct cluster *c);
 /* Returns true if the replica is older than stale_ms. */
 bool cluster_is_stale(const struct cluster *c);
 /* Returns true if this node is the leader, which performs cluster-wide tasks. */
@@ -165,7 +174,8 @@ struct cluster_member {
 };
 /* Copies the latest polled status of the etcd member at `index` to `out`. Returns false past the last member. */
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out);
-/* Authenticates a peer: returns true if `token` is this process's token. Compares in constant time. */
+/* Authenticates a peer: returns true if `token` is this process's token or, until it has joined, that of this
+ * node's previous process. Compares in constant time. */
 bool cluster_verify_token(const struct cluster *c, const char *token);
 /* Returns the latest known token of `node`, with which this node authenticates to it, or NULL if none is known.
  * For this node's name, it is this process's token. */

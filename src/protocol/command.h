@@ -37,7 +37,7 @@ struct command_cluster {
     void *arg;
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);
-    void (*receive)(void *arg, const struct proxy_request *health_message);
+    bool (*receive)(void *arg, const struct proxy_request *health_message); /* false refuses the message */
 };
 
 /* Starts the commands whose reply comes later, from outside the core. */

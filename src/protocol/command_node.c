@@ -76,7 +76,8 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     message.status = (uint8_t)check_status_parse(argv[8].text);
     if (!failure_kind_parse(argv[9].text, &message.failure))
         message.failure = FAILURE_TIMEOUT; /* The kind with the least effect. */
-    call->server->cluster->receive(call->server->cluster->arg, &message);
+    if (!call->server->cluster->receive(call->server->cluster->arg, &message))
+        return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");
     resp_int(&call->reply, 0);
     return COMMAND_REPLIED;
 }

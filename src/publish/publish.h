@@ -70,7 +70,7 @@ uint64_t publish_stalled_since_ms(const struct publisher *p);
 /* Returns when publish_flush must run next even without further changes (lease clock), or UINT64_MAX. */
 uint64_t publish_next_ms(const struct publisher *p);
 /* Returns the monotonic time of the latest DNS query for the service, rounded down to a second, or 0. Only queries that
- * were answered from stale data count, so that the others do not pay for it. */
+ * were answered in a view other than VIEW_CURRENT count, so that the others do not pay for it. */
 uint64_t publish_queried_ms(const struct service *s);
 /* Returns the number of published services, tags and named ports. */
 uint64_t publish_name_count(const struct publisher *p);

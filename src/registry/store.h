@@ -50,7 +50,7 @@ enum store_op_kind {
     STORE_STATE,   /* Writes only the state, the draining flag and the check tags. */
     STORE_HEALTH,  /* Saves the same for a static instance; STATE_NONE deletes them. */
     STORE_SETTING, /* Writes or deletes a setting. */
-    /* The remaining operations exist only in a cluster and write nothing. */
+    /* The remaining operations exist only in a cluster and change no record. */
     STORE_PROXY, /* Proxies a RENEW or REPORT to the node that owns the instance. */
     STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
 };
@@ -112,6 +112,8 @@ struct store_op {
     uint8_t status;        /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
     bool has_lost_address; /* See instance_has_lost_address. */
+    /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
+    bool is_deregistration;
     const char *actor;
     const char *note;  /* The note of a proxied REPORT, or NULL. */
     const char *check; /* The check that a proxied REPORT selects, or NULL. */

@@ -31,9 +31,10 @@ static const char *token_of(void *arg, const char *node)
     return "t";
 }
 
-static void receive(void *arg, const struct proxy_request *q)
+static bool receive(void *arg, const struct proxy_request *q)
 {
     must(q->kind > PEER_LEASE && q->kind < PEER_KINDS && q->status <= CHECK_CRITICAL);
+    return true;
 }
 
 static const struct command_cluster cluster = {.receive = receive, .knows_token = is_valid_token, .token_of = token_of};

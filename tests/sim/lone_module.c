@@ -198,8 +198,11 @@ FAKE(int, sqlite_copy_read, struct sqlite_copy *c, uint64_t max_age_ms, store_re
 
 FAKE(void, answer_db_set_view, struct answer_db *db, enum answer_db_view view)
 {
-    static const char *const names[] = {
-        [VIEW_CURRENT] = "current", [VIEW_STALE] = "stale", [VIEW_SAVED] = "saved", [VIEW_NONE] = "none"};
+    static const char *const names[] = {[VIEW_CURRENT] = "current",
+                                        [VIEW_BEHIND] = "behind",
+                                        [VIEW_STALE] = "stale",
+                                        [VIEW_SAVED] = "saved",
+                                        [VIEW_NONE] = "none"};
     TRACE(TOPIC_DAEMON, "view %s", names[view]);
 }
 

@@ -131,8 +131,8 @@ static void on_request(struct vtimer *t)
         return;
     }
     if (call->health.kind != PEER_LEASE) {
-        cluster_receive(call->to->cluster, &call->health);
-        send_reply(call, 0, 0, NULL);
+        bool is_accepted = cluster_receive(call->to->cluster, &call->health);
+        send_reply(call, is_accepted ? 0 : ERR_UNAVAILABLE, 0, NULL);
         return;
     }
     struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,

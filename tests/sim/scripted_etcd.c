@@ -74,10 +74,12 @@ static void describe_txn(struct buf *out, const struct etcd_txn *txn)
         const struct etcd_op *op = &txn->then[i];
         buf_puts(out, i == 0 ? ": " : ", ");
         if (op->type == ETCD_TXN) {
-            must(op->txn->n_compares == 1 && op->txn->n_then == 1);
+            must(op->txn->n_compares >= 1 && op->txn->n_then == 1);
             buf_puts(out, op->txn->then->type == ETCD_PUT ? "put " : "del ");
             describe_key(out, op->txn->then->key, op->txn->then->key_len);
             buf_printf(out, "@%" PRId64, op->txn->compares->expected);
+            if (op->txn->n_compares > 1 && op->txn->compares[1].expected != 0)
+                buf_printf(out, " if barrier@%" PRId64, op->txn->compares[1].expected);
             continue;
         }
         buf_puts(out, op->type == ETCD_PUT ? "put " : "del ");

@@ -344,9 +344,14 @@ static void run_stalled(void)
     RESULT("%s", cluster_is_stalled(node.cluster, LONE_BOOT_MS + parse_ms(words[1])) ? "yes" : "no");
 }
 
+static void run_preload_nodes(void)
+{
+    cluster_preload_nodes(node.cluster, words[1]);
+}
+
 static void run_token(void)
 {
-    const char *token = cluster_token_of(node.cluster, words[1]);
+    const char *token = option("token", cluster_token_of(node.cluster, words[1]));
     RESULT("%zu characters, %s", strlen(token), cluster_verify_token(node.cluster, token) ? "accepted" : "rejected");
 }
 
@@ -586,6 +591,7 @@ static void submit_one(enum store_op_kind kind, const char *path)
                           .note = option("note", NULL),
                           .check = option("check", NULL),
                           .status = (uint8_t)check_status_parse(option("status", NULL)),
+                          .is_deregistration = is_word(2, "deregisters"),
                           .prefers_takeover = is_word(2, "takeover")};
     if (option("base", NULL) != NULL)
         op.base = lone_node_parse_revision(&node, option("base", NULL));
@@ -767,12 +773,15 @@ static void run_from(void)
         q.id = names.id;
     }
     heap_resume();
+    bool is_accepted = true;
     for (uint64_t i = 0; i < number_option("times", 1); i++)
         if (node.is_in_module)
             lone_module_receive(&q);
         else
-            cluster_receive(node.cluster, &q);
+            is_accepted = cluster_receive(node.cluster, &q);
     heap_suspend();
+    if (!is_accepted)
+        RESULT("refused");
 }
 
 /* ── the module ── */
@@ -862,7 +871,7 @@ static const struct script_command {
     {"nodes", run_nodes, false},
     {"members", run_members, false},
     {"stalled", run_stalled, false}, /* stalled SECONDS: whether the latest iteration may still acknowledge then */
-    {"token", run_token, false},     /* token NODE: whether this node accepts the token of that one */
+    {"token", run_token, false},     /* token NODE [token=]: whether this node accepts the token of that one */
 
     {"etcd", run_etcd, false},   /* etcd serves | holds | delays | ERROR [CALL...] [key=]: see struct call_rule */
     {"watch", run_watch, false}, /* watch delivers | holds | drops | repeats REVISION | ends ERROR | refused [ERROR] */
@@ -881,16 +890,17 @@ static const struct script_command {
     /* Each takes PATH [n=COUNT] and members of struct store_op, such as actor=. kilobytes= pads the instance. */
     {"write", run_write, true},
     {"write-state", run_write_state, true},
-    {"delete", run_delete, true},
+    {"delete", run_delete, true}, /* delete PATH [deregisters] */
     {"proxy", run_proxy, true},
-    {"sync", run_sync, true},
+    {"sync", run_sync, true},                   /* sync PATH [deregisters] */
     {"write-setting", run_write_setting, true}, /* write-setting KEY VALUE|deleted */
     {"preload-setting", run_preload_setting, true},
-    {"records", run_records, false},         /* records PATH...: those of them that exist, with their owners */
-    {"preload", run_preload, true},          /* preload PATH STATE [without-spec] [revision=] */
-    {"kv-put", run_kv_put, true},            /* kv-put KEY [VALUE] [n=] */
-    {"kv-load", run_kv_load, false},         /* kv-load [stop=KEY] */
-    {"kv-callback", run_kv_callback, false}, /* kv-callback fails | works */
+    {"preload-nodes", run_preload_nodes, true}, /* preload-nodes "NAME ADDRESS TOKEN..." */
+    {"records", run_records, false},            /* records PATH...: those of them that exist, with their owners */
+    {"preload", run_preload, true},             /* preload PATH STATE [without-spec] [revision=] */
+    {"kv-put", run_kv_put, true},               /* kv-put KEY [VALUE] [n=] */
+    {"kv-load", run_kv_load, false},            /* kv-load [stop=KEY] */
+    {"kv-callback", run_kv_callback, false},    /* kv-callback fails | works */
 
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */

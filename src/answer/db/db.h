@@ -51,9 +51,10 @@ size_t answer_db_retired(const struct answer_db *db);
 /* Freshness of the registry data behind the responses. SERVFAIL makes clients try another server immediately. */
 enum answer_db_view {
     VIEW_CURRENT,
-    VIEW_STALE, /* EDNS responses carry EDE 3 if it fits. */
-    VIEW_SAVED, /* Saved by an earlier process. Like VIEW_STALE, but local names without records get SERVFAIL. */
-    VIEW_NONE,  /* Not loaded yet. Local names get SERVFAIL unless a zone file defines them. */
+    VIEW_BEHIND, /* Answered like VIEW_CURRENT. From here on, workers record the queried services. */
+    VIEW_STALE,  /* EDNS responses carry EDE 3 if it fits. */
+    VIEW_SAVED,  /* From an earlier process. Like VIEW_STALE, but names without records fail over or get SERVFAIL. */
+    VIEW_NONE,   /* Not loaded yet. Local names get SERVFAIL unless a zone file defines them. */
 };
 /* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view);

@@ -88,11 +88,12 @@ static struct tls *node_tls(void *arg)
 }
 
 /* Passes a peer's health message to the cluster, unless this is the old process of an upgrade. */
-static void receive(void *arg, const struct proxy_request *q)
+static bool receive(void *arg, const struct proxy_request *q)
 {
     struct local_node *n = arg;
-    if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)
-        cluster_receive(n->cluster, q);
+    if (n->deps.lifecycle->upgrade >= UPGRADE_SETTLING)
+        return true;
+    return cluster_receive(n->cluster, q);
 }
 
 /* Called when a value of the key-value state has changed in etcd. Passes it to alerting, which stores its silences
@@ -306,11 +307,11 @@ static void log_staleness(struct local_node *n)
 /* Ends the startup of a node that has loaded the registry, once etcd has confirmed that the replica is current. That
  * requires an etcd quorum, so startup continues without the confirmation after max_staleness_ms. The other modules then
  * receive MODULE_SYNCED. */
-static void finish_joining_if_due(struct local_node *n, bool is_stale)
+static void finish_joining_if_due(struct local_node *n)
 {
     if (n->loaded_ms == 0)
         n->loaded_ms = n->time->mono_ms;
-    if (is_stale && n->time->mono_ms - n->loaded_ms < n->config->max_staleness_ms)
+    if (cluster_is_behind(n->cluster) && n->time->mono_ms - n->loaded_ms < n->config->max_staleness_ms)
         return;
     n->role.is_joining = false;
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
@@ -329,9 +330,14 @@ static void set_view(struct local_node *n, enum answer_db_view view)
 static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
-    set_view(n, is_stale ? VIEW_STALE : VIEW_CURRENT);
+    if (is_stale)
+        set_view(n, VIEW_STALE);
+    else if (cluster_is_behind(n->cluster))
+        set_view(n, VIEW_BEHIND);
+    else
+        set_view(n, VIEW_CURRENT);
     if (n->role.is_joining)
-        finish_joining_if_due(n, is_stale);
+        finish_joining_if_due(n);
     if (!n->role.is_joining && is_stale != n->is_stale) {
         n->is_stale = is_stale;
         n->reporter = (struct outage_reporter){.is_probing = n->reporter.is_probing};
@@ -475,6 +481,7 @@ static void fini(void *self)
     struct local_node *n = self;
     cluster_free(n->cluster); /* Cancels its watch, so the etcd client must still exist. */
     buf_fini(&n->own_addresses);
+    buf_fini(&n->snapshot.file.nodes);
     peers_free(n->peers);
     etcd_client_free(n->etcd);
 }

@@ -33,6 +33,7 @@ struct local_snapshot {
     bool is_enabled, was_read, has_changes, is_failing;
     uint64_t expiry_ms;               /* When the loaded snapshot becomes too old, or 0 if none is served. */
     uint64_t earliest_ms, refresh_ms; /* Time of the next save with and without changes. */
+    uint64_t nodes_version;           /* See cluster_saved_nodes_version. */
     uint64_t setting_cursor;
     struct registry_cursor cursor;
     const char *service; /* Name of the cursor's service, in `names`. */

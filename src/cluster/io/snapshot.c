@@ -1,4 +1,4 @@
-/* Keeps a snapshot of the instances and settings on disk, which the node serves if it restarts during an etcd outage.
+/* Keeps a snapshot of the instances, settings and nodes on disk, for a restart during an etcd outage.
  *
  * The control thread collects references to the immutable specs, SLICE per iteration, and a thread writes them. A slow,
  * full or read-only disk therefore delays nothing but the snapshot. The interval between saves grows with the registry,
@@ -60,6 +60,7 @@ static void load(struct local_node *n)
         log_unusable(e.text);
         return;
     }
+    cluster_preload_nodes(n->cluster, buf_cstr(&s->file.nodes));
     uint64_t wall_ms = n->time->wall_us / 1000;
     uint64_t age_ms = 0;
     if (wall_ms > s->file.wall_ms)
@@ -106,6 +107,8 @@ static void begin_save(struct local_node *n)
         return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
     s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
     s->file.revision = st.applied_revision;
+    buf_reset(&s->file.nodes);
+    cluster_save_nodes(n->cluster, &s->file.nodes);
     s->has_changes = false;
     s->error.code = 0;
     s->stage = SAVE_COLLECTING;
@@ -250,6 +253,10 @@ static void continue_save(struct local_node *n, bool may_block)
 void node_snapshot_tick(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
+    uint64_t nodes_version = cluster_saved_nodes_version(n->cluster);
+    if (nodes_version != s->nodes_version)
+        s->has_changes = true;
+    s->nodes_version = nodes_version;
     uint64_t due_ms = s->has_changes ? s->earliest_ms : s->refresh_ms;
     if (s->is_enabled && s->stage == SAVE_IDLE && n->time->mono_ms >= due_ms)
         begin_save(n);

@@ -67,6 +67,7 @@ struct node *membership_self(const struct membership *m);
 const struct list *membership_nodes(const struct membership *m);      /* All nodes ever seen, starting with this one. */
 struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
 struct node *node_find_or_add(struct membership *m, const char *name); /* Returns NULL if out of memory. */
+uint64_t membership_process_count(const struct membership *m);         /* Grows whenever a node gets a new token. */
 /* Returns the node that the registry knows as `owner`, where NULL stands for this node. */
 const struct node *node_of_owner(const struct membership *m, const struct owner *owner);
 
@@ -78,6 +79,8 @@ bool node_is_listed(const struct node *n);
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+/* Treats the node as having a key with this address and token, until its next event. Returns 0 or ERR_NOMEM. */
+int node_assume_key(struct node *n, const char *address, const char *token) MUST_CHECK;
 bool node_key_is_valid(const struct etcd_kv *kv);
 /* Counts one more instance as owned by the node. */
 void node_add_instance(struct node *n);
@@ -108,6 +111,9 @@ struct session_status {
     bool has_left;          /* session_leave was called. */
 };
 const struct session_status *session_status(const struct membership *m);
+/* Returns the token of this node's previous process, by which the peers know the node until this process has written
+ * its key. Returns NULL after that, or if neither etcd nor a local snapshot has provided one. */
+const char *session_previous_token(const struct membership *m);
 
 /* Takes back the node name after another process that had taken it has exited. This process gets a new incarnation
  * (identity) from the wall clock `wall_us`, is no longer superseded, and rewrites its node key at the next

@@ -78,6 +78,11 @@ const struct list *membership_nodes(const struct membership *m)
     return &m->nodes;
 }
 
+uint64_t membership_process_count(const struct membership *m)
+{
+    return m->n_processes;
+}
+
 struct node *node_find(const struct membership *m, const char *name)
 {
     MAP_FOR_EACH_HASH (struct node, n, &m->nodes_by_name, by_name, context_hash(m->ctx, name))
@@ -187,11 +192,9 @@ static void node_left(struct node *n)
     n->grace_from_ms = ctx->now_ms;
 }
 
-/* Applies a new or rewritten node key: stores the node's address, token and key revision, and logs the join if it had
- * no session. Returns 0 or ERR_NOMEM. */
-static int node_joined(struct node *n, const struct node_value *value, int64_t revision)
+/* Stores the address, the token and the revision of a node key. Returns 0 or ERR_NOMEM. */
+static int set_key(struct node *n, const struct node_value *value, int64_t revision)
 {
-    struct cluster_context *ctx = n->membership->ctx;
     char *address = strdup(value->address);
     char *token = strdup(value->token);
     if (address == NULL || token == NULL) {
@@ -199,20 +202,36 @@ static int node_joined(struct node *n, const struct node_value *value, int64_t r
         free(token);
         return ERR_NOMEM;
     }
-    if (!node_has_session(n)) {
-        context_log(ctx, LOG_LEVEL_INFO, "node_joined", n->name, address);
-        n->joined_ms = ctx->now_ms;
-    }
-    /* Two processes reject each other until both have read the node keys, so the first ping waits for an interval. */
     bool is_new_process = n->token == NULL || strcmp(n->token, token) != 0;
-    if (is_new_process)
-        n->heartbeat.sent_ms = ctx->now_ms;
+    if (is_new_process) {
+        /* Two processes reject each other until both have read the node keys, so the first ping waits. */
+        n->heartbeat.sent_ms = n->membership->ctx->now_ms;
+        n->membership->n_processes++;
+    }
     free(n->address);
     free(n->token);
     n->address = address;
     n->token = token;
     n->key_revision = revision;
     node_set_host(n, address);
+    return 0;
+}
+
+int node_assume_key(struct node *n, const char *address, const char *token)
+{
+    return set_key(n, &(struct node_value){.address = address, .token = token}, 1); /* etcd's lowest revision. */
+}
+
+/* Applies a new or rewritten node key, and logs the join if the node had no session. Returns 0 or ERR_NOMEM. */
+static int node_joined(struct node *n, const struct node_value *value, int64_t revision)
+{
+    struct cluster_context *ctx = n->membership->ctx;
+    bool had_session = node_has_session(n);
+    int rc = set_key(n, value, revision);
+    if (rc != 0 || had_session)
+        return rc;
+    context_log(ctx, LOG_LEVEL_INFO, "node_joined", n->name, n->address);
+    n->joined_ms = ctx->now_ms;
     return 0;
 }
 

@@ -16,7 +16,7 @@ struct node_value {
 
 /* Another process that has written the node key under this node's name. */
 struct name_holder {
-    int64_t revision;   /* Of its key, until it has been pinged. Otherwise 0. */
+    int64_t revision;   /* Of its key or the copy, until it has been pinged. Otherwise 0. */
     uint64_t proven_ms; /* If pings cannot identify it: it runs if its key still exists at this time. Otherwise 0. */
     char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
 };
@@ -26,6 +26,7 @@ struct etcd_session {
     char token[PEER_TOKEN_MAX];
     int64_t lease;          /* etcd lease ID, or 0 if there is no session. */
     int64_t key_revision;   /* Latest known revision of the node key, or 0 if it does not exist. */
+    int64_t copy_revision;  /* The same for its copy below KEY_HOLDERS, until this process has held the key. */
     int64_t event_revision; /* Revision of the latest event for the node key. */
     int64_t fence;          /* Node key revision that writes compare, from its event; 0 if not held. */
     bool has_key;           /* This process holds the node key, as far as it knows. */
@@ -67,6 +68,7 @@ struct membership {
     struct node *self;
     struct list nodes;
     struct map nodes_by_name;
+    uint64_t n_processes; /* See membership_process_count. */
     struct node_list node_list;
     bool is_list_dirty; /* The version or revision of node_list must be raised. */
 

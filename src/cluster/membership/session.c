@@ -6,8 +6,8 @@
  * has rewritten the key. The node rewrites it on purpose when the outcome of a transaction is unknown.
  *
  * The node obtains a lease, writes the key and keeps renewing. If the key expires, it opens a new session. A new
- * process that finds the key of another one pings it, and must exit if it replies. Otherwise it overwrites the key, and
- * the older process must exit when it sees that. */
+ * process that finds the key of another one, or the copy that outlasts the session, pings it and must exit if it
+ * replies. Otherwise it overwrites the key, and the older process must exit when it sees that. */
 #include "cluster/membership/private.h"
 
 #include <stdio.h>
@@ -30,6 +30,14 @@ static uint64_t new_incarnation(struct membership *m, uint64_t wall_ms)
 const struct session_status *session_status(const struct membership *m)
 {
     return &m->session.status;
+}
+
+const char *session_previous_token(const struct membership *m)
+{
+    const char *token = m->self->token;
+    if (m->session.status.had_key || token == NULL || strcmp(token, m->session.token) == 0)
+        return NULL;
+    return token;
 }
 
 int64_t session_fence(const struct membership *m)
@@ -86,18 +94,32 @@ static void handle_name_conflict(struct membership *m, uint64_t incarnation)
     status->incarnation = new_incarnation(m, other_start_ms + 1);
 }
 
-/* Remembers the writer of the node key's latest revision, if this process must ping it before it takes the name. */
+/* Returns true if this process may take the name only from a holder that does not respond. */
+static bool must_ask_holder(const struct membership *m)
+{
+    return !m->session.status.had_key && !m->ctx->options.replaces;
+}
+
+/* Returns the revision at which the name was last claimed, as far as this process knows, or 0. */
+static int64_t claim_revision(const struct etcd_session *s)
+{
+    if (s->key_revision != 0)
+        return s->key_revision;
+    return s->copy_revision;
+}
+
+/* Remembers the writer of the latest claim, if this process must ping it before it takes the name. */
 static void note_holder(struct membership *m, const struct node_value *value)
 {
     struct etcd_session *s = &m->session;
-    if (s->status.had_key || s->status.is_superseded || m->ctx->options.replaces)
+    if (!must_ask_holder(m) || s->status.is_superseded)
         return;
     bool is_other_process = value->token != NULL && strcmp(value->token, s->token) != 0;
     if (!is_other_process)
         return;
     if (strcmp(value->token, s->holder.token) != 0)
         s->holder.proven_ms = 0;
-    s->holder.revision = s->key_revision;
+    s->holder.revision = claim_revision(s);
     (void)snprintf(s->holder.address, sizeof(s->holder.address), "%s", value->address);
     (void)snprintf(s->holder.token, sizeof(s->holder.token), "%s", value->token);
 }
@@ -107,6 +129,8 @@ static void note_holder(struct membership *m, const struct node_value *value)
 static bool wait_for_holder_session(struct membership *m)
 {
     struct etcd_session *s = &m->session;
+    if (s->key_revision == 0)
+        return false;
     if (s->holder.proven_ms == 0)
         s->holder.proven_ms = m->ctx->now_ms + HOLDER_SESSIONS * (uint64_t)m->ctx->options.session_ms;
     if (m->ctx->now_ms >= s->holder.proven_ms)
@@ -203,19 +227,30 @@ void session_event(struct membership *m, const struct etcd_kv *kv, const struct 
     handle_name_conflict(m, value->incarnation);
 }
 
-/* Handles a write of the node key that failed its comparison, and returned the current key instead. Remembers the
- * revision that the next attempt must compare, and checks whether another process has taken the name. */
+static int64_t revision_of(const struct etcd_kv *kv)
+{
+    return kv != NULL ? kv->mod_revision : 0;
+}
+
+/* Handles a write of the node key that failed a comparison, and returned the key and its copy instead. Remembers the
+ * revisions that the next attempt must compare, and checks whether another process has taken the name. */
 static void on_key_differs(struct membership *m, const struct etcd_txn_result *result)
 {
-    if (result->n == 0 || result->ops[0].kv == NULL) {
-        m->session.key_revision = 0;
+    const struct etcd_kv *kv = NULL;
+    const struct etcd_kv *copy = NULL;
+    if (result->n > 0)
+        kv = result->ops[0].kv;
+    if (result->n > 1)
+        copy = result->ops[1].kv;
+    m->session.key_revision = revision_of(kv);
+    m->session.copy_revision = revision_of(copy);
+    if (kv == NULL)
+        kv = copy;
+    if (kv == NULL)
         return;
-    }
-    const struct etcd_kv *kv = result->ops[0].kv;
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
     (void)node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
-    m->session.key_revision = kv->mod_revision;
     note_holder(m, &value);
     handle_name_conflict(m, value.incarnation);
 }
@@ -244,27 +279,34 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
     s->key_revision = result->header.revision;
 }
 
-/* Sends a transaction that writes this node's key, attached to the session, if the key still has the revision that this
- * process last saw, and otherwise reads it. on_key_written receives the result. If out of memory, only schedules a
- * retry. */
+/* Sends a transaction that writes this node's key, attached to the session, and its copy. If the key has changed since
+ * this process last saw it, the transaction reads it instead. A process that must ask the holder also compares and
+ * reads the copy. on_key_written receives the result. If out of memory, only schedules a retry. */
 static void write_node_key(struct membership *m)
 {
     struct etcd_session *s = &m->session;
     struct etcd *etcd = m->ctx->deps.etcd;
-    char key[KEY_MAX];
+    char key[KEY_MAX], copy[KEY_MAX];
     struct buf value;
     buf_init(&value, 0);
     node_format_own_key(m, &value);
-    const struct etcd_compare compare = session_compare(m, s->key_revision, key);
-    const struct etcd_op put = {.type = ETCD_PUT,
-                                .key = key,
-                                .key_len = compare.key_len,
-                                .value = (char *)value.data,
-                                .value_len = value.len,
-                                .lease = s->lease};
-    const struct etcd_op get = {.type = ETCD_GET, .key = key, .key_len = compare.key_len};
-    const struct etcd_txn txn = {
-        .compares = &compare, .n_compares = 1, .then = &put, .n_then = 1, .otherwise = &get, .n_otherwise = 1};
+    size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);
+    const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
+                                            {ETCD_MOD, copy, copy_len, s->copy_revision}};
+    size_t key_len = compares[0].key_len;
+    const char *text = (char *)value.data;
+    const struct etcd_op writes[] = {
+        {.type = ETCD_PUT, .key = key, .key_len = key_len, .value = text, .value_len = value.len, .lease = s->lease},
+        {.type = ETCD_PUT, .key = copy, .key_len = copy_len, .value = text, .value_len = value.len}};
+    const struct etcd_op reads[] = {{.type = ETCD_GET, .key = key, .key_len = key_len},
+                                    {.type = ETCD_GET, .key = copy, .key_len = copy_len}};
+    size_t n_compared = must_ask_holder(m) ? 2 : 1;
+    const struct etcd_txn txn = {.compares = compares,
+                                 .n_compares = n_compared,
+                                 .then = writes,
+                                 .n_then = 2,
+                                 .otherwise = reads,
+                                 .n_otherwise = n_compared};
     if (value.failed) {
         retry_later(m->ctx, &s->retry);
     } else {
@@ -336,8 +378,8 @@ void session_begin(struct membership *m)
         return;
     if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
-    bool must_ping_holder = s->key_revision != 0 && s->key_revision == s->holder.revision;
-    if (must_ping_holder) {
+    bool has_unasked_holder = s->holder.revision != 0 && s->holder.revision == claim_revision(s);
+    if (has_unasked_holder && must_ask_holder(m)) {
         ping_holder(m);
     } else if (s->lease != 0) {
         write_node_key(m);

@@ -381,6 +381,8 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
         return event_for_leader(s, kv, is_delete);
     if (strcmp(name, KEY_LAST) == 0)
         event_for_last(s, kv, is_delete);
+    else if (has_prefix(name, KEY_BARRIERS))
+        barriers_event(&s->barriers, name + strlen(KEY_BARRIERS), kv, is_delete);
     return 0;
 }
 

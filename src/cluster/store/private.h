@@ -11,6 +11,7 @@
  *     record.c      the value of an instance key
  *     settings.c    the paths of settings, and their recovery after an etcd restore
  *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
+ *     barrier.c     the keys that order creates and deregistrations across nodes
  *     pace.c        the rate at which etcd commits them
  *     updates.c     delivers updates to the registry in order
  *     freshness.c   the age of the replica, and STORE_SYNC
@@ -36,6 +37,7 @@
 
 #include "base/fair.h"
 #include "base/buf.h"
+#include "cluster/store/barrier.h"
 #include "cluster/store/freshness.h"
 #include "cluster/store/keys.h"
 #include "cluster/store/record.h"
@@ -107,6 +109,7 @@ struct cluster_store {
     struct epoch epoch;
     struct etcd_history history;
     struct key_table keys;
+    struct barriers barriers;
     struct write_queue writes;
     struct update_queue updates;
     struct freshness freshness;

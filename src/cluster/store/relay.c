@@ -13,8 +13,8 @@
 
 bool relay_is_needed(const struct cluster_store *s)
 {
-    const struct session_status *session = session_status(s->membership);
-    if (!session->had_key || session->has_left || !s->freshness.is_ready || !cluster_store_knows_format(s))
+    bool is_known_to_peers = membership_self(s->membership)->token != NULL;
+    if (!is_known_to_peers || session_status(s->membership)->has_left || s->replica.format == FORMAT_REFUSED)
         return false;
     return context_is_etcd_failing(s->ctx) && !freshness_is_fresh(s);
 }

@@ -26,7 +26,7 @@ struct relay {
 };
 
 /* ── relay.c ── */
-/* Returns true if this node has been a member with a loaded replica, and has lost etcd for max_staleness_ms. */
+/* Returns true if this node cannot use etcd and is not fresh, and its peers may know its token. */
 bool relay_is_needed(const struct cluster_store *s);
 /* Looks for a peer, sends it the next request, or stops using it. */
 void relay_begin(struct cluster_store *s);

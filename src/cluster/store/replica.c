@@ -127,6 +127,7 @@ static void begin_resync(struct cluster_store *s, int64_t revision)
     settings_end_recovery_if_late(s);
     leader_forget(s->membership);
     s->cleanup = (struct cleanup){0};
+    s->barriers = (struct barriers){0};
 }
 
 /* Sets the start of the next page to the successor of the key `kv`, by appending a zero byte. If the key is too long to
@@ -268,7 +269,8 @@ bool replica_may_read_page(const struct cluster_store *s)
 {
     const struct session_status *session = session_status(s->membership);
     bool is_delivered = list_is_empty(&s->updates.events) && s->updates.delivering == NULL;
-    return is_delivered && (session->had_key || session->has_failed);
+    bool has_tried_to_join = session->had_key || session->has_failed;
+    return is_delivered && (has_tried_to_join || s->relay.peer != NULL);
 }
 
 void replica_begin(struct cluster_store *s)

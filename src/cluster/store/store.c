@@ -124,6 +124,17 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     return updates_add(s, path, &update, 0, 1); /* The lowest public revision that is not 0. */
 }
 
+/* The initial load ends the assumed session of every key owner whose key it does not find. */
+int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address, const char *token)
+{
+    if (!node_name_is_valid(name))
+        return ERR_FORMAT;
+    struct key_owner *owner = key_owner_find_or_add(s, name);
+    if (owner == NULL)
+        return ERR_NOMEM;
+    return node_assume_key(owner->node, address, token);
+}
+
 /* ── store interface ── */
 
 struct store *cluster_store_interface(struct cluster_store *s)
@@ -147,6 +158,8 @@ static int submit(struct store *interface, const struct store_op *op)
     case STORE_PROXY:
         return proxy_submit(s, op);
     case STORE_SYNC:
+        if (op->is_deregistration)
+            return writes_submit_barrier(s, op);
         return freshness_sync(s, op);
     case STORE_SETTING:
         return writes_submit_setting(s, op);

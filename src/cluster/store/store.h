@@ -56,6 +56,9 @@ bool cluster_store_has_preloaded(const struct cluster_store *s); /* A local snap
  * never written to etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
                           uint64_t snapshot_revision) MUST_CHECK;
+/* The same for a node and its key. */
+int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address,
+                               const char *token) MUST_CHECK;
 
 /* ── public revisions ── */
 

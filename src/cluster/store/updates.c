@@ -158,7 +158,7 @@ static bool is_deletion(const struct store_record *r)
 static void cancel_conflicting_write(struct cluster_store *s, const char *path, const struct item *i)
 {
     struct write *w = write_find(s, path);
-    if (w == NULL || w->base >= i->update.revision)
+    if (w == NULL || w->is_barrier_only || w->base >= i->update.revision)
         return;
     bool expects_no_key = w->base == 0;
     if (expects_no_key && is_deletion(&i->record))

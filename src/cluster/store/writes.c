@@ -6,6 +6,7 @@
  *     compare  MOD(nodes/SELF) == fence
  *     then     put `last`: writer, batch number, reason for deletes
  *              one nested transaction per write:  compare MOD(key) == base,  then put or delete
+ *              put the barriers of the deregistrations, which the creates also compare (barrier.h)
  *              put `actors`, if clients requested any of the writes: a delete has no value that could name them
  *
  * The watch determines the outcome (events.c). `last` identifies the batch, and each write with an event has committed.
@@ -33,11 +34,12 @@
 #include "cluster/fields.h"
 
 #define WRITE_MS     4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
-#define BATCH_OPS    100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
+#define BATCH_OPS    100          /* Writes and barriers per transaction. With three more, must fit ETCD_TXN_OPS. */
 #define BATCHES_MAX  8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
 #define SCAN_MAX     1000         /* Maximum queued writes examined to fill one batch. */
 #define BATCH_BYTES  (512 * 1024) /* A batch ends with the value that reaches this size; etcd accepts 1.5 MiB. */
 #define PIPELINE_MAX 1024         /* As many writes as one connection can have outstanding. */
+#define BARRED_MAX   3            /* A create that its barrier has stopped this often is sent without it. */
 #define MARGIN_MS    500 /* A queued write is refused unless it is expected to commit this long before its timeout. */
 
 static const char overload_message[] = "etcd cannot keep up with the writes; nothing has changed, try again later";
@@ -215,6 +217,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     w->value_len = value_len;
     w->base = op->base;
     w->is_forced = op->is_forced;
+    w->writes_barrier = op->is_deregistration;
     w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
     w->item.update.ticket = op->ticket;
     if (op->actor != NULL) {
@@ -289,6 +292,17 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
         w->owner = owner;
         w->binding = key_binding_of(s, op->spec, op->state);
     }
+    return add_pending(s, op, w);
+}
+
+int writes_submit_barrier(struct cluster_store *s, const struct store_op *op)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(op->service, op->id, path);
+    struct write *w = write_new(s, op, KEY_INSTANCES, path, NULL, 0);
+    if (w == NULL)
+        return ERR_NOMEM;
+    w->is_barrier_only = true;
     return add_pending(s, op, w);
 }
 
@@ -418,6 +432,20 @@ static int64_t expected_revision(const struct cluster_store *s, const struct wri
     return 0;
 }
 
+static int64_t barrier_revision(const struct cluster_store *s, const struct write *w)
+{
+    return s->barriers.revisions[barrier_of(w->path)];
+}
+
+/* Returns true if the write creates an instance and must compare its barrier. That is shared, so without BARRED_MAX a
+ * client that keeps deregistering another instance could block the write. */
+static bool compares_barrier(const struct write *w)
+{
+    bool puts_instance = w->owner != NULL;
+    bool is_create = w->base == 0 || w->compared == 0;
+    return puts_instance && is_create && w->n_barred < BARRED_MAX;
+}
+
 /* Returns the unresolved batch with this number, or NULL. */
 static struct batch *find_batch(const struct cluster_store *s, uint64_t number)
 {
@@ -427,17 +455,29 @@ static struct batch *find_batch(const struct cluster_store *s, uint64_t number)
     return NULL;
 }
 
-/* Committed writes, and those that lost a conflict, have already left the batch with their events. The revision to
- * compare changes for a remaining write if a key that the registry treats as absent (an expired re-registration block
- * or an invalid value) has appeared or disappeared. */
+/* Completes or requeues a write that had no event in its committed batch, if there is a reason for that. The expected
+ * revision changes if a key that the registry treats as absent (an expired re-registration block or an invalid value)
+ * has appeared or disappeared. */
+static void settle_without_event(struct cluster_store *s, struct write *w)
+{
+    if (w->is_barrier_only) {
+        write_committed(s, w, s->replica.received, 0);
+    } else if (w->compared != expected_revision(s, w)) {
+        move_to_resends(s, w);
+    } else if (compares_barrier(w) && w->barrier_compared != barrier_revision(s, w)) {
+        w->n_barred++;
+        move_to_resends(s, w);
+    }
+}
+
+/* Writes that have changed their key, or lost a conflict, have already left the batch with their events. */
 void batch_committed(struct cluster_store *s, uint64_t number)
 {
     struct batch *b = find_batch(s, number);
     if (b == NULL)
         return;
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
-        if (w->compared != expected_revision(s, w))
-            move_to_resends(s, w);
+        settle_without_event(s, w);
     size_t n_sent = b->n_sent;
     bool has_missed_event = !list_is_empty(&b->writes);
     fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message); /* Normally no write is left to fail. */
@@ -553,7 +593,7 @@ void writes_expire(struct cluster_store *s)
 /* Returns true for a delete whose key is already missing from etcd, as after a restore. */
 static bool is_already_deleted(const struct cluster_store *s, const struct write *w)
 {
-    if (w->value != NULL || w->compared != 0)
+    if (w->value != NULL || w->compared != 0 || w->is_barrier_only)
         return false;
     const struct key *k = key_find(s, w->path);
     return k == NULL || k->is_lost;
@@ -575,9 +615,10 @@ static void complete_needless_delete(struct cluster_store *s, struct write *w)
 static void fill_batch(struct cluster_store *s, struct batch *b)
 {
     size_t n_bytes = 0;
+    size_t n_barriers = 0;
     struct queue_pass pass = pass_begin(&s->writes);
     for (size_t n_scanned = 0; n_scanned < SCAN_MAX; n_scanned++) {
-        if (b->n_sent == BATCH_OPS || n_bytes >= BATCH_BYTES)
+        if (b->n_sent + n_barriers >= BATCH_OPS || n_bytes >= BATCH_BYTES)
             return;
         struct write *w = pass_next(&pass);
         if (w == NULL)
@@ -585,6 +626,7 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
         if (has_abandoned_create(s, w->path))
             continue;
         w->compared = expected_revision(s, w);
+        w->barrier_compared = barrier_revision(s, w);
         if (is_already_deleted(s, w)) {
             complete_needless_delete(s, w);
             continue;
@@ -594,6 +636,8 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
             continue;
         if (w->reason != 0)
             b->reason = w->reason;
+        if (w->writes_barrier)
+            n_barriers++;
         b->n_sent++;
         n_bytes += w->value_len;
         w->batch = b;
@@ -602,25 +646,53 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
     }
 }
 
-/* Storage for the nested transaction of one write. */
+/* Storage for the operations of one write. */
 struct guarded_write {
-    struct etcd_compare compare;
+    struct etcd_compare compares[2];
     struct etcd_op change;
     struct etcd_txn txn;
+    char barrier[BARRIER_KEY_SIZE];
 };
 
-/* Returns the operation that applies the write if its key has the expected revision. It points to `storage`. */
-static struct etcd_op guard_write(const struct write *w, struct guarded_write *storage)
+/* Returns the operation that applies the write if its key and, for a create, its barrier have the expected revisions.
+ * It points to `storage`. */
+static struct etcd_op guard_write(const struct cluster_store *s, const struct write *w, struct guarded_write *storage)
 {
-    storage->compare = (struct etcd_compare){ETCD_MOD, w->key, w->key_len, w->compared};
+    storage->compares[0] = (struct etcd_compare){ETCD_MOD, w->key, w->key_len, w->compared};
     storage->change = (struct etcd_op){.type = w->value != NULL ? ETCD_PUT : ETCD_DELETE,
                                        .key = w->key,
                                        .key_len = w->key_len,
                                        .value = w->value,
                                        .value_len = w->value_len};
     storage->txn =
-        (struct etcd_txn){.compares = &storage->compare, .n_compares = 1, .then = &storage->change, .n_then = 1};
+        (struct etcd_txn){.compares = storage->compares, .n_compares = 1, .then = &storage->change, .n_then = 1};
+    if (compares_barrier(w)) {
+        size_t len = barrier_key(s->ctx, barrier_of(w->path), storage->barrier);
+        storage->compares[1] = (struct etcd_compare){ETCD_MOD, storage->barrier, len, w->barrier_compared};
+        storage->txn.n_compares = 2;
+    }
     return (struct etcd_op){.type = ETCD_TXN, .txn = &storage->txn};
+}
+
+/* Fills `ops` with the operations of the batch's writes, and returns their number. They point to `storage`, which has
+ * an element for each write. */
+static size_t build_operations(const struct cluster_store *s, const struct batch *b, struct guarded_write *storage,
+                               struct etcd_op *ops)
+{
+    bool is_written[BARRIERS] = {false}; /* A transaction may write each key only once. */
+    size_t n = 0;
+    LIST_FOR_EACH (const struct write, w, &b->writes, item.link) {
+        uint16_t barrier = barrier_of(w->path);
+        if (!w->is_barrier_only)
+            ops[n++] = guard_write(s, w, storage);
+        if (w->writes_barrier && !is_written[barrier]) {
+            size_t len = barrier_key(s->ctx, barrier, storage->barrier);
+            ops[n++] = (struct etcd_op){.type = ETCD_PUT, .key = storage->barrier, .key_len = len, .value = ""};
+            is_written[barrier] = true;
+        }
+        storage++;
+    }
+    return n;
 }
 
 /* Formats the values of `last` and `actors` into s->value, one after the other. Returns the length of the first. */
@@ -635,7 +707,7 @@ static size_t format_last_and_actors(struct cluster_store *s, const struct batch
     fields_format(last_rows, N_LAST_ROWS, &last, &s->value);
     size_t last_len = s->value.len;
     LIST_FOR_EACH (const struct write, w, &b->writes, item.link)
-        if (w->item.actor != NULL)
+        if (w->item.actor != NULL && !w->is_barrier_only)
             buf_printf(&s->value, "%s %s\n", w->path, w->item.actor);
     return last_len;
 }
@@ -647,7 +719,7 @@ static void send_batch(struct cluster_store *s, struct batch *b)
 {
     struct etcd *etcd = s->ctx->deps.etcd;
     struct guarded_write guarded[BATCH_OPS];
-    struct etcd_op ops[1 + BATCH_OPS + 1]; /* `last`, the writes and `actors`. */
+    struct etcd_op ops[BATCH_OPS + 3]; /* With `last`, the barrier of the final write, and `actors`. */
     char node_key[KEY_MAX], last_key[KEY_MAX], actors_key[KEY_MAX];
     size_t last_len = format_last_and_actors(s, b);
     size_t n_ops = 0;
@@ -656,11 +728,7 @@ static void send_batch(struct cluster_store *s, struct batch *b)
                                     .key_len = context_key(s->ctx, KEY_LAST, "", last_key),
                                     .value = (char *)s->value.data,
                                     .value_len = last_len};
-    struct guarded_write *storage = guarded;
-    LIST_FOR_EACH (const struct write, w, &b->writes, item.link) {
-        ops[n_ops++] = guard_write(w, storage);
-        storage++;
-    }
+    n_ops += build_operations(s, b, guarded, ops + n_ops);
     if (s->value.len > last_len)
         ops[n_ops++] = (struct etcd_op){.type = ETCD_PUT,
                                         .key = actors_key,

@@ -8,15 +8,19 @@
 #include "cluster/store/updates.h"
 
 struct write {
-    struct item item;        /* Must be the first member, because item_free frees the write. */
-    struct map_node by_path; /* While the write is pending. */
-    struct batch *batch;     /* The transaction that carries the write, or NULL while it is queued. */
-    uint64_t base;           /* Public revision of the instance on which the registry based the write. */
-    int64_t compared;        /* etcd revision that the transaction requires the key to have. */
-    struct key_owner *owner; /* Owner to write, or NULL for a delete. */
-    uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
-    uint8_t reason;          /* Reason for a delete (enum change_kind), otherwise 0. */
-    bool is_forced;          /* An expiry or a health change. */
+    struct item item;         /* Must be the first member, because item_free frees the write. */
+    struct map_node by_path;  /* While the write is pending. */
+    struct batch *batch;      /* The transaction that carries the write, or NULL while it is queued. */
+    uint64_t base;            /* Public revision of the instance on which the registry based the write. */
+    int64_t compared;         /* etcd revision that the transaction requires the key to have. */
+    struct key_owner *owner;  /* Owner to write, or NULL for a delete. */
+    uint64_t until_ms;        /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint8_t reason;           /* Reason for a delete (enum change_kind), otherwise 0. */
+    bool is_forced;           /* An expiry or a health change. */
+    bool writes_barrier;      /* It serves a DEREGISTER. */
+    bool is_barrier_only;     /* It leaves the instance's key alone. */
+    uint8_t n_barred;         /* How often its barrier has made this create fail. */
+    int64_t barrier_compared; /* etcd revision that the barrier had when the write was sent. */
     enum key_binding binding;
     const char *path, *value; /* A NULL value deletes the key. */
     size_t key_len, value_len;
@@ -65,6 +69,9 @@ void writes_free(struct write_queue *q);
 /* Encodes a put or delete of an instance and queues it for writes_send. Cancels an earlier pending write to the same
  * key. Returns 0 or ERR_NOMEM. */
 int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+/* Queues a write of the barrier alone, for a DEREGISTER that finds no instance. Its result follows the events of all
+ * earlier commits, so it also serves as STORE_SYNC. Returns 0 or ERR_NOMEM. */
+int writes_submit_barrier(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
 /* Queues a put or delete of a setting for writes_send. Cancels an earlier pending write to the same key. Returns 0 or
  * ERR_NOMEM. */
 int writes_submit_setting(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
@@ -89,9 +96,9 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
  * NULL, and `batch` is 0 unless this process was the writer. An invalid value gives all zeros. */
 struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Resolves this node's batch `number` after its watch events were applied; does nothing if it is not in flight. Writes
- * that are still in the batch had no event, so they failed their comparison. Each is requeued if the revision to
- * compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. Also refuses the queued
- * writes that etcd is too slow for. */
+ * of an instance that are still in the batch had no event, so they failed a comparison. Each is requeued if a revision
+ * to compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. Also refuses the
+ * queued writes that etcd is too slow for. */
 void batch_committed(struct cluster_store *s, uint64_t number);
 /* Handles an event for this node's key. If the key has changed, requeues all in-flight writes, because their
  * transactions can no longer commit. */

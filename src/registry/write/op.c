@@ -129,6 +129,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     if (op->kind != STORE_PUT) /* A put makes this node the owner. */
         to->owner = i->owner;
     to->reason = (uint8_t)removal_kind(op->cause);
+    to->is_deregistration = op->cause == OP_DEREGISTER;
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;
     if (op->actor[0] != '\0')

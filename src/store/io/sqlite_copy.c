@@ -94,7 +94,23 @@ static int insert_rows(sqlite3 *db, const struct sqlite_copy_row *rows, size_t n
     return code;
 }
 
-/* Writes the source, the time, the revision and all rows in one transaction. Returns an SQLite result code. */
+/* Stores the description of the nodes in the table `kv`, and returns an SQLite result code. */
+static int insert_nodes(sqlite3 *db, const struct buf *nodes)
+{
+    sqlite3_stmt *s;
+    if (nodes->len == 0)
+        return SQLITE_OK;
+    int code = sqlite3_prepare_v2(db, "INSERT INTO kv (key, value) VALUES ('nodes', ?)", -1, &s, NULL);
+    if (code != SQLITE_OK)
+        return code;
+    sqlite3_bind_blob(s, 1, nodes->data, (int)nodes->len, SQLITE_STATIC);
+    code = run(s);
+    sqlite3_finalize(s);
+    return code;
+}
+
+/* Writes the source, the time, the revision, the nodes and all rows in one transaction. Returns an SQLite result
+ * code. */
 static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n)
 {
     char begin_sql[160];
@@ -103,6 +119,9 @@ static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sql
              ")",
              (int64_t)c->source, c->wall_ms, (int64_t)c->revision);
     int code = sqlite3_exec(db, begin_sql, NULL, NULL, NULL);
+    if (code != SQLITE_OK)
+        return code;
+    code = insert_nodes(db, &c->nodes);
     if (code != SQLITE_OK)
         return code;
     code = insert_rows(db, rows, n);
@@ -210,6 +229,18 @@ static int read_header(sqlite3 *db, struct sqlite_copy *c, struct err *e)
     return 0;
 }
 
+/* Replaces `out` with the description of the nodes, which is empty if the file has none. */
+static void read_nodes(sqlite3 *db, struct buf *out)
+{
+    sqlite3_stmt *row;
+    buf_reset(out);
+    if (sqlite_first_row(db, "SELECT value FROM kv WHERE key = 'nodes' AND length(value) > 0", &row) == SQLITE_ROW) {
+        const void *text = sqlite3_column_blob(row, 0);
+        buf_append(out, text, (size_t)sqlite3_column_bytes(row, 0));
+    }
+    sqlite3_finalize(row);
+}
+
 /* Verifies the format, the source and the age of the file, and sets the time and the revision of `c`. */
 static int check_file(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
 {
@@ -240,6 +271,8 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
         rc = err_set(e, ERR_FORMAT, "%s cannot be opened as a database", c->path);
     if (rc == 0)
         rc = sqlite_rows_load(&(struct sqlite_source){.db = db, .path = c->path}, each, arg, e);
+    if (rc == 0)
+        read_nodes(db, &c->nodes);
     sqlite3_close(db);
     return rc;
 }

@@ -4,6 +4,7 @@
 #ifndef STORE_IO_SQLITE_COPY_H
 #define STORE_IO_SQLITE_COPY_H
 
+#include "base/buf.h"
 #include "registry/store.h"
 
 /* An instance, or a setting. */
@@ -20,13 +21,14 @@ struct sqlite_copy {
     uint64_t source;   /* Identifies the registry that was copied. */
     uint64_t wall_ms;  /* When the contents were last known to be current. */
     uint64_t revision; /* The contents include all writes up to this one. */
+    struct buf nodes;  /* Text that describes the cluster's nodes. The caller owns it. */
 };
 
 /* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. A file
  * of another schema version is such an error. */
 int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
                       struct err *e) MUST_CHECK;
-/* Sets the time and revision, and calls `each` per record. Fails if the file is missing or damaged, has another
+/* Sets the time, revision and nodes, and calls `each` per record. Fails if the file is missing or damaged, has another
  * source, or has a time that differs from the wall clock by `max_age_ms` or more. */
 int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn *each, void *arg,
                      struct err *e) MUST_CHECK;

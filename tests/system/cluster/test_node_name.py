@@ -9,6 +9,7 @@ import pytest
 
 from certificates import Authority, tls_options
 from ports import free_port
+from tcp_proxy import TcpProxy
 from waiting import TIMEOUT_S, wait_until
 
 NAME_CONFLICT = 3
@@ -123,19 +124,19 @@ def test_stopped_holder_loses_its_name_and_exits_when_it_returns(cluster):
     assert_works(c, successor)
 
 
-def test_holder_without_a_session_loses_its_name(cluster):
-    """A documented limit: the holder's address and token expire with its key."""
-    c = cluster(nodes=0, members=3)
-    cut_off, working = c.etcd.members[:2]
-    holder = c.add("n0", options=SHORT_SESSION | {"etcd.endpoints": cut_off.endpoint})
-    cut_off.pause()
-    try:
-        wait_until(lambda: c.etcd.ctl_at(1, "get", "/rollcall/nodes/n0") == "", what="the session expires")
-        successor = c.add("n0", options=LONG_SESSION | {"etcd.endpoints": working.endpoint})
-    finally:
-        cut_off.resume()
-    assert_exits(holder, "superseded")
-    assert_works(c, successor)
+def test_holder_without_a_session_keeps_its_name_while_it_runs(cluster):
+    c = cluster(nodes=0)
+    host, port = c.etcd.endpoints.split(":")
+    with TcpProxy((host, int(port))) as proxy:
+        holder = c.add("n0", options=SHORT_SESSION | {"etcd.endpoints": proxy.address})
+        proxy.block()
+        wait_until(lambda: c.etcd.ctl("get", "/rollcall/nodes/n0") == "", what="the session expires")
+        twin = c.add("n0", start=False)
+        twin.launch()
+        assert_exits(twin, "name_in_use")
+        assert holder.is_running()
+        holder.kill()
+        assert_works(c, c.add("n0"))
 
 
 def test_one_of_two_new_processes_wins(cluster):

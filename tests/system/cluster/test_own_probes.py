@@ -28,8 +28,20 @@ def failover(server):
     """Starts a second cluster, in which `web` is at 10.2.0.1. Returns the options that fail over to it."""
     dc2 = server()
     dc2.call("REGISTER", "web", "10.2.0.1", 80, "TTL", 0)
+    return failover_to(dc2)
+
+
+def failover_to(dc2):
     return {"dns.failover": "dc2.service.local", "forward dc2.service.local.upstreams": dc2.ready["dns"][0],
             "forward dc2.service.local.remote_domain": "service.local"}
+
+
+def add_node_with_snapshot(c, state_dir):
+    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
+    node = c.add("late", dev=False, config="", dns=dns, registry=registry, http="127.0.0.1:0",
+                 options={"server.state_dir": state_dir, "etcd.address": registry, "forward.upstreams": "127.0.0.1:9"})
+    node.dns = DnsClient(dns)
+    return node
 
 
 def address_of(backend):
@@ -61,10 +73,7 @@ def test_the_last_node_filters_the_instances_of_dead_owners(cluster, listen):
 
 def test_a_node_that_starts_from_its_snapshot_probes(cluster, listen, tmp_path):
     c = cluster(nodes=1)
-    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
-    node = c.add("late", dev=False, config="", dns=dns, registry=registry, http="127.0.0.1:0",
-                 options={"server.state_dir": tmp_path, "etcd.address": registry, "forward.upstreams": "127.0.0.1:9"})
-    node.dns = DnsClient(dns)
+    node = add_node_with_snapshot(c, tmp_path)
     backends = [listen(f"127.0.0.{n}") for n in range(2, 5)]
     endpoints = [backend.getsockname() for backend in backends]
     for backend in backends:
@@ -91,6 +100,26 @@ def test_a_node_that_starts_from_its_snapshot_probes(cluster, listen, tmp_path):
     c.wait_answer("web", live)
 
 
+def test_a_node_that_starts_from_its_snapshot_fails_over(cluster, server, listen, tmp_path):
+    dc2 = server()
+    for name in ("web", "remote"):
+        dc2.call("REGISTER", name, "10.2.0.1", 80, "TTL", 0)
+    c = cluster(nodes=0, options=failover_to(dc2))
+    node = add_node_with_snapshot(c, tmp_path)
+    backend = listen("127.0.0.2")
+    register(node, backend)
+    c.wait_answer("web", ["127.0.0.2"])
+    node.stop()
+    c.etcd.members[0].kill()
+    backend.close()
+    node.launch()
+    node.wait_log("event=snapshot_loaded")
+    for name in ("web", "remote"):
+        c.wait_answer(name, ["10.2.0.1"])
+        assert node.dns.rcode(node.name(name), "AAAA") == "NOERROR"
+    assert node.dns.rcode(node.name("unknown")) == "SERVFAIL"
+
+
 def test_a_cluster_without_etcd_fails_over(cluster, failover, listen):
     c = cluster(nodes=2, options=failover)
     backends = [listen(f"127.0.0.{n}") for n in (2, 3)]
@@ -112,7 +141,7 @@ def test_a_cluster_without_etcd_fails_over(cluster, failover, listen):
 
 def test_queried_services_get_the_probe_budget_first(cluster, listen):
     """The instances of `idle` alone exceed the budget, and come first in the registry."""
-    c = cluster(nodes=2, options={"etcd.stale_after": "2s"})
+    c = cluster(nodes=2, options={"etcd.stale_after": "0"})
     owner, survivor = c
     (closed_port,) = free_ports(1)
     for n in range(210):

@@ -1,12 +1,15 @@
 """One node loses etcd while its peers keep it."""
 
 import json
+import re
 import signal
 
 import pytest
 import redis
 from dns.rcode import NXDOMAIN
 
+from dns_client import DnsClient
+from ports import free_ports
 from tcp_proxy import TcpProxy
 from waiting import wait_until
 
@@ -104,3 +107,36 @@ def test_node_catches_up_after_a_compaction_and_outlives_its_relays(outage):
     other.kill()
     wait_until(lambda: "has found no peer" in explanation(lone, "web"))
     assert lone.query_records(lone.name("web"), "A") == ["10.0.0.2"]
+
+
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_restarted_node_follows_a_deployment(cluster, tmp_path, ending):
+    c = cluster(nodes=1)
+    host, port = c.etcd.endpoints.split(":")
+    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
+    with TcpProxy((host, int(port))) as proxy:
+        lone = c.add("lone", dev=False, config="", dns=dns, registry=registry, http="127.0.0.1:0",
+                     options={**SHORT, "etcd.endpoints": proxy.address, "etcd.address": registry,
+                              "server.state_dir": tmp_path, "forward.upstreams": "127.0.0.1:9"})
+        lone.dns = DnsClient(dns)
+        write(lone, "REGISTER", "web", "10.0.0.1", 80, "ID", "old", "TTL", 0)
+        c[0].kill()
+        c[0].restart()  # The snapshot must have the token of the new process.
+        token = re.search(r"token (\w+)", c.etcd.ctl("get", "/rollcall/nodes/n0"))[1].encode()
+        wait_until(lambda: any(token in path.read_bytes() for path in tmp_path.glob("snapshot-lone-*.db")))
+        getattr(lone, ending)()
+        proxy.block()
+        write(c[0], "REGISTER", "web", "10.0.0.2", 80, "ID", "new", "TTL", 0)
+        write(c[0], "DEREGISTER", "web", "old")
+        lone.expected_status = 0
+        lone.launch()
+        lone.wait_log("event=snapshot_loaded")
+        c.wait_answer("web", ["10.0.0.2"])
+        write(c[0], "REGISTER", "api", "10.0.2.1", 80, "TTL", 0)
+        c.wait_answer("api", ["10.0.2.1"])
+
+        proxy.unblock()
+        write(lone, "REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
+        c.wait_answer("web", ["10.0.0.2", "10.0.0.3"])
+        wait_until(lambda: not relay_of(lone))
+        lone.stop()

@@ -27,9 +27,10 @@ static const char *token_of(void *arg, const char *node)
 
 static struct proxy_request received; /* Its strings are no longer valid. */
 
-static void receive(void *arg, const struct proxy_request *q)
+static bool receive(void *arg, const struct proxy_request *q)
 {
     received = *q;
+    return true;
 }
 
 static const struct command_cluster cluster = {.knows_token = knows_token, .token_of = token_of, .receive = receive};

@@ -660,6 +660,7 @@ static void test_copy_has_instances_and_settings(void **state)
                                            {.setting = &empty},
                                            {.setting = &new}};
     struct sqlite_copy written = {.path = f->path, .source = 7, .wall_ms = clock_wall_us() / 1000, .revision = 9};
+    buf_puts(&written.nodes, "a\nb\n");
     assert_copy_is_refused(written, ERR_IO, "No such file");
     assert_int_equal(sqlite_copy_write(&written, rows, 4, NULL), 0);
 
@@ -668,6 +669,8 @@ static void test_copy_has_instances_and_settings(void **state)
     assert_int_equal(sqlite_copy_read(&read, 3600000, list_record, &listed, NULL), 0);
     assert_string_equal(buf_cstr(&listed), "b= a=new web/x ");
     assert_true(read.wall_ms == written.wall_ms && read.revision == 9);
+    assert_string_equal(buf_cstr(&read.nodes), "a\nb\n");
+    buf_fini(&read.nodes);
     buf_fini(&listed);
 
     assert_copy_is_refused((struct sqlite_copy){.path = f->path, .source = 8}, ERR_FORMAT, "another cluster");
@@ -679,6 +682,7 @@ static void test_copy_has_instances_and_settings(void **state)
     sql(f, "PRAGMA user_version = 5");
     assert_copy_is_refused(written, ERR_FORMAT, "schema version 5");
     spec_unref(rows[0].spec);
+    buf_fini(&written.nodes);
 }
 
 int main(void)

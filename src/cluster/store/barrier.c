@@ -1,0 +1,28 @@
+/* Names the barrier keys, and tracks their revisions. writes.c writes and compares them. */
+#include "cluster/store/barrier.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+uint16_t barrier_of(const char *path)
+{
+    return (uint16_t)(hash_bytes(path, strlen(path), 0) % BARRIERS);
+}
+
+size_t barrier_key(const struct cluster_context *ctx, uint16_t barrier, char out[BARRIER_KEY_SIZE])
+{
+    return (size_t)snprintf(out, BARRIER_KEY_SIZE, "%s" KEY_BARRIERS "%u", ctx->options.prefix, barrier);
+}
+
+void barriers_event(struct barriers *b, const char *name, const struct etcd_kv *kv, bool is_delete)
+{
+    char canonical[8];
+    unsigned barrier = (unsigned)(strtoul(name, NULL, 10) % BARRIERS);
+    (void)snprintf(canonical, sizeof(canonical), "%u", barrier);
+    if (strcmp(name, canonical) != 0)
+        return;
+    b->revisions[barrier] = is_delete ? 0 : kv->mod_revision;
+}
