@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import shutil
 import socket
 
 import pytest
@@ -11,6 +10,7 @@ import hosts
 from http_client import http_request
 from listing import pairs, transition
 from resp_client import RespClient
+from tools import Tool
 from waiting import wait_until
 
 pytestmark = pytest.mark.seconds(180)
@@ -47,10 +47,10 @@ FIREWALL_RULES = {"reject": "reject", "reset": "reject with tcp reset",
 
 def reject(host, address, ports, rule):
     """Applies an nftables rule to the host's connections to these ports."""
-    if shutil.which("nft") is None:
-        pytest.skip("apt-get install nftables")
-    host.run("nft", "add table inet test; add chain inet test out { type filter hook output priority 0; }; "
-             f"add rule inet test out ip daddr {address} tcp dport {{ {', '.join(map(str, ports))} }} {rule}")
+    nft = Tool("nft")
+    with host:
+        nft.accepts("add table inet test; add chain inet test out { type filter hook output priority 0; }; "
+                    f"add rule inet test out ip daddr {address} tcp dport {{ {', '.join(map(str, ports))} }} {rule}")
 
 
 @pytest.mark.parametrize("fault", ["drop", "unreachable", "blackhole", "prohibit", *FIREWALL_RULES])
