@@ -75,7 +75,7 @@ def test_terminal(server):
 def test_change_is_charged_to_the_token_that_made_it(server, tmp_path):
     (tmp_path / "tokens").touch(0o600)
     (tmp_path / "tokens").write_text("ci ci-secret-12345 write=web\nops ops-secret-12345 admin\n")
-    s = server(options={"access.tokens": tmp_path / "tokens"})
+    s = server(options={"access.tokens": tmp_path / "tokens", "server.log_level": "info"})
     with RespClient(s.unix_path) as c:
         def churn():
             for port in range(1, 1000):
