@@ -329,6 +329,11 @@ static void busy_writer_drops_only_its_own_changes(void **state)
         assert_int_equal(changelog_after(c, revision - 1)->revision, revision);
     assert_false(has_dropped(c, "web", 0) || has_dropped(c, "db", 0));
     assert_true(has_dropped(c, "a", 900) && has_dropped(c, "cache", 900));
+    uint64_t last_dropped = 980; /* The changes of "a" have the multiples of 20. */
+    while (changelog_after(c, last_dropped - 1)->revision == last_dropped)
+        last_dropped -= 20;
+    assert_true(has_dropped(c, "a", last_dropped - 1));
+    assert_false(has_dropped(c, "a", last_dropped));
     changelog_free(c);
 }
 
