@@ -107,6 +107,20 @@ static void usage_follows_the_author_and_ignores_check_tags(void **state)
     assert_int_equal(stored(), 0);
 }
 
+static void named_ports_are_charged_beside_checks(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 check=\"ttl 1h\" port=p:1" SHOP);
+    assert_int_equal(f.registry->accounts.names.len, 2); /* The service and the port. */
+}
+
+static void replacing_the_instance_of_another_token_is_growth(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    assert_ok("register web b 10.0.0.1 80 author=remote:other by=other");
+    quota.storage_bytes = stored();
+    assert_reply("register web b 10.0.0.2 80" SHOP, "storage quota");
+}
+
 static void full_storage_refuses_only_growth(void **state)
 {
     assert_ok("register web a 10.0.0.1 80 meta=k=long" SHOP);
@@ -226,6 +240,23 @@ static void loops_are_stopped_on_the_way_back(void **state)
     assert_reply("register web c 10.0.0.1 80" SHOP, "try again in 1201s");
 }
 
+static void escapes_count_twice(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80 meta=k=axbxc" SHOP);
+    uint64_t plain = shop()->written_bytes;
+    assert_ok("register web a 10.0.0.1 80 meta=k=a\\b\\c" SHOP);
+    assert_int_equal(shop()->written_bytes, 2 * plain + 2);
+}
+
+static void writes_in_flight_add_up(void **state)
+{
+    quota.bytes_per_s = LOW_RATE;
+    run("store holding");
+    run("register web a 10.0.0.1 80" SHOP);
+    run("register web b 10.0.0.1 80" SHOP);
+    assert_reply("register web c 10.0.0.1 80" SHOP, "write rate quota");
+}
+
 static void failed_writes_do_not_count(void **state)
 {
     quota.bytes_per_s = LOW_RATE;
@@ -270,6 +301,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(names_are_charged_once_per_service, setup, teardown),
         cmocka_unit_test_setup_teardown(usage_follows_the_author_and_ignores_check_tags, setup, teardown),
+        cmocka_unit_test_setup_teardown(named_ports_are_charged_beside_checks, setup, teardown),
+        cmocka_unit_test_setup_teardown(replacing_the_instance_of_another_token_is_growth, setup, teardown),
         cmocka_unit_test_setup_teardown(full_storage_refuses_only_growth, setup, teardown),
         cmocka_unit_test_setup_teardown(external_health_may_exceed_the_storage_slightly, setup, teardown),
         cmocka_unit_test_setup_teardown(registrations_in_flight_are_charged_until_they_fail, setup, teardown),
@@ -278,6 +311,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(instances_of_other_nodes_are_charged, setup, teardown),
         cmocka_unit_test_setup_teardown(rate_refuses_changes_until_the_bucket_has_drained, setup, teardown),
         cmocka_unit_test_setup_teardown(loops_are_stopped_on_the_way_back, setup, teardown),
+        cmocka_unit_test_setup_teardown(escapes_count_twice, setup, teardown),
+        cmocka_unit_test_setup_teardown(writes_in_flight_add_up, setup, teardown),
         cmocka_unit_test_setup_teardown(failed_writes_do_not_count, setup, teardown),
         cmocka_unit_test_setup_teardown(waiting_registrations_count_unless_they_are_renewals, setup, teardown),
         cmocka_unit_test_setup_teardown(writes_at_other_nodes_count_unless_they_are_renewals, setup, teardown),
