@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 
 int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
 {
     *q = (struct fair_queue){.seed = seed, .limit = limit};
     list_init(&q->root.waiting);
+    list_init(&q->root.children);
     return map_init(&q->shares);
 }
 
@@ -38,6 +40,9 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
     parent->refs++;
     list_init(&s->turn);
     list_init(&s->waiting);
+    list_init(&s->children);
+    list_push(&parent->children, &s->sibling);
+    parent->n_children++;
     map_insert(&q->shares, &s->node, hash);
     return s;
 }
@@ -59,6 +64,8 @@ void fair_put(struct fair_queue *q, struct fair_share *s)
     s->refs--;
     if (s->refs > 0 || s == &q->root)
         return;
+    list_remove(&s->sibling);
+    s->parent->n_children--;
     fair_put(q, s->parent);
     map_remove(&q->shares, &s->node);
     free(s);
@@ -110,17 +117,24 @@ struct list *fair_peek(const struct fair_queue *q)
     return NULL;
 }
 
-void fair_start(struct fair_share *s, struct list *item)
+/* Dequeues an item, and moves its service and token to the back of their queues. */
+static void end_turn(struct fair_share *s, struct list *item)
 {
     fair_remove(s, item);
-    s->refs++;
-    for (; s != NULL; s = s->parent) {
-        s->running++;
-        if (s->parent != NULL && !list_is_empty(&s->waiting)) {
+    for (; s->parent != NULL; s = s->parent) {
+        if (!list_is_empty(&s->waiting)) {
             list_remove(&s->turn);
             list_push(&s->parent->waiting, &s->turn);
         }
     }
+}
+
+void fair_start(struct fair_share *s, struct list *item)
+{
+    end_turn(s, item);
+    s->refs++;
+    for (; s != NULL; s = s->parent)
+        s->running++;
 }
 
 void fair_finish(struct fair_queue *q, struct fair_share *s)
@@ -128,4 +142,82 @@ void fair_finish(struct fair_queue *q, struct fair_share *s)
     for (struct fair_share *at = s; at != NULL; at = at->parent)
         at->running--;
     fair_put(q, s);
+}
+
+void fair_push_first(struct fair_share *s, struct list *item)
+{
+    fair_push(s, item);
+    list_remove(item);
+    list_push(s->waiting.next, item);
+}
+
+size_t fair_count(const struct fair_queue *q)
+{
+    size_t n = 0;
+    LIST_FOR_EACH (const struct fair_share, token, &q->root.waiting, turn)
+        LIST_FOR_EACH (const struct fair_share, service, &token->waiting, turn)
+            for (const struct list *at = service->waiting.next; at != &service->waiting; at = at->next)
+                n++;
+    return n;
+}
+
+struct list *fair_pop(struct fair_queue *q)
+{
+    if (fair_is_empty(q))
+        return NULL;
+    struct fair_share *token = CONTAINER_OF(q->root.waiting.next, struct fair_share, turn);
+    struct fair_share *service = CONTAINER_OF(token->waiting.next, struct fair_share, turn);
+    struct list *item = service->waiting.next;
+    end_turn(service, item);
+    return item;
+}
+
+void fair_hold(struct fair_share *s, struct list *item, uint32_t n_slots)
+{
+    fair_push(s, item);
+    for (; s != NULL; s = s->parent)
+        s->running += n_slots;
+}
+
+void fair_release(struct fair_share *s, struct list *item, uint32_t n_slots)
+{
+    fair_remove(s, item);
+    for (; s != NULL; s = s->parent)
+        s->running -= n_slots;
+}
+
+struct fair_share *fair_largest(struct fair_queue *q)
+{
+    struct fair_share *largest = CONTAINER_OF(q->root.children.next, struct fair_share, sibling);
+    LIST_FOR_EACH (struct fair_share, token, &q->root.children, sibling)
+        if (token->running > largest->running)
+            largest = token;
+    uint32_t average = MAX(largest->running / largest->n_children, 1);
+    for (;;) { /* Smaller services move to the back, so that the next call need not pass them again. */
+        struct fair_share *service = CONTAINER_OF(largest->children.next, struct fair_share, sibling);
+        if (service->running >= average)
+            return service;
+        list_remove(&service->sibling);
+        list_push(&largest->children, &service->sibling);
+    }
+}
+
+/* Each round meets the demands up to the level, and divides the rest equally among the larger ones. */
+uint64_t fair_level(const struct list *demands, uint64_t total)
+{
+    uint64_t level = 0;
+    for (;;) {
+        uint64_t left = total;
+        uint64_t n_larger = 0;
+        LIST_FOR_EACH (const struct fair_demand, demand, demands, link)
+            if (demand->amount <= level)
+                left -= demand->amount;
+            else
+                n_larger++;
+        if (n_larger == 0)
+            return total;
+        if (left / n_larger <= level)
+            return level;
+        level = left / n_larger;
+    }
 }

@@ -1,7 +1,10 @@
 /* A queue that divides a limited number of slots among tokens, and each token's slots among its services.
  *
  * Tokens take turns, as do the services of a token; the items of one service are FIFO. Running work cannot be
- * preempted, so each share may take only a part of what the others have left (docs/design/health.md). */
+ * preempted, so each share may take only a part of what the others have left (docs/design/health.md).
+ *
+ * The same shares serve three simpler cases: a queue without slots (fair_pop), a table that discards items of its
+ * largest user when it is full (fair_hold), and a rate that is divided among tokens (fair_level). */
 #ifndef BASE_FAIR_H
 #define BASE_FAIR_H
 
@@ -13,7 +16,9 @@ struct fair_share {
     struct fair_share *parent; /* a service's token, or a token's root */
     struct list turn;          /* in parent->waiting while `waiting` is not empty */
     struct list waiting;       /* of child shares, or of a service's items */
-    uint32_t refs, running;
+    struct list children, sibling;
+    uint32_t refs, n_children;
+    uint32_t running; /* slots taken by fair_start and fair_hold */
     bool is_admin;
 };
 
@@ -43,5 +48,31 @@ void fair_start(struct fair_share *s, struct list *item);
 void fair_finish(struct fair_queue *q, struct fair_share *s);
 /* Returns whether a service, or its token, has all the slots that it may take now. */
 bool fair_is_full(const struct fair_queue *q, const struct fair_share *s);
+
+/* Like fair_push, but the item goes before the other items of its service. */
+void fair_push_first(struct fair_share *s, struct list *item);
+static inline bool fair_is_empty(const struct fair_queue *q)
+{
+    return list_is_empty(&q->root.waiting);
+}
+size_t fair_count(const struct fair_queue *q); /* Counts the queued items one by one. */
+/* Dequeues the item whose turn it is, without regard to slots. Returns NULL if the queue is empty. */
+struct list *fair_pop(struct fair_queue *q);
+
+/* Appends an item that takes `n_slots` slots for as long as it is in the queue. Enforces no limit. */
+void fair_hold(struct fair_share *s, struct list *item, uint32_t n_slots);
+/* Undoes fair_hold. */
+void fair_release(struct fair_share *s, struct list *item, uint32_t n_slots);
+/* Returns the service that should give up a held item: of the token with the most slots, one that has at least the
+ * average. At least one slot must be held. The cost grows with the number of tokens, but not of services. */
+struct fair_share *fair_largest(struct fair_queue *q);
+
+struct fair_demand {
+    struct list link;
+    uint64_t amount;
+};
+/* Divides `total` among a list of demands by max-min fairness, and returns the most that each may get. Smaller demands
+ * are met in full. Returns `total` if it suffices for all. */
+uint64_t fair_level(const struct list *demands, uint64_t total);
 
 #endif

@@ -72,12 +72,50 @@ static void tokens_and_services_take_turns(void **state)
     fair_fini(&q);
 }
 
+static void largest_is_a_large_service_of_the_largest_token(void **state)
+{
+    static const struct {
+        const char *token, *service;
+        uint32_t n_slots;
+    } holders[] = {{"a", "x", 8}, {"b", "x", 1}, {"b", "y", 5}, {"b", "z", 3}};
+    struct fair_share *shares[4];
+    struct list items[4];
+    struct fair_queue q;
+    assert_int_equal(fair_init(&q, 0, 1), 0);
+    for (unsigned i = 0; i < 4; i++) {
+        shares[i] = fair_get(&q, holders[i].token, holders[i].service);
+        fair_hold(shares[i], &items[i], holders[i].n_slots);
+    }
+    assert_ptr_equal(fair_largest(&q), shares[2]);
+    fair_release(shares[2], &items[2], 5);
+    assert_ptr_equal(fair_largest(&q), shares[0]);
+    assert_int_equal(q.root.running, 12);
+    assert_int_equal(fair_count(&q), 3);
+    fair_fini(&q);
+}
+
+static void level_meets_small_demands_in_full(void **state)
+{
+    struct fair_demand demands[] = {{.amount = 10}, {.amount = 900}, {.amount = 0}, {.amount = 300}, {.amount = 500}};
+    struct list all;
+    list_init(&all);
+    assert_int_equal(fair_level(&all, 1000), 1000);
+    for (unsigned i = 0; i < 5; i++)
+        list_push(&all, &demands[i].link);
+    assert_int_equal(fair_level(&all, 1000), 345);
+    assert_int_equal(fair_level(&all, 1709), 899);
+    assert_int_equal(fair_level(&all, 1710), 1710);
+    assert_int_equal(fair_level(&all, 3), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_services_do_not_enlarge_the_share_of_a_token),
         cmocka_unit_test(hanging_services_leave_slots_for_others),
         cmocka_unit_test(tokens_and_services_take_turns),
+        cmocka_unit_test(largest_is_a_large_service_of_the_largest_token),
+        cmocka_unit_test(level_meets_small_demands_in_full),
     };
     return cmocka_run_group_tests_name("fair queue", tests, NULL, NULL);
 }
