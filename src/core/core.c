@@ -546,9 +546,9 @@ static bool process_updates(struct core *c, size_t max, const struct loop_time *
 }
 
 /* Brings the probe scheduler and host name resolution up to date with the registry. Returns 0 or ERR_NOMEM. */
-static int resync_monitoring(struct core *c, const struct loop_time *t)
+static int resync_monitoring(struct core *c)
 {
-    int rc = health_resync(c->deps.health, c->deps.registry, t->now_ms);
+    int rc = health_resync(c->deps.health, c->deps.registry);
     if (rc != 0 || c->deps.host_instances == NULL)
         return rc;
     return host_instances_resync(c->deps.host_instances, c->deps.registry);
@@ -559,7 +559,7 @@ static int resync_monitoring(struct core *c, const struct loop_time *t)
 static void start_probes(struct core *c, const struct loop_time *t)
 {
     if (c->must_resync && c->retry_ms == 0) {
-        c->must_resync = resync_monitoring(c, t) != 0;
+        c->must_resync = resync_monitoring(c) != 0;
         if (c->must_resync)
             schedule_retry(c, t);
     }

@@ -14,6 +14,8 @@ libhealth_a_SOURCES = \
 
 noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \
+	src/health/io/connect_watch.c \
+	src/health/io/connect_watch.h \
 	src/health/io/idle.c \
 	src/health/io/idle.h \
 	src/health/io/lookups.h \

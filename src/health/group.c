@@ -47,13 +47,13 @@ void group_leave(struct map *groups, struct group_member *member)
     }
 }
 
-bool group_admit(struct slot_group *group, uint64_t gap_ms, unsigned burst, uint64_t now_ms)
+bool group_admit(uint64_t *bucket_empty_ms, uint64_t gap_ms, unsigned burst, uint64_t now_ms)
 {
-    if (group->bucket_empty_ms < now_ms)
-        group->bucket_empty_ms = now_ms;
-    if (group->bucket_empty_ms > now_ms + (burst - 1) * gap_ms)
+    if (*bucket_empty_ms < now_ms)
+        *bucket_empty_ms = now_ms;
+    if (*bucket_empty_ms > now_ms + (burst - 1) * gap_ms)
         return false;
-    group->bucket_empty_ms += gap_ms;
+    *bucket_empty_ms += gap_ms;
     return true;
 }
 

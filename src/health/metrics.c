@@ -28,7 +28,7 @@ static const struct metric rows[] = {
     {"probes_later_than_<n>ms", NULL, "Probes that started more than n milliseconds late.", .emit = emit_delays},
     {"probes_late_max_ms", NULL, "Longest delay of a probe.", AT(counts.late_max_ms)},
     {"checks_probed", "rollcall_checks", "Checks that this server probes.", AT(counts.checks)},
-    {"check_interval_ms", NULL, "Interval of checks with default timing, which grows if there are many.",
+    {"check_interval_ms", NULL, "Longest interval of checks with default timing, which grows if a token has many.",
      AT(counts.interval_ms)},
     {"probe_connections_max", NULL, "Maximum number of persistent probe connections.", AT(max_connections)},
     {NULL, "rollcall_check_results_total", "Completed probes by result.", METRIC_FAMILY},
@@ -39,7 +39,7 @@ static const struct metric rows[] = {
 };
 const struct metric_table health_metrics = METRIC_TABLE(INFO_HEALTH, rows);
 
-void health_collect(const struct health *h, size_t max_connections, struct metric_sink *sink)
+void health_collect(struct health *h, size_t max_connections, struct metric_sink *sink)
 {
     struct health_values v = {.max_connections = max_connections};
     health_counts(h, &v.counts);

@@ -1,12 +1,14 @@
 /* The probe scheduler. Instances come and go while slow probes run, yet no check may be missed or probed twice
  * concurrently, so scheduling is kept separate from I/O.
  *
- * An instance with checks has a `plan` with one slot per check. Each slot cycles through three states:
+ * An instance with checks has a `plan` with one slot per check. Each slot cycles through these states:
  *
- *          arm(now)            due               within its share
- *     new ─────────► wheel ─────────►  fair queue  ─────────► running
- *                      ▲                                         │ health_done
- *                      └──────── max(start + interval, now) ◄────┘
+ *                    in its turn                within its share
+ *     new ──► paced ─────────────► fair queue ──────────────────► running
+ *               ▲                      ▲ due                         │ health_done
+ *               └────── an event ─── wheel ◄── start + interval ◄────┘
+ *
+ * A slot that an event makes due stays in the wheel while it is paced, so that it cannot become later than before.
  *
  * A `struct active_probe` holds references to everything that the prober reads, because the instance may be replaced,
  * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
@@ -48,11 +50,12 @@ const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
 
 struct slot {
     struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
-    struct list waiting;
+    struct list waiting, paced;
     struct plan *plan;
     struct active_probe *run; /* the running probe, or NULL */
     struct group_member by_endpoint, by_tag;
     uint64_t contested_ms;          /* when another instance gained this check's tag; 0 once probes have settled it */
+    uint64_t bucket_empty_ms;       /* of the rate limit for its early probes */
     enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
     uint8_t cost;                   /* what the slot has added to the budget */
     uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
@@ -64,7 +67,8 @@ struct slot {
 struct plan { /* one instance's probe schedule, stored in instance->checks->health */
     struct list link;
     struct instance *instance;
-    struct fair_share *share;
+    struct fair_share *share, *paced_share;
+    struct budget_account *account, *stand_in_account;
     uint32_t epoch;
     uint16_t n_slots;
     struct slot slots[]; /* one per check; the slots of TTL checks are never scheduled */
@@ -87,6 +91,7 @@ struct active_probe {
 struct health {
     struct wheel wheel;
     struct fair_queue queue; /* due slots */
+    struct fair_queue paced; /* first and early probes, which may come in bursts */
     struct list plans;
     struct map runs, groups;
     struct probe_budget budget;
@@ -94,7 +99,7 @@ struct health {
     struct active_probe *last;           /* last completed probe; the event from health_done points into it */
     struct rng rng;
     uint64_t seed;
-    uint64_t first_us, early_us; /* pacing clocks for the first probes of new checks, and for early probes */
+    uint64_t paced_us; /* the time given to the latest probe that left `paced` */
     uint64_t last_probe;
     uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
     struct health_counts counts;
@@ -113,9 +118,12 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
         return ERR_NOMEM;
     wheel_init(&h->wheel, now_ms);
     list_init(&h->plans);
+    budget_init(&h->budget);
+    budget_init(&h->stand_in_budget);
     h->rng.state = seed;
     h->seed = seed;
-    if (map_init(&h->runs) != 0 || map_init(&h->groups) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
+    bool has_maps = map_init(&h->runs) == 0 && map_init(&h->groups) == 0;
+    if (!has_maps || fair_init(&h->queue, max_probes, seed) != 0 || fair_init(&h->paced, 0, seed) != 0) {
         health_free(h);
         return ERR_NOMEM;
     }
@@ -144,6 +152,9 @@ void health_free(struct health *h)
     map_fini(&h->runs);
     groups_fini(&h->groups);
     fair_fini(&h->queue);
+    fair_fini(&h->paced);
+    budget_fini(&h->budget);
+    budget_fini(&h->stand_in_budget);
     run_free(h->last);
     while (!list_is_empty(&h->plans)) {
         struct plan *plan = CONTAINER_OF(h->plans.next, struct plan, link);
@@ -174,26 +185,30 @@ static uint64_t endpoint_hash(const struct health *h, const struct instance_spec
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
-static struct probe_budget *budget_of(struct health *h, const struct slot *s)
+static struct budget_account *account_of(const struct slot *s)
 {
     if (s->is_stand_in)
-        return &h->stand_in_budget;
-    return &h->budget;
+        return s->plan->stand_in_account;
+    return s->plan->account;
 }
 
 /* Replaces the slot's contribution to the probe budget with `cost`. After an adoption, it moves to the other budget. */
-static void slot_set_cost(struct health *h, struct slot *s, uint8_t cost)
+static void slot_set_cost(struct slot *s, uint8_t cost)
 {
-    budget_of(h, s)->cost[s->budget_class] -= s->cost;
-    s->is_stand_in = s->plan->instance->owner != NULL;
-    budget_of(h, s)->cost[s->budget_class] += cost;
+    bool is_stand_in = s->plan->instance->owner != NULL;
+    if (is_stand_in != s->is_stand_in) {
+        budget_charge(account_of(s), s->budget_class, s->cost, 0);
+        s->cost = 0;
+        s->is_stand_in = is_stand_in;
+    }
+    budget_charge(account_of(s), s->budget_class, s->cost, cost);
     s->cost = cost;
 }
 
 /* Returns true if the slot is scheduled, waiting or running, which holds for every check except TTL checks. */
 static bool is_probed(const struct slot *s)
 {
-    return wheel_is_armed(&s->timer) || !list_is_empty(&s->waiting) || s->run != NULL;
+    return s->cost > 0;
 }
 
 /* Unschedules the slot, and takes it out of its groups and the budget. A running probe continues, but its result will
@@ -202,10 +217,11 @@ static void slot_clear(struct health *h, struct slot *s)
 {
     if (is_probed(s))
         h->counts.checks--;
-    slot_set_cost(h, s, 0);
+    slot_set_cost(s, 0);
     group_leave(&h->groups, &s->by_endpoint);
     group_leave(&h->groups, &s->by_tag);
     wheel_disarm(&h->wheel, &s->timer);
+    fair_remove(s->plan->paced_share, &s->paced);
     if (!list_is_empty(&s->waiting)) {
         fair_remove(s->plan->share, &s->waiting);
         h->counts.waiting--;
@@ -224,6 +240,35 @@ static struct plan *plan_of(const struct instance *i)
     return i->checks->health;
 }
 
+static void plan_free(struct health *h, struct plan *plan)
+{
+    fair_put(&h->queue, plan->share);
+    fair_put(&h->paced, plan->paced_share);
+    budget_put(plan->account);
+    budget_put(plan->stand_in_account);
+    free(plan);
+}
+
+/* Returns an empty plan that refers to the shares of the instance's token and service, or NULL if out of memory. */
+static struct plan *plan_new(struct health *h, const struct instance *i)
+{
+    struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
+    if (plan == NULL)
+        return NULL;
+    const char *token = spec_token(i->spec);
+    plan->share = fair_get(&h->queue, token, i->service->name);
+    plan->paced_share = fair_get(&h->paced, token, i->service->name);
+    plan->account = budget_get(&h->budget, token);
+    plan->stand_in_account = budget_get(&h->stand_in_budget, token);
+    bool has_shares = plan->share != NULL && plan->paced_share != NULL;
+    bool has_accounts = plan->account != NULL && plan->stand_in_account != NULL;
+    if (!has_shares || !has_accounts) {
+        plan_free(h, plan);
+        return NULL;
+    }
+    return plan;
+}
+
 /* Unschedules all checks of the instance and frees its plan, if it has one. */
 static void plan_remove(struct health *h, struct instance *i)
 {
@@ -233,8 +278,7 @@ static void plan_remove(struct health *h, struct instance *i)
     for (uint16_t k = 0; k < plan->n_slots; k++)
         slot_clear(h, &plan->slots[k]);
     list_remove(&plan->link);
-    fair_put(&h->queue, plan->share);
-    free(plan);
+    plan_free(h, plan);
     i->checks->health = NULL;
 }
 
@@ -246,31 +290,18 @@ static bool has_probes(const struct instance *i)
     return false;
 }
 
-/* Returns the due time for one of possibly many probes that should start now. PACE_BURST of them may start at once, and
- * further ones are PACE_GAP_US apart. *clock_us holds the time given to the previous probe, and is advanced. */
-static uint64_t pace(uint64_t *clock_us, uint64_t now_ms)
-{
-    uint64_t now_us = now_ms * 1000, lead_us = PACE_BURST * PACE_GAP_US;
-    if (*clock_us + lead_us < now_us)
-        *clock_us = now_us - lead_us;
-    *clock_us += PACE_GAP_US;
-    if (*clock_us <= now_us)
-        return now_ms;
-    return (*clock_us + 999) / 1000;
-}
-
 /* Schedules the first probe of a check and adds it to the budget; a TTL check is never probed. The check also joins the
  * groups through which it is probed early: an adaptive one when its target closes a connection, and one with a tag when
  * another instance gains that tag. Returns 0 or ERR_NOMEM. */
-static int slot_begin(struct health *h, struct slot *s, const struct check_spec *spec, uint64_t now_ms)
+static int slot_begin(struct health *h, struct slot *s, const struct check_spec *spec)
 {
     if (spec->type == CHECK_TTL)
         return 0;
-    wheel_arm(&h->wheel, &s->timer, pace(&h->first_us, now_ms));
+    fair_push(s->plan->paced_share, &s->paced);
     h->counts.checks++;
     s->budget_class = budget_class_of(spec);
     s->last_cost = PROBE_COST_PLAIN;
-    slot_set_cost(h, s, PROBE_COST_PLAIN);
+    slot_set_cost(s, PROBE_COST_PLAIN);
     const struct instance *i = s->plan->instance;
     char tag[CHECK_SPEC_TEXT_MAX];
     int rc = 0;
@@ -290,7 +321,7 @@ static bool is_current(const struct plan *plan)
 
 /* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. An instance
  * without probed checks gets none. Returns 0, or ERR_NOMEM, which also leaves it without one. */
-static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
+static int plan_sync(struct health *h, struct instance *i)
 {
     const struct plan *old = plan_of(i);
     if (old != NULL && is_current(old))
@@ -298,26 +329,22 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
     plan_remove(h, i);
     if (!has_probes(i))
         return 0;
-    struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
+    struct plan *plan = plan_new(h, i);
     if (plan == NULL)
         return ERR_NOMEM;
-    plan->share = fair_get(&h->queue, spec_token(i->spec), i->service->name);
-    if (plan->share == NULL) {
-        free(plan);
-        return ERR_NOMEM;
-    }
     plan->instance = i;
     plan->epoch = i->checks->epoch;
     plan->n_slots = instance_n_checks(i);
     for (uint16_t k = 0; k < plan->n_slots; k++) {
         wheel_entry_init(&plan->slots[k].timer);
         list_init(&plan->slots[k].waiting);
+        list_init(&plan->slots[k].paced);
         plan->slots[k].plan = plan;
     }
     list_push(&h->plans, &plan->link);
     i->checks->health = plan;
     for (uint16_t k = 0; k < plan->n_slots; k++) {
-        if (slot_begin(h, &plan->slots[k], &i->checks->specs[k], now_ms) != 0) {
+        if (slot_begin(h, &plan->slots[k], &i->checks->specs[k]) != 0) {
             plan_remove(h, i);
             return ERR_NOMEM;
         }
@@ -326,38 +353,37 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 }
 
 /* Updates the probe schedule of every instance of the service. Returns ERR_NOMEM if that failed for any of them. */
-static int service_sync(struct health *h, struct service *s, uint64_t now_ms)
+static int service_sync(struct health *h, struct service *s)
 {
     int rc = 0;
     LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-        if (plan_sync(h, instance, now_ms) != 0)
+        if (plan_sync(h, instance) != 0)
             rc = ERR_NOMEM;
     return rc;
 }
 
 /* ── early probes ── */
 
-/* Applies the rate limit on early probes. Counts an event and returns true if it may make the group's checks due. */
-static bool admit_event(const struct health *h, struct slot_group *group, uint64_t now_ms)
+/* Counts an event, and returns true if it may make the group's checks due. */
+static bool admit_event(struct slot_group *group, uint64_t now_ms)
 {
-    uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(&h->budget);
-    if (gap_ms < EARLY_GAP_MS)
-        gap_ms = EARLY_GAP_MS;
-    return group_admit(group, gap_ms, EARLY_BURST, now_ms);
+    return group_admit(&group->bucket_empty_ms, EARLY_GAP_MS, EARLY_BURST, now_ms);
 }
 
-/* Makes the slot's next probe due as soon as the pacing of early probes allows. Does nothing if it is due by then
- * anyway, or if a probe is already waiting or running. */
-static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
+/* Counts an early probe of the slot, and returns true if its token's budget allows it. This limit is not the group's,
+ * because any token may probe an endpoint. */
+static bool admit_early_probe(struct slot *s, uint64_t now_ms)
 {
-    if (!wheel_is_armed(&s->timer))
-        return;
-    uint64_t clock_us = h->early_us;
-    uint64_t due_ms = pace(&clock_us, now_ms);
-    if (due_ms >= s->timer.deadline_ms)
-        return;
-    h->early_us = clock_us;
-    wheel_arm(&h->wheel, &s->timer, due_ms);
+    uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(account_of(s));
+    return group_admit(&s->bucket_empty_ms, gap_ms, EARLY_BURST, now_ms);
+}
+
+/* Makes the slot's next probe due as soon as pacing allows, before the first probes of its service. Does nothing if a
+ * probe is already paced, waiting or running. */
+static void slot_hasten(struct slot *s)
+{
+    if (wheel_is_armed(&s->timer) && list_is_empty(&s->paced))
+        fair_push_first(s->plan->paced_share, &s->paced);
 }
 
 void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
@@ -365,10 +391,11 @@ void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
     struct slot_group *group = group_find(&h->groups, hash);
     if (group == NULL)
         return;
-    if (!admit_event(h, group, now_ms))
+    if (!admit_event(group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_endpoint.link)
-        slot_hasten(h, s, now_ms);
+        if (admit_early_probe(s, now_ms))
+            slot_hasten(s);
 }
 
 /* Marks the passing checks of `tag` at the service's other instances as contested, and probes them early, unless the
@@ -379,7 +406,7 @@ static void contest_tag(struct health *h, const struct instance *new_holder, con
     struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
     if (group == NULL)
         return;
-    if (!admit_event(h, group, now_ms))
+    if (!admit_event(group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {
         const struct instance *i = s->plan->instance;
@@ -387,8 +414,10 @@ static void contest_tag(struct health *h, const struct instance *new_holder, con
             continue;
         if (i->checks->states[s - s->plan->slots].status != CHECK_PASSING)
             continue;
+        if (!admit_early_probe(s, now_ms))
+            continue;
         s->contested_ms = now_ms;
-        slot_hasten(h, s, now_ms);
+        slot_hasten(s);
     }
 }
 
@@ -410,7 +439,7 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
         return 0;
     struct instance *i = x->u.change.instance;
     if (x->u.change.kind == CHANGE_POLICY && i == NULL)
-        return service_sync(h, x->u.change.service, now_ms);
+        return service_sync(h, x->u.change.service);
     if (i == NULL)
         return 0;
     if (x->u.change.is_removed) {
@@ -418,14 +447,14 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
         return 0;
     }
     contest_new_tags(h, x, now_ms);
-    return plan_sync(h, i, now_ms);
+    return plan_sync(h, i);
 }
 
-int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
+int health_resync(struct health *h, const struct registry *r)
 {
     int rc = 0;
     for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
-        if (service_sync(h, s, now_ms) != 0)
+        if (service_sync(h, s) != 0)
             rc = ERR_NOMEM;
     return rc;
 }
@@ -459,6 +488,34 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
     return run;
 }
 
+/* Moves a slot from the timing wheel, the paced queue or both to the queue of probes that wait for their share. */
+static void enqueue(struct health *h, struct slot *s)
+{
+    wheel_disarm(&h->wheel, &s->timer);
+    fair_remove(s->plan->paced_share, &s->paced);
+    fair_push(s->plan->share, &s->waiting);
+    h->counts.waiting++;
+}
+
+/* Makes first and early probes due, PACE_BURST at once and then PACE_GAP_US apart. Tokens and services take turns, and
+ * a check that is removed before its turn uses no time. */
+static void enqueue_paced(struct health *h, uint64_t now_ms)
+{
+    uint64_t now_us = now_ms * 1000;
+    uint64_t lead_us = PACE_BURST * PACE_GAP_US;
+    if (h->paced_us + lead_us < now_us)
+        h->paced_us = now_us - lead_us;
+    while (h->paced_us + PACE_GAP_US <= now_us) {
+        struct list *next = fair_pop(&h->paced);
+        if (next == NULL)
+            return;
+        struct slot *s = CONTAINER_OF(next, struct slot, paced);
+        enqueue(h, s);
+        s->timer.deadline_ms = now_ms;
+        h->paced_us += PACE_GAP_US;
+    }
+}
+
 /* Moves at most HEALTH_BATCH due slots to the waiting queue, because every check may be due after a stall. The rest
  * stay in the timing wheel with their original due times. */
 static void enqueue_due(struct health *h, uint64_t now_ms)
@@ -467,9 +524,7 @@ static void enqueue_due(struct health *h, uint64_t now_ms)
         struct wheel_entry *e = wheel_pop(&h->wheel, now_ms);
         if (e == NULL)
             return;
-        struct slot *s = CONTAINER_OF(e, struct slot, timer);
-        fair_push(s->plan->share, &s->waiting);
-        h->counts.waiting++;
+        enqueue(h, CONTAINER_OF(e, struct slot, timer));
     }
 }
 
@@ -487,11 +542,11 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 
 /* Counts a probe of the slot, and returns whether it must use a new connection. Only an adaptive check ever must, once
  * in every few probes. */
-static bool count_connection_probe(struct health *h, struct slot *s)
+static bool count_connection_probe(struct slot *s)
 {
     if (s->budget_class != BUDGET_ADAPTIVE)
         return false;
-    bool is_busy = budget_min_interval_ms(budget_of(h, s)) > CHECK_ADAPTIVE_INTERVAL_MS;
+    bool is_busy = budget_min_interval_ms(account_of(s)) > CHECK_ADAPTIVE_INTERVAL_MS;
     unsigned limit = is_busy ? CONNECTION_PROBES_BUSY : CONNECTION_PROBES;
     s->n_connection_probes++;
     if (s->n_connection_probes < limit)
@@ -503,6 +558,7 @@ static bool count_connection_probe(struct health *h, struct slot *s)
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
 {
     enqueue_due(h, now_ms);
+    enqueue_paced(h, now_ms);
     if (now_ms < h->retry_ms)
         return 0;
     size_t n = 0;
@@ -521,8 +577,8 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.running++;
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
-        count_late(h, late_ms, budget_interval_ms(budget_of(h, s), run->check_spec));
-        bool must_reconnect = count_connection_probe(h, s);
+        count_late(h, late_ms, budget_interval_ms(account_of(s), run->check_spec));
+        bool must_reconnect = count_connection_probe(s);
         out[n++] = (struct probe_job){
             .probe = run->probe,
             .check_spec = run->check_spec,
@@ -535,6 +591,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
             .check = run->check,
             .late_ms = late_ms,
             .must_reconnect = must_reconnect,
+            .has_large_token = budget_is_large(account_of(s)),
             .fills_share = fair_is_full(&h->queue, run->share),
         };
     }
@@ -558,9 +615,9 @@ void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)
 
 /* Charges the budget with the lower cost of the slot's last two probes. A persistent connection must be opened too, so
  * only a cost that repeats counts. */
-static void update_cost(struct health *h, struct slot *s, uint8_t cost)
+static void update_cost(struct slot *s, uint8_t cost)
 {
-    slot_set_cost(h, s, MIN(cost, s->last_cost));
+    slot_set_cost(s, MIN(cost, s->last_cost));
     s->last_cost = cost;
 }
 
@@ -568,7 +625,7 @@ static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 {
     const struct slot *s = run->slot;
-    uint32_t interval_ms = budget_interval_ms(budget_of(h, s), run->check_spec);
+    uint32_t interval_ms = budget_interval_ms(account_of(s), run->check_spec);
     if (s->is_stand_in)
         interval_ms = MAX(interval_ms, s->plan->instance->checks->min_interval_ms);
     uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
@@ -643,7 +700,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
                     .output = output,
                     .duration_ms = (uint32_t)(now_ms - run->start_ms)},
     };
-    update_cost(h, s, run->cost);
+    update_cost(s, run->cost);
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
     wheel_arm(&h->wheel, &s->timer, MAX(due_ms, now_ms));
     return status != CHECK_NONE;
@@ -653,13 +710,16 @@ uint64_t health_next_ms(const struct health *h)
 {
     if (fair_peek(&h->queue) != NULL)
         return h->retry_ms;
-    return wheel_next_ms(&h->wheel);
+    uint64_t next_ms = wheel_next_ms(&h->wheel);
+    if (fair_is_empty(&h->paced))
+        return next_ms;
+    return MIN(next_ms, h->paced_us / 1000 + WHEEL_TICK_MS); /* Several probes share a wakeup. */
 }
 
-void health_counts(const struct health *h, struct health_counts *out)
+void health_counts(struct health *h, struct health_counts *out)
 {
     *out = h->counts;
-    out->interval_ms = budget_min_interval_ms(&h->budget);
+    out->interval_ms = budget_longest_interval_ms(&h->budget);
     if (out->interval_ms < CHECK_ADAPTIVE_INTERVAL_MS)
         out->interval_ms = CHECK_ADAPTIVE_INTERVAL_MS;
 }

@@ -5,9 +5,9 @@
  *     registry_step ◄── EVENT_PROBE_RESULT ◄── health_done ◄───────────────────────┘
  *
  * A check's first probe is due immediately, but a burst of new checks is paced at two per millisecond so that existing
- * checks stay on schedule. Later probes are due `interval` +- 10 % after the start of the previous one. At most
- * `max_probes` run concurrently, in shares (base/fair.h). Probes of one check never overlap. TTL checks are timed
- * by the registry instead.
+ * checks stay on schedule; tokens and services take turns. Later probes are due `interval` +- 10 % after the start of
+ * the previous one. At most `max_probes` run concurrently, in shares (base/fair.h). Probes of one check never overlap.
+ * TTL checks are timed by the registry instead.
  *
  * Checks without an explicit interval slow down to stay within a budget (health/budget.h). An adaptive check is also
  * probed early: to confirm a result that contradicts its status, and when its target closes a connection. When an
@@ -43,10 +43,11 @@ struct probe_job {
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed */
     /* If not 0, the probe times out unless its TCP connection is established within this time. */
     uint32_t connect_timeout_ms;
-    uint16_t check;      /* index among the instance's checks */
-    uint64_t late_ms;    /* delay between the probe's due time and its start */
-    bool must_reconnect; /* The probe must close an idle connection instead of using it. */
-    bool fills_share;    /* Further probes of this service and token must wait. */
+    uint16_t check;       /* index among the instance's checks */
+    uint64_t late_ms;     /* delay between the probe's due time and its start */
+    bool must_reconnect;  /* The probe must close an idle connection instead of using it. */
+    bool has_large_token; /* Its token has more checks than the average token. */
+    bool fills_share;     /* Further probes of this service and token must wait. */
 };
 
 /* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */
@@ -60,7 +61,7 @@ void health_set_max_probes(struct health *h, uint32_t max_probes);
  * are probed early. After ERR_NOMEM, the instance is not probed until health_resync succeeds. */
 int health_effect(struct health *h, const struct effect *x, uint64_t now_ms) MUST_CHECK;
 /* Recovers from a failed health_effect by scanning all instances, which is expensive. Retry later on ERR_NOMEM. */
-int health_resync(struct health *h, const struct registry *r, uint64_t now_ms) MUST_CHECK;
+int health_resync(struct health *h, const struct registry *r) MUST_CHECK;
 /* Returns up to `cap` probes to start now; each counts as running until health_done. A call handles at most
  * HEALTH_BATCH due checks. If more are due, health_next_ms requests another call immediately. */
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap);
@@ -85,15 +86,15 @@ struct health_counts {
     uint64_t running;                     /* probes in progress */
     uint64_t waiting;                     /* due probes delayed by the max_probes limit */
     uint64_t checks;                      /* checks currently scheduled */
-    uint64_t interval_ms;                 /* interval of adaptive checks, which grows beyond the budget */
+    uint64_t interval_ms;                 /* longest interval of adaptive checks, which grows beyond the budget */
     uint64_t skipped;                     /* whole check intervals missed while due probes waited */
     uint64_t late[HEALTH_LATE_BUCKETS];   /* probes that started more than health_late_ms[i] late */
     uint64_t late_max_ms;                 /* longest delay between a probe's due time and its start */
 };
-void health_counts(const struct health *h, struct health_counts *out);
+void health_counts(struct health *h, struct health_counts *out);
 
 extern const struct metric_table health_metrics;
 /* Emits the health metrics. `max_connections` is the prober's limit on persistent connections. */
-void health_collect(const struct health *h, size_t max_connections, struct metric_sink *sink);
+void health_collect(struct health *h, size_t max_connections, struct metric_sink *sink);
 
 #endif

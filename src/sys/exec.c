@@ -4,7 +4,7 @@
  *
  * Failure handling:
  * - On timeout the group is killed and the result is reported without waiting to reap the child, which may be stuck in
- *   the kernel. While DYING_MAX children are unreaped, no program is started.
+ *   the kernel. While STUCK_MAX children have outlived their kill by STUCK_S, no program is started.
  * - A program that writes more than OUTPUT_MAX bytes is killed.
  * - A job completes when the program exits, not at end of file, because its descendants may hold the pipe open.
  * - If exec fails, the child writes the reason to the pipe and exits with status 127.
@@ -35,7 +35,8 @@
 #define SYS_pidfd_open 434
 #endif
 
-#define DYING_MAX   64
+#define STUCK_MAX   64
+#define STUCK_S     5.0 /* Even under load, a killed program exits sooner unless it is blocked in the kernel. */
 #define OUTPUT_MAX  (1024 * 1024)
 #define CAPTURE_MAX 2048 /* bytes of output that are saved */
 #define SHOWN_MAX   256  /* bytes of the first output line that program_describe shows */
@@ -54,6 +55,7 @@ struct child_process {
     uint32_t timeout_ms;
     size_t read_len;
     bool is_dying; /* killed and reported, but not reaped yet */
+    bool is_stuck; /* dying for longer than STUCK_S */
     size_t captured_len;
     char captured[CAPTURE_MAX];
 };
@@ -61,7 +63,7 @@ struct child_process {
 struct program_runner {
     struct ev_loop *loop;
     struct list running, dying;
-    unsigned n_dying;
+    unsigned n_stuck;
     program_done_fn *done;
 };
 
@@ -116,12 +118,10 @@ static void report_result(struct child_process *j, int status, const char *summa
     uint64_t number = j->number;
     memcpy(output, j->captured, j->captured_len);
     output[j->captured_len] = '\0'; /* A NUL byte in the output truncates the string earlier. */
-    if (j->is_dying) {
+    if (j->is_dying)
         list_push(&r->dying, &j->link);
-        r->n_dying++;
-    } else {
+    else
         job_free(j);
-    }
     r->done(arg, number, &(struct program_result){.status = status, .summary = summary, .output = output});
 }
 
@@ -131,6 +131,8 @@ static void kill_and_report(struct child_process *j, const char *summary)
     kill_group(j);
     close_pipe(j);
     ev_timer_stop(j->runner->loop, &j->on_timeout);
+    ev_timer_set(&j->on_timeout, STUCK_S, 0.);
+    ev_timer_start(j->runner->loop, &j->on_timeout);
     list_remove(&j->link);
     j->is_dying = true;
     report_result(j, PROGRAM_KILLED, summary);
@@ -174,6 +176,11 @@ static void on_output(struct ev_loop *loop, ev_io *io, int revents)
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct child_process *j = timer->data;
+    if (j->is_dying) {
+        j->is_stuck = true;
+        j->runner->n_stuck++;
+        return;
+    }
     char duration[DURATION_TEXT_MAX], summary[64];
     snprintf(summary, sizeof(summary), "timeout after %s", duration_format(j->timeout_ms, duration));
     kill_and_report(j, summary);
@@ -199,7 +206,8 @@ static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
     siginfo_t end = {.si_signo = 0};
     int rc = waitid(WAIT_PIDFD, (id_t)j->pidfd, &end, WEXITED);
     if (j->is_dying) {
-        j->runner->n_dying--;
+        if (j->is_stuck)
+            j->runner->n_stuck--;
         job_free(j);
         return;
     }
@@ -285,8 +293,8 @@ static int spawn(struct child_process *j, const struct program_job *job)
 
 int program_start(struct program_runner *r, const struct program_job *job, struct err *e)
 {
-    if (r->n_dying >= DYING_MAX)
-        return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_dying);
+    if (r->n_stuck >= STUCK_MAX)
+        return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_stuck);
     struct child_process *j = malloc(sizeof(*j));
     if (j == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));

@@ -36,8 +36,10 @@ void idle_fini(struct idle_connections *c)
         close(c->io.fd);
 }
 
-bool idle_is_full(const struct idle_connections *c)
+bool idle_is_full(const struct idle_connections *c, bool has_large_token)
 {
+    if (has_large_token)
+        return c->n > c->max - c->max / 8;
     return c->n > c->max;
 }
 

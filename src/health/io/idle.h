@@ -16,8 +16,9 @@ struct idle_connections {
 /* Uses the options loop, max_idle, closed and arg. */
 void idle_init(struct idle_connections *c, const struct prober_options *o);
 void idle_fini(struct idle_connections *c);
-/* Returns whether a probe must close its connection when it ends. */
-bool idle_is_full(const struct idle_connections *c);
+/* Returns whether a probe must close its connection when it ends. A token with more checks than the average leaves
+ * an eighth of the connections to the others. */
+bool idle_is_full(const struct idle_connections *c, bool has_large_token);
 /* Calls `closed` with `endpoint` when the peer closes or resets the socket. The watch ends when the socket is closed.
  * If this host lacks the resources for it, the next regular probe finds the failure instead. */
 void idle_watch(struct idle_connections *c, int fd, uint64_t endpoint);

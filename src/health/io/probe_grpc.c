@@ -17,6 +17,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "health/io/connect_watch.h"
 #include "health/io/idle.h"
 #include "health/io/lookups.h"
 #include "net/grpc.h"
@@ -62,8 +63,7 @@ struct probe {
     struct probe_target target;
     struct connection *connection; /* owned; may be NULL */
     ev_timer timeout;              /* covers the whole probe: lookup, connect and call */
-    ev_timer connect_timer;        /* see target_connect_period_s */
-    bool has_connect_timeout, is_connect_late;
+    struct connect_watch connect;
     size_t len;
     uint8_t request[CHECK_PATH_MAX + 8];
 };
@@ -99,7 +99,9 @@ static void on_expiry(struct ev_loop *loop, ev_timer *timer, int events)
 static void keep_connection(struct probe *p)
 {
     struct connection *c = p->connection;
-    if (!p->spec->is_adaptive || !grpc_is_ready(c->grpc) || idle_is_full(p->owner->connections))
+    if (!p->spec->is_adaptive || !grpc_is_ready(c->grpc))
+        return;
+    if (idle_is_full(p->owner->connections, p->target.has_large_token))
         return;
     p->connection = NULL;
     c->probe = NULL;
@@ -128,7 +130,7 @@ static struct connection *find_connection(const struct probe *p, uint64_t key, b
 static void probe_free(struct probe *p)
 {
     ev_timer_stop(p->owner->loop, &p->timeout);
-    ev_timer_stop(p->owner->loop, &p->connect_timer);
+    connect_watch_stop(&p->connect, p->owner->loop);
     list_remove(&p->link);
     connection_free(p->connection);
     free(p);
@@ -152,27 +154,31 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     char text[TARGET_TIMEOUT_MAX];
     if (grpc_is_resolving(p->connection->grpc))
         lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
-    if (p->is_connect_late && grpc_is_connecting(p->connection->grpc))
+    if (p->connect.is_late && grpc_is_connecting(p->connection->grpc))
         finish(p, CHECK_CRITICAL, CHECK_OUTPUT_NO_CONNECTION);
     else
         finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
 }
 
-/* Tests periodically whether the TCP handshake has finished. If not, a probe with a connect timeout fails, and any
- * other is marked as late. Once connected, the timer stops, and a late probe gets its whole timeout again. */
-static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
+static bool is_connecting(const void *arg)
 {
-    struct probe *p = timer->data;
-    if (!grpc_is_connecting(p->connection->grpc)) {
-        ev_timer_stop(loop, timer);
-        if (p->is_connect_late)
-            ev_timer_again(loop, &p->timeout);
-        return;
-    }
-    p->is_connect_late = true;
-    if (p->has_connect_timeout)
-        on_timeout(loop, timer, events);
+    const struct probe *p = arg;
+    return grpc_is_connecting(p->connection->grpc);
 }
+
+static void on_late_connection(void *arg)
+{
+    struct probe *p = arg;
+    ev_timer_again(p->owner->loop, &p->timeout);
+}
+
+static void on_connect_timeout(void *arg)
+{
+    struct probe *p = arg;
+    on_timeout(p->owner->loop, &p->timeout, 0);
+}
+
+static const struct connect_callbacks connect_callbacks = {is_connecting, on_late_connection, on_connect_timeout};
 
 /* ── health check call ── */
 
@@ -344,16 +350,13 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     p->target = *target;
     p->id = job->probe;
     p->spec = job->check_spec;
-    p->has_connect_timeout = job->connect_timeout_ms != 0;
     double timeout_s = job->check_spec->timeout_ms / 1e3;
-    double period_s = target_connect_period_s(job);
     ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);
-    ev_timer_init(&p->connect_timer, on_connect_timer, period_s, period_s);
-    p->timeout.data = p->connect_timer.data = p;
+    connect_watch_init(&p->connect, &connect_callbacks, p);
+    p->timeout.data = p;
     ev_now_update(g->loop); /* libev's cached time may be stale in a long event loop iteration */
     ev_timer_start(g->loop, &p->timeout);
-    if (period_s != 0)
-        ev_timer_start(g->loop, &p->connect_timer);
+    connect_watch_start(&p->connect, g->loop, job);
     list_push(&g->running, &p->link);
     int rc = open_probe(g, job, p, e);
     if (rc != 0)

@@ -23,6 +23,7 @@
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/list.h"
+#include "health/io/connect_watch.h"
 #include "health/io/idle.h"
 #include "health/io/lookups.h"
 #include "health/io/request.h"
@@ -43,9 +44,7 @@ struct probe_transfer {
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, endpoint, deadline_ms;
-    ev_timer connect_timer; /* watches the TCP handshake of an adaptive check */
-    bool has_connect_timeout;
-    bool is_connect_late;         /* The timer's latest test found the handshake unfinished. */
+    struct connect_watch connect;
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
@@ -94,7 +93,7 @@ static bool is_caused_by_os(const struct probe_transfer *t, CURLcode code, long 
 /* Writes the check output for a failed transfer. A message of the system gets a lower-case initial. */
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
-    if (code == CURLE_OPERATION_TIMEDOUT && t->is_connect_late) {
+    if (code == CURLE_OPERATION_TIMEDOUT && t->connect.is_late) {
         snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         target_timeout_text(t->request.spec->timeout_ms, out);
@@ -162,7 +161,7 @@ static void transfer_free(struct probe_transfer *t)
 /* Ends the use of a transfer. It is kept for a later probe, or freed if there are enough spare ones. */
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
-    ev_timer_stop(n->loop, &t->connect_timer);
+    connect_watch_stop(&t->connect, n->loop);
     request_fini(&t->request);
     list_remove(&t->link);
     if (n->n_spare == POOL_MAX) {
@@ -266,8 +265,6 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
     return is_set && set_tls_policy(t);
 }
 
-static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events);
-
 /* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if out of memory. */
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
@@ -282,8 +279,6 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
         return NULL;
     list_init(&t->link);
     t->owner = n;
-    ev_init(&t->connect_timer, on_connect_timer);
-    t->connect_timer.data = t;
     t->easy = curl_easy_init();
     if (t->easy == NULL || !set_common(n, t)) {
         transfer_free(t);
@@ -327,7 +322,7 @@ static bool set_connection_options(const struct probe_net *n, struct probe_trans
     long verifies_host = verifies_peer ? 2 : 0;
     long connects_only = is_connect_only(r->spec);
     long is_fresh = needs_fresh_connection(r->spec);
-    long closes = is_fresh || idle_is_full(n->connections);
+    long closes = is_fresh || idle_is_full(n->connections, r->target.has_large_token);
     long dns_cache_s = 0;
     if (target_needs_lookup(&r->target, r->host))
         dns_cache_s = DNS_CACHE_S;
@@ -348,7 +343,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     t->fd = -1;
     t->denial = NULL;
     t->has_socket = false;
-    t->is_connect_late = false;
+    t->connect.is_late = false;
     t->open_errno = 0;
     t->error[0] = '\0';
     if (get_or_create_shard(n, &t->request, &t->loop) != 0)
@@ -373,7 +368,7 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
 {
     struct probe_request *r = &t->request;
     uint64_t now_ms = clock_mono_ms();
-    ev_timer_stop(n->loop, &t->connect_timer);
+    connect_watch_stop(&t->connect, n->loop);
     if (now_ms >= t->deadline_ms)
         return CURLE_OPERATION_TIMEDOUT;
     if (r->n_redirects == r->spec->redirects)
@@ -417,46 +412,39 @@ static void restart(struct probe_net *n, struct probe_transfer *t)
 }
 
 /* Returns whether the transfer has opened a socket whose TCP handshake has not completed. */
-static bool is_connecting(const struct probe_transfer *t)
+static bool is_connecting(const void *arg)
 {
+    const struct probe_transfer *t = arg;
     struct sockaddr_storage peer;
     socklen_t len = sizeof(peer);
     return t->fd >= 0 && getpeername(t->fd, (struct sockaddr *)&peer, &len) != 0;
 }
 
-/* Tests periodically whether the TCP handshake has finished. If not, a probe with a connect timeout fails, and any
- * other is marked as late. Once connected, the timer stops, and a late probe starts again with its whole timeout.
- * CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
-static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
+/* Starts the transfer again with its whole timeout, because libcurl cannot extend that of a running one. */
+static void on_late_connection(void *arg)
 {
-    struct probe_transfer *t = timer->data;
-    if (!is_connecting(t)) {
-        ev_timer_stop(loop, timer);
-        if (t->is_connect_late) { /* libcurl cannot extend the timeout of a running transfer. */
-            curl_loop_remove(t->loop, t->easy);
-            t->must_reconnect = false;
-            t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
-            restart(t->owner, t);
-        }
-        return;
-    }
-    t->is_connect_late = true;
-    if (t->has_connect_timeout) {
-        curl_loop_remove(t->loop, t->easy);
-        finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
-    }
+    struct probe_transfer *t = arg;
+    curl_loop_remove(t->loop, t->easy);
+    t->must_reconnect = false;
+    t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
+    restart(t->owner, t);
 }
 
-/* Starts the connect timer if the job calls for one and the target is an IP address. With a host name, libcurl may try
- * several addresses at once, so no single socket shows the progress. */
+static void on_connect_timeout(void *arg)
+{
+    struct probe_transfer *t = arg;
+    curl_loop_remove(t->loop, t->easy);
+    finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+}
+
+/* Watches the handshake if the target is an IP address. With a host name, libcurl may try several addresses at once, so
+ * no single socket shows the progress. */
 static void watch_connect(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
 {
-    double period_s = target_connect_period_s(job);
-    if (period_s == 0 || target_needs_lookup(&t->request.target, t->request.host))
-        return;
-    t->has_connect_timeout = job->connect_timeout_ms != 0;
-    ev_timer_set(&t->connect_timer, period_s, period_s);
-    ev_timer_start(n->loop, &t->connect_timer);
+    static const struct connect_callbacks callbacks = {is_connecting, on_late_connection, on_connect_timeout};
+    connect_watch_init(&t->connect, &callbacks, t);
+    if (!target_needs_lookup(&t->request.target, t->request.host))
+        connect_watch_start(&t->connect, n->loop, job);
 }
 
 /* Reports to the scheduler's budget that the transfer has opened a new connection to the target, if it has. Failed
@@ -588,7 +576,7 @@ void probe_net_free(struct probe_net *n)
     if (n == NULL)
         return;
     LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
-        ev_timer_stop(n->loop, &t->connect_timer);
+        connect_watch_stop(&t->connect, n->loop);
         curl_loop_remove(t->loop, t->easy);
         request_fini(&t->request);
     }

@@ -8,8 +8,6 @@
 #include "base/duration.h"
 #include "base/hash.h"
 
-#define CONNECT_LATE_S 0.6 /* The second test then follows the first retransmission of a SYN, which takes 1 s. */
-
 /* Parses an IP address, with IPv4 mapped to IPv6. Returns false for a host name. Like getaddrinfo, accepts short forms
  * such as 127.1. */
 static bool parse_address(const char *host, struct in6_addr *out)
@@ -49,6 +47,7 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
     *t = (struct probe_target){.guard = guard,
                                .client = hash_bytes(client, strlen(client), 0),
                                .port = check->port,
+                               .has_large_token = job->has_large_token,
                                .is_instance = check->host[0] == '\0'};
     if (t->port == 0)
         t->port = job->spec->port;
@@ -112,15 +111,6 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
 {
     struct in6_addr a;
     return !parse_address(target_address(t, host), &a);
-}
-
-double target_connect_period_s(const struct probe_job *job)
-{
-    if (job->connect_timeout_ms != 0)
-        return job->connect_timeout_ms / 1e3;
-    if (job->check_spec->is_adaptive)
-        return CONNECT_LATE_S;
-    return 0;
 }
 
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])

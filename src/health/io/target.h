@@ -15,6 +15,7 @@ struct probe_target {
     enum probe_reach reach;
     uint64_t client; /* hash of the author's token, or of the service for an administrator */
     uint16_t port;
+    bool has_large_token;   /* see struct probe_job */
     bool is_instance;       /* The check names no host. */
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
 };
@@ -36,10 +37,6 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
-/* Returns how often, in seconds, a probe tests whether its TCP connection is established: the job's connect timeout if
- * it has one, else a short period for an adaptive check, else 0 for never. An adaptive probe that connects late,
- * usually because a SYN was lost, then gets its whole timeout again. */
-double target_connect_period_s(const struct probe_job *job);
 #define TARGET_TIMEOUT_MAX 64
 /* Writes the output of a probe that timed out, such as "timeout after 2s", and returns `out`. A TCP probe passes its
  * full timeout even after a shorter connect timeout, because each change of the output wakes up blocking queries. */

@@ -201,7 +201,7 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
     return w.health_rc;
 }
 
-int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
+int health_resync(struct health *h, const struct registry *r)
 {
     append_trace("resync ");
     return w.resync_rc;

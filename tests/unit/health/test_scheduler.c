@@ -18,8 +18,9 @@ static struct fixture {
     struct health *health;
     struct registry_options options;
     uint64_t now_ms;
-    bool drops_effects; /* If set, registry effects are not passed to the scheduler. */
-    int effect_rc;      /* Result of the last health_effect() call. */
+    const char *service, *author; /* Of the instances that put_at registers. */
+    bool drops_effects;           /* If set, registry effects are not passed to the scheduler. */
+    int effect_rc;                /* Result of the last health_effect() call. */
 } f;
 
 static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
@@ -28,6 +29,7 @@ static void start(uint32_t max_probes)
 {
     memset(&f, 0, sizeof(f));
     f.now_ms = 1000;
+    f.service = "web";
     f.options = (struct registry_options){
         .lease_default_ms = 30000,
         .lease_min_ms = 1000,
@@ -79,15 +81,16 @@ static void feed(const struct event *ev)
     effects_fini(&x);
 }
 
-/* Registers a permanent instance of "web" on port 80 with the given checks. */
+/* Registers a permanent instance of f.service on port 80 with the given checks. */
 static void put_at(const char *id, const char *address, const char *const *checks, size_t n_checks)
 {
     struct spec_input in = {.id = id, .address = address, .port = "80", .checks = checks, .n_checks = n_checks};
+    in.author = f.author;
     struct instance_spec *d;
     struct err e;
     if (spec_new(&in, &spec_default_limits, &d, &e) != 0)
         fail_msg("%s", e.text);
-    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = id, .u.reg = {.spec = d}});
+    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = f.service, .id = id, .u.reg = {.spec = d}});
     spec_unref(d);
 }
 
@@ -445,13 +448,13 @@ static void resync_handles_allocation_failure(void **state)
     put("a", "tcp:// interval=10s");
     f.drops_effects = false;
     heap_fail_at(0);
-    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), ERR_NOMEM);
+    assert_int_equal(health_resync(f.health, f.registry), ERR_NOMEM);
     assert_true(heap_reset());
     assert_null(due());
-    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0);
-    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0); /* Resyncing is idempotent. */
+    assert_int_equal(health_resync(f.health, f.registry), 0);
+    assert_int_equal(health_resync(f.health, f.registry), 0); /* Resyncing is idempotent. */
     uint64_t probe = must_start();
-    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0);
+    assert_int_equal(health_resync(f.health, f.registry), 0);
     assert_true(done(probe));
 }
 
@@ -555,14 +558,23 @@ static void new_checks_are_paced(void **state)
 static void due_checks_are_handled_in_batches(void **state)
 {
     enum { N = 20000 };
-    start(1);
+    static uint64_t first_probes[N];
+    start(2 * N);
     char id[16];
     for (int i = 0; i < N; i++) {
         snprintf(id, sizeof(id), "i%d", i);
-        put(id, "tcp:// interval=10m");
+        put(id, "tcp:// interval=1s");
+        f.now_ms++;
+        first_probes[i] = must_start();
     }
+    for (int i = 0; i < N; i++) { /* They overrun their interval, so each is due again when it ends. */
+        f.now_ms++;
+        assert_true(done(first_probes[i]));
+    }
+    health_set_max_probes(f.health, 1);
     f.now_ms += 60000;
-    uint64_t probe = must_start(), taken = 1, late_ms = UINT64_MAX;
+    uint64_t probe, taken = 1, late_ms = UINT64_MAX;
+    wait_due(100, &probe); /* The timing wheel must cascade first. */
     struct health_counts counts;
     for (;;) {
         health_counts(f.health, &counts);
@@ -812,6 +824,99 @@ static void last_instance_loses_its_tag_quickly(void **state)
     assert_false(is_primary("old"));
 }
 
+/* ── several tokens ── */
+
+static void act_as(const char *author, const char *service)
+{
+    f.author = author;
+    f.service = service;
+}
+
+/* Lets every probe pass for `ms`, and returns the number of probes of "web". */
+static unsigned count_web_probes(uint64_t ms)
+{
+    struct probe_job jobs[BATCH];
+    unsigned total = 0;
+    for (uint64_t end_ms = f.now_ms + ms; f.now_ms < end_ms; f.now_ms += 5) {
+        size_t n = health_due(f.health, f.now_ms, jobs, BATCH);
+        for (size_t i = 0; i < n; i++) {
+            total += strcmp(jobs[i].service, "web") == 0;
+            done(jobs[i].probe);
+        }
+    }
+    return total;
+}
+
+static void replaced_checks_use_no_turns(void **state)
+{
+    start(1000);
+    for (int i = 0; i < 4000; i++)
+        put("a", i % 2 == 0 ? "tcp://:1" : "tcp://:2");
+    put("b", "tcp://");
+    assert_int_equal(count_web_probes(5), 2);
+}
+
+static void first_probe_does_not_wait_for_other_tokens_or_services(void **state)
+{
+    char service[16];
+    start(1000);
+    for (int i = 0; i < 40; i++) {
+        snprintf(service, sizeof(service), "greedy%d", i);
+        act_as("remote:greedy", service);
+        put_many("a", 100, "tcp://");
+    }
+    act_as("remote:app", "batch");
+    put_many("a", 2000, "tcp://");
+    count_web_probes(50);
+    act_as("remote:app", "web");
+    put("a", "tcp://");
+    assert_int_equal(count_web_probes(10), 1);
+}
+
+static void only_the_largest_tokens_slow_down(void **state)
+{
+    start(1000);
+    act_as("remote:app", "web");
+    put_many("a", 600, "tcp://"); /* 400 probes a second: more than a third, but the third token needs only 10. */
+    act_as("remote:small", "small");
+    put_many("a", 15, "tcp://");
+    act_as("remote:greedy", "greedy");
+    put_many("a", 11800, "tcp://");
+    assert_int_equal(interval_in_effect_ms(), 20000);
+    count_web_probes(20000);
+    assert_in_range(count_web_probes(15000), 5800, 6200);
+    assert_in_range(probe_rate(40, PROBE_COST_PLAIN), 950, 1050);
+}
+
+static void early_probes_do_not_depend_on_other_tokens(void **state)
+{
+    start(1000);
+    act_as("remote:app", "web");
+    put("a", "http://");
+    const struct probe_job *job = due();
+    uint64_t endpoint = job->endpoint;
+    done(job->probe);
+    act_as("remote:greedy", "greedy");
+    put_many("a", 19000, "http://"); /* These have the same endpoint, and wait for their first probes. */
+    for (int i = 0; i < 6; i++) {
+        count_web_probes(1000);
+        health_connection_closed(f.health, endpoint, f.now_ms);
+        assert_int_equal(count_web_probes(15), 1);
+    }
+}
+
+static void only_a_token_above_the_average_is_large(void **state)
+{
+    start(10);
+    put("a", "http://");
+    assert_false(due()->has_large_token);
+    act_as("remote:greedy", "greedy");
+    put("a", "http://");
+    assert_false(due()->has_large_token);
+    put("b", "http://");
+    assert_true(due()->has_large_token);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -850,6 +955,11 @@ int main(void)
         TEST(probe_from_before_the_claim_is_repeated),
         TEST(flapping_rival_causes_few_probes),
         TEST(last_instance_loses_its_tag_quickly),
+        TEST(replaced_checks_use_no_turns),
+        TEST(first_probe_does_not_wait_for_other_tokens_or_services),
+        TEST(only_the_largest_tokens_slow_down),
+        TEST(early_probes_do_not_depend_on_other_tokens),
+        TEST(only_a_token_above_the_average_is_large),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
