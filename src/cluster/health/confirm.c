@@ -21,10 +21,11 @@
 #include "core/core.h"
 #include "registry/registry.h"
 
-#define RUNNING_MAX     512    /* Concurrent confirmations of one owner. */
-#define PEER_PROBES_MAX 1024   /* Concurrent probes on behalf of other nodes. */
-#define BATCH_MS        100    /* Also gives the peers time to receive an instance that has just registered. */
-#define REPEATS_MAX     100    /* Confirmations per second of failures that have been confirmed before. */
+#define RUNNING_MAX     512  /* Concurrent confirmations of one owner. */
+#define PEER_PROBES_MAX 1024 /* Concurrent probes on behalf of other nodes. */
+#define BATCH_MS        100  /* Also gives the peers time to receive an instance that has just registered. */
+#define REPEATS_MAX     100  /* Confirmations per second and token of failures that have been confirmed before. */
+#define REPEAT_BUCKETS  256
 #define TRANSIT_MS      500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
 #define CONNECT_MS      1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
 #define EARLY_MS        3000   /* Lifetime of an early verdict. */
@@ -70,12 +71,12 @@ struct confirmer {
     struct map confirmations;
     struct fair_queue queue; /* Hanging checks of one client must not delay those of others. */
     struct list running;
-    struct list confirmed; /* In order of expiry. */
-    uint64_t batch_ms;     /* When confirm_begin next runs. */
-    uint64_t serial;       /* Of the latest confirmation. */
-    uint64_t repeats_ms;   /* When the second ends for which n_repeats counts. */
-    unsigned n_repeats;
-    uint64_t lacked_etcd_ms; /* When the replica was last not current. */
+    struct list confirmed;              /* In order of expiry. */
+    uint64_t batch_ms;                  /* When confirm_begin next runs. */
+    uint64_t serial;                    /* Of the latest confirmation. */
+    uint64_t repeats_ms;                /* When the second ends for which n_repeats counts. */
+    unsigned n_repeats[REPEAT_BUCKETS]; /* By a hash of the token. */
+    uint64_t lacked_etcd_ms;            /* When the replica was last not current. */
     uint64_t n_started, n_refuted;
     char partition[ERR_TEXT_MAX]; /* The alert: a failure that a peer has refuted, or "". */
     uint64_t alert_until_ms;
@@ -204,19 +205,22 @@ static void submit_failure(struct confirmer *c, struct event failure)
     core_event(c->deps.core, &failure, c->deps.time);
 }
 
-/* Returns false if the check is critical from a confirmed failure, and REPEATS_MAX such checks have been confirmed
- * again in this second. Otherwise a mass failure would triple the load of probes for as long as it lasts. */
-static bool claim_confirmation(struct confirmer *c, const struct check_state *state)
+/* Returns false if the check is critical from a confirmed failure, and REPEATS_MAX such checks of its token have been
+ * confirmed again in this second. Otherwise a mass failure would triple the load of probes for as long as it lasts. */
+static bool claim_confirmation(struct confirmer *c, const char *token, const struct check_state *state)
 {
     bool is_confirmed = state->status == CHECK_CRITICAL && state->fall > 0 && !state->is_unconfirmed;
     if (!is_confirmed)
         return true;
     if (c->ctx->now_ms >= c->repeats_ms) {
         c->repeats_ms = c->ctx->now_ms + 1000;
-        c->n_repeats = 0;
+        memset(c->n_repeats, 0, sizeof(c->n_repeats));
     }
-    c->n_repeats++;
-    return c->n_repeats <= REPEATS_MAX;
+    size_t bucket = 0;
+    if (token != NULL)
+        bucket = hash_bytes(token, strlen(token), c->ctx->options.seed) % REPEAT_BUCKETS;
+    c->n_repeats[bucket]++;
+    return c->n_repeats[bucket] <= REPEATS_MAX;
 }
 
 /* Handles a failure that would make or keep its check critical, and has no confirmation yet. Returns true if the caller
@@ -229,7 +233,7 @@ static bool withhold(struct confirmer *c, struct instance *i, const struct event
         submit_failure(c, failure);
         return true;
     }
-    if (!claim_confirmation(c, &i->checks->states[ev->u.probe.check]))
+    if (!claim_confirmation(c, spec_token(i->spec), &i->checks->states[ev->u.probe.check]))
         return false;
     queue_confirmation(c, i, ev, check_fingerprint, false);
     return true;

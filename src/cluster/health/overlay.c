@@ -67,7 +67,7 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
-    o->stand_ins.deps = &o->deps;
+    stand_ins_init(&o->stand_ins, &o->deps);
     if (map_init(&o->reports) != 0) {
         overlay_free(o);
         return NULL;
@@ -84,6 +84,7 @@ void overlay_free(struct overlay *o)
     MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path)
         free(r);
     map_fini(&o->reports);
+    stand_ins_fini(&o->stand_ins);
     free(o);
 }
 

@@ -1,9 +1,14 @@
 /* Two limits apply. A node's probes must fit in the probe budget, which protects the node. And all nodes may probe the
- * same instance for as long as an outage lasts, so the interval grows with the cluster, which protects the instance. */
+ * same instance for as long as an outage lasts, so the interval grows with the cluster, which protects the instance.
+ *
+ * Each scan divides the budget among the tokens by what they needed in the previous one. */
 #include "cluster/health/stand_in.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/fair.h"
 #include "base/minmax.h"
 #include "core/core.h"
 #include "health/budget.h"
@@ -14,6 +19,55 @@
 #define BUDGET         ((uint64_t)BUDGET_COST_PER_S * RATE_PERIOD_MS / 1000)
 #define QUERIED_MS     300000 /* A query counts as recent for this long. */
 #define NODE_SHARE_MS  100    /* Per node. All stand-ins together then probe a check at most ten times a second. */
+
+/* One token's part of the budget. */
+struct token_rates {
+    struct fair_demand total;           /* In stand_ins.tokens. The sum of `demand`. */
+    uint64_t demand[STAND_IN_RANKS];    /* The probe rates that the current scan has found to be needed. */
+    uint64_t allowance[STAND_IN_RANKS]; /* The token's part, less what the lower ranks needed in the previous scan. */
+    char name[AUTHOR_SIZE];             /* "" for the administrators. */
+};
+
+void stand_ins_init(struct stand_ins *s, const struct shared_health_deps *deps)
+{
+    *s = (struct stand_ins){.deps = deps};
+    list_init(&s->tokens);
+}
+
+void stand_ins_fini(struct stand_ins *s)
+{
+    LIST_FOR_EACH_SAFE (struct token_rates, token, &s->tokens, total.link)
+        free(token);
+}
+
+/* Divides `rate` among the token's ranks, and forgets its demand. */
+static void allot(struct token_rates *token, uint64_t rate)
+{
+    for (size_t rank = 0; rank < STAND_IN_RANKS; rank++) {
+        token->allowance[rank] = rate;
+        rate -= MIN(rate, token->demand[rank]);
+        token->demand[rank] = 0;
+    }
+    token->total.amount = 0;
+}
+
+/* Returns the rates of the instance's token, or NULL if out of memory. A new token may use whatever is left. */
+static struct token_rates *rates_of(struct stand_ins *s, const struct instance *i)
+{
+    const char *name = spec_token(i->spec);
+    if (name == NULL)
+        name = "";
+    LIST_FOR_EACH (struct token_rates, token, &s->tokens, total.link)
+        if (strcmp(token->name, name) == 0)
+            return token;
+    struct token_rates *token = calloc(1, sizeof(*token));
+    if (token == NULL)
+        return NULL;
+    (void)snprintf(token->name, sizeof(token->name), "%s", name);
+    allot(token, BUDGET);
+    list_push(&s->tokens, &token->total.link);
+    return token;
+}
 
 bool stand_in_is_needed_for(const struct node *owner)
 {
@@ -33,11 +87,14 @@ static uint32_t count_live_nodes(const struct membership *m)
 
 void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling)
 {
-    uint64_t left = BUDGET;
-    for (size_t rank = 0; rank < STAND_IN_RANKS; rank++) {
-        s->allowance[rank] = left;
-        left -= MIN(left, s->demand[rank]);
-        s->demand[rank] = 0;
+    uint64_t level = fair_level(&s->tokens, BUDGET);
+    LIST_FOR_EACH_SAFE (struct token_rates, token, &s->tokens, total.link) {
+        if (token->total.amount > 0) {
+            allot(token, level);
+        } else {
+            list_remove(&token->total.link);
+            free(token);
+        }
     }
     s->granted = 0;
     s->lacks_etcd = lacks_etcd;
@@ -104,9 +161,13 @@ static bool admit(struct stand_ins *s, const struct instance *i)
     uint64_t rate = probe_rate(s, i);
     if (rate == 0)
         return false;
+    struct token_rates *token = rates_of(s, i);
+    if (token == NULL)
+        return false;
     size_t rank = rank_of(s, owner, i);
-    s->demand[rank] += rate;
-    if (s->demand[rank] > s->allowance[rank] || s->granted + rate > BUDGET)
+    token->total.amount += rate;
+    token->demand[rank] += rate;
+    if (token->demand[rank] > token->allowance[rank] || s->granted + rate > BUDGET)
         return false;
     s->granted += rate;
     return true;

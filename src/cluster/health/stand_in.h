@@ -6,18 +6,19 @@
 #include "cluster/health/health.h"
 #include "registry/instance.h"
 
-#define STAND_IN_RANKS 4 /* Classes of instances, which get the probe budget in ascending order. */
+#define STAND_IN_RANKS 4 /* Classes of instances, which get their token's probe budget in ascending order. */
 
-/* Zero-initialise it and set `deps`. Probe rates are in probes per 1,000 seconds. */
+/* Probe rates are in probes per 1,000 seconds. */
 struct stand_ins {
     const struct shared_health_deps *deps;
-    uint64_t demand[STAND_IN_RANKS];    /* The probe rates that the current scan has found to be needed. */
-    uint64_t allowance[STAND_IN_RANKS]; /* The part of the budget that the lower ranks left in the previous scan. */
-    uint64_t granted;                   /* The probe rate that the current scan has admitted. */
-    uint32_t min_interval_ms;           /* Between this node's regular probes of one check. */
-    bool lacks_etcd, is_settling;       /* See stand_ins_begin_scan. */
+    struct list tokens;       /* The tokens whose instances have needed a stand-in in this scan or the previous one. */
+    uint64_t granted;         /* The probe rate that the current scan has admitted. */
+    uint32_t min_interval_ms; /* Between this node's regular probes of one check. */
+    bool lacks_etcd, is_settling; /* See stand_ins_begin_scan. */
 };
 
+void stand_ins_init(struct stand_ins *s, const struct shared_health_deps *deps);
+void stand_ins_fini(struct stand_ins *s);
 /* Returns true if the instances of this node need a stand-in even while etcd works. */
 bool stand_in_is_needed_for(const struct node *owner);
 /* Starts a scan. With `lacks_etcd`, the replica is out of date, so all instances need a stand-in. With `is_settling`,
