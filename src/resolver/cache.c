@@ -19,18 +19,21 @@
 #include "base/must.h"
 #include "base/wheel.h"
 
+#define SEVERAL_TOKENS "several tokens" /* No token has a space in its name. */
+
 struct host {
     struct map_node node;
     struct wheel_entry timer; /* timer.deadline_ms is the time of the next lookup, even while disarmed. */
     struct list link;         /* Entry in the cache's `urgent`, `queue` or `idle` list. */
     struct list subscribers;
-    struct fair_share *share; /* That of the first subscriber. */
+    struct fair_share *share; /* Where its lookups are queued; see charge_host. */
+    struct fair_share *slot;  /* The share from which the running lookup has its slot. */
     struct host_addresses addresses;
     struct dns_name *local_name; /* Owned, or NULL. */
     uint64_t v4_ms, v6_ms;       /* Time of the last definite response, positive or negative, for A and AAAA. */
     size_t n_subscribers;
     uint32_t backoff_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
-    bool is_running, is_notifying, is_idle;
+    bool is_running, is_notifying, is_idle, is_urgent;
     char reason[HOST_CACHE_REASON_MAX];
     char name[]; /* The host name in lower case. */
 };
@@ -142,6 +145,7 @@ static void move_to_queue(struct host_cache *cache, struct host *host, bool is_u
 {
     wheel_disarm(&cache->wheel, &host->timer);
     fair_remove(host->share, &host->link);
+    host->is_urgent = is_urgent;
     if (is_urgent)
         list_push(&cache->urgent, &host->link);
     else
@@ -176,6 +180,29 @@ static void count_subscribed(struct host_cache *cache, const struct host *host, 
         cache->counts.failing += (uint64_t)n;
 }
 
+/* Moves the host's lookups to the share of a new subscriber, if it is the only one. A name that several tokens use gets
+ * a common share, so that none of them can make it wait behind its other names. Without memory, nothing changes. */
+static void charge_host(struct host_cache *cache, struct host *host, const struct host_subscriber *sub)
+{
+    struct fair_share *share = fair_get(&cache->queue, sub->token, sub->service);
+    if (share != NULL && host->n_subscribers > 0) {
+        bool is_same_token = share->parent == host->share->parent;
+        fair_put(&cache->queue, share);
+        if (is_same_token)
+            return;
+        share = fair_get(&cache->queue, SEVERAL_TOKENS, sub->service);
+    }
+    if (share == NULL)
+        return;
+    bool is_in_fair_queue = !list_is_empty(&host->link) && !host->is_urgent;
+    if (is_in_fair_queue) {
+        fair_remove(host->share, &host->link);
+        fair_push(share, &host->link);
+    }
+    fair_put(&cache->queue, host->share);
+    host->share = share;
+}
+
 int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t now_ms, struct host_subscriber *sub)
 {
     must(sub->host == NULL);
@@ -187,6 +214,7 @@ int host_cache_subscribe(struct host_cache *cache, const char *name, uint64_t no
         host->is_idle = false;
         cache->n_idle--;
     }
+    charge_host(cache, host, sub);
     host->n_subscribers++;
     if (host->n_subscribers == 1)
         count_subscribed(cache, host, 1);
@@ -272,6 +300,7 @@ size_t host_cache_due(struct host_cache *cache, uint64_t now_ms, struct host **o
         if (host == NULL)
             break;
         fair_start(host->share, &host->link);
+        host->slot = host->share;
         host->is_running = true;
         cache->counts.lookups++;
         out[n++] = host;
@@ -323,7 +352,7 @@ static void stop_running(struct host_cache *cache, struct host *host)
 {
     must(host->is_running);
     host->is_running = false;
-    fair_finish(&cache->queue, host->share);
+    fair_finish(&cache->queue, host->slot);
 }
 
 /* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates

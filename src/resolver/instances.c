@@ -1,4 +1,5 @@
-/* Keeps one target per distinct host name, with its instances and with the inputs that its addresses came from.
+/* Keeps one target per distinct host name and token, with its instances and with the inputs that its addresses came
+ * from. Tokens do not share a target, because its lookups would wait in the queue of the first.
  *
  *     instance ──► target ──► inputs: services, external names, the zones
  *
@@ -28,7 +29,8 @@ struct input {
 };
 
 struct target {
-    struct map_node node; /* In host_instances->targets, keyed by the name. */
+    struct map_node node; /* In host_instances->targets, keyed by the name and the token. */
+    uint64_t token_hash;
     struct host_instances *owner;
     struct input zones;            /* The input that every target has. */
     struct input *inputs;          /* The others; owned. */
@@ -238,22 +240,33 @@ bool host_instances_has_work(const struct host_instances *r)
 
 /* ── targets ── */
 
-/* Finds the target of a host name, or creates it and queues it to be resolved. Returns NULL if out of memory. */
-static struct target *get_target(struct host_instances *r, const char *host)
+static uint64_t hash_token(const struct host_instances *r, const struct instance_spec *spec)
 {
+    const char *token = spec_token(spec);
+    if (token == NULL)
+        return r->key;
+    return hash_bytes(token, strlen(token), r->key);
+}
+
+/* Finds the target of a spec, or creates it and queues it to be resolved. Returns NULL if out of memory. */
+static struct target *get_target(struct host_instances *r, const struct instance_spec *spec)
+{
+    const char *host = spec->more->host;
+    uint64_t token_hash = hash_token(r, spec);
     char name[HOST_NAME_LEN_MAX + 1];
     size_t len = strlen(host);
     for (size_t i = 0; i <= len; i++)
         name[i] = (char)tolower((unsigned char)host[i]);
-    uint64_t hash = hash_bytes(name, len, r->key);
+    uint64_t hash = hash_bytes(name, len, token_hash);
     MAP_FOR_EACH_HASH (struct target, known, &r->targets, node, hash)
-        if (strcmp(known->name, name) == 0)
+        if (known->token_hash == token_hash && strcmp(known->name, name) == 0)
             return known;
 
     struct target *target = calloc(1, sizeof(*target) + len + 1);
     if (target == NULL)
         return NULL;
     memcpy(target->name, name, len + 1);
+    target->token_hash = token_hash;
     target->owner = r;
     target->zones.target = target;
     list_init(&target->current);
@@ -322,7 +335,7 @@ static int add_entry(struct host_instances *r, struct instance *i)
     struct host_instance *entry = calloc(1, sizeof(*entry));
     if (entry == NULL)
         return ERR_NOMEM;
-    struct target *target = get_target(r, i->spec->more->host);
+    struct target *target = get_target(r, i->spec);
     if (target == NULL) {
         free(entry);
         return ERR_NOMEM;

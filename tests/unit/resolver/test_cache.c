@@ -314,6 +314,35 @@ static void test_expired_domain_is_looked_up_again(void **state)
     host_cache_free(h);
 }
 
+/* The other token subscribes first, and keeps or drops the name. Its own lookups never end. */
+static void test_name_does_not_wait_behind_those_of_another_token(void **state)
+{
+    enum { N = 200 };
+    for (int is_kept = 0; is_kept < 2; is_kept++) {
+        static struct subscriber greedy[N];
+        struct subscriber u = {.f = {.token = "app", .service = "web"}};
+        struct host_cache *h = make_cache();
+        struct host *due[N];
+        char name[16];
+        for (int i = 0; i < N; i++) {
+            greedy[i] = (struct subscriber){.f = {.token = "greedy", .service = "greedy"}};
+            snprintf(name, sizeof(name), "h%d", i);
+            subscribe(h, &greedy[i], name, T0);
+        }
+        assert_in_range(host_cache_due(h, T0, due, N), 1, N - 1);
+        if (!is_kept)
+            host_cache_unsubscribe(h, &greedy[N - 1].f);
+        subscribe(h, &u, name, T0);
+        struct host *host = expect_due(h, T0, name);
+        host_cache_unsubscribe(h, &u.f);
+        subscribe(h, &u, "h0", T0); /* Its running lookup still releases the slot that it has taken. */
+        host_cache_done(h, host, &nxdomain, T0);
+        host_cache_done(h, due[0], &nxdomain, T0);
+        assert_int_equal(host_cache_due(h, T0, due, N), 1);
+        host_cache_free(h);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -327,6 +356,7 @@ int main(void)
         cmocka_unit_test(test_idle_entries_are_bounded),
         cmocka_unit_test(test_stale_addresses_expire),
         cmocka_unit_test(test_expired_domain_is_looked_up_again),
+        cmocka_unit_test(test_name_does_not_wait_behind_those_of_another_token),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
