@@ -21,21 +21,22 @@
 void export_key_queue(struct export *x, struct export_key *k)
 {
     k->is_written = false;
-    list_remove(&k->link);
-    list_push(&x->pending, &k->link);
+    fair_remove(k->share, &k->link);
+    fair_push(k->share, &k->link);
 }
 
 void export_key_mark_synced(struct export *x, struct export_key *k)
 {
     k->verified_ms = x->now_ms;
-    list_remove(&k->link);
+    fair_remove(k->share, &k->link);
     list_push(&x->synced, &k->link);
 }
 
 void export_key_free(struct export *x, struct export_key *k)
 {
     map_remove(&x->keys, &k->node);
-    list_remove(&k->link);
+    fair_remove(k->share, &k->link);
+    fair_put(&x->pending, k->share);
     spec_unref(k->spec);
     free(k);
 }
@@ -48,13 +49,18 @@ static struct export_key *find_key(const struct export *x, const char *key, size
     return NULL;
 }
 
-static struct export_key *create_key(struct export *x, const struct import_source *s, const char *key, size_t len,
+/* Takes over the reference to `share`, which may be NULL for lack of memory. Returns NULL if out of memory. */
+static struct export_key *create_key(struct export *x, struct fair_share *share, const char *key, size_t len,
                                      uint64_t hash)
 {
-    struct export_key *k = calloc(1, sizeof(*k) + len);
-    if (k == NULL)
+    if (share == NULL)
         return NULL;
-    k->source = s;
+    struct export_key *k = calloc(1, sizeof(*k) + len);
+    if (k == NULL) {
+        fair_put(&x->pending, share);
+        return NULL;
+    }
+    k->share = share;
     k->len = (uint16_t)len;
     memcpy(k->key, key, len);
     list_init(&k->link);
@@ -120,9 +126,10 @@ static int update_key(struct export *x, const struct import_source *s, const str
     if (k == NULL) {
         if (spec == NULL)
             return 0;
-        k = create_key(x, s, key, len, hash);
+        k = create_key(x, fair_get(&x->pending, spec_token(spec), service->name), key, len, hash);
         if (k == NULL)
             return ERR_NOMEM;
+        k->source = s;
     }
     if (k->source != s) /* If two targets yield the same key, the first one keeps it. */
         return 0;
@@ -176,10 +183,8 @@ static void end_walk(struct export *x)
     x->is_walking = false;
 }
 
-/* Starts a scan of the whole registry, and abandons any scan in progress. */
 static void begin_walk(struct export *x)
 {
-    end_walk(x);
     x->next_walk_ms = UINT64_MAX;
     x->is_walking = true;
     registry_walk(x->registry, NULL, &x->walk);
@@ -226,10 +231,10 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
     x->registry = registry;
     x->etcd = etcd;
     x->next_walk_ms = UINT64_MAX;
-    list_init(&x->pending);
     list_init(&x->synced);
     buf_init(&x->values, 0);
-    if (map_init(&x->keys) != 0) {
+    if (map_init(&x->keys) != 0 || fair_init(&x->pending, 0, o->seed) != 0) {
+        map_fini(&x->keys);
         free(x);
         return ERR_NOMEM;
     }
@@ -243,6 +248,7 @@ void export_free(struct export *x)
         return;
     reset_state(x);
     map_fini(&x->keys);
+    fair_fini(&x->pending);
     buf_fini(&x->values);
     free(x);
 }
@@ -255,7 +261,7 @@ void export_tick(struct export *x, bool is_writer, uint64_t now_ms)
     else if (!is_writer && x->is_writer)
         reset_state(x);
     x->is_writer = is_writer;
-    if (now_ms >= x->next_walk_ms)
+    if (now_ms >= x->next_walk_ms && !x->is_walking) /* Restarts could keep a scan from ever ending. */
         begin_walk(x);
     walk_slice(x);
     if (is_writer)
@@ -275,6 +281,5 @@ void export_counts(const struct export *x, struct export_counts *out)
 {
     *out = x->counts;
     out->keys = x->keys.len;
-    for (const struct list *at = x->pending.next; at != &x->pending; at = at->next)
-        out->pending++;
+    out->pending = fair_count(&x->pending);
 }

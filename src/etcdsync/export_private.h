@@ -3,13 +3,17 @@
 #define ETCDSYNC_EXPORT_PRIVATE_H
 
 #include "base/buf.h"
+#include "base/fair.h"
 #include "etcdsync/export.h"
 
 #define EXPORT_BATCH 100 /* Keys per transaction. Nested operations also count toward ETCD_TXN_OPS. */
+/* A transaction takes no more keys once its values are this large. etcd rejects requests of 1.5 MiB. */
+#define EXPORT_BATCH_BYTES (512 * 1024)
 
 struct export_key {
-    struct map_node node; /* In export.keys, by key. */
-    struct list link;     /* In export.pending or export.synced; unlinked while in flight. */
+    struct map_node node;     /* In export.keys, by key. */
+    struct list link;         /* In export.pending or export.synced; unlinked while in flight. */
+    struct fair_share *share; /* In export.pending: that of the token and service that it was created for. */
     const struct import_source *source;
     struct instance_spec *spec; /* Reference to the spec to export, or NULL if the key should be deleted. */
     uint64_t verified_ms;       /* When the key was last written or verified. */
@@ -31,8 +35,8 @@ struct export
     bool is_writer;
 
     struct map keys;
-    struct list pending;
-    struct list synced; /* Up-to-date keys, least recently verified first. */
+    struct fair_queue pending; /* Keys to write or delete. Tokens and services take turns. */
+    struct list synced;        /* Up-to-date keys, least recently verified first. */
 
     struct registry_cursor walk; /* Position of the registry scan; valid while is_walking. */
     bool is_walking;
@@ -52,7 +56,7 @@ struct export
     struct import_source sources[];
 };
 
-/* Marks the key as not written, and moves it to the end of the queue of keys to write or delete. */
+/* Marks the key as not written, and moves it to the end of its service's keys to write or delete. */
 void export_key_queue(struct export *x, struct export_key *k);
 /* Records that etcd has the desired state of the key now, and moves it to the end of the keys that await their periodic
  * verification. */

@@ -87,7 +87,7 @@ static void on_renewed(void *arg, int code, const char *reason, int64_t lease, i
     schedule_lease(x, code, ttl_s);
     if (code != 0)
         note_failure(x, reason);
-    else if (list_is_empty(&x->pending) && !x->is_writing) /* With writes pending, their result decides instead. */
+    else if (fair_is_empty(&x->pending) && !x->is_writing) /* With writes pending, their result decides instead. */
         note_success(x);
     x->sink.wake(x->sink.arg);
 }
@@ -113,7 +113,7 @@ static void on_old_renewed(void *arg, int code, const char *reason, int64_t leas
  * has_taken_over. Obsolete keys then expire with the old lease. */
 static void renew_old_lease(struct export *x)
 {
-    if (list_is_empty(&x->pending) && !x->is_writing && !x->is_walking)
+    if (fair_is_empty(&x->pending) && !x->is_writing && !x->is_walking)
         x->has_taken_over = true;
     if (x->has_taken_over || x->old_lease == 0 || x->now_ms < x->old_lease_ms)
         return;
@@ -246,7 +246,7 @@ static void prepare_txn(struct export *x, struct export_key *k, struct export_tx
                                  .n_otherwise = 1};
 }
 
-/* Returns the first key of export.pending or export.synced, or NULL. */
+/* Returns the first key of export.synced, or NULL. */
 static struct export_key *first_key(const struct list *keys)
 {
     if (list_is_empty(keys))
@@ -254,17 +254,18 @@ static struct export_key *first_key(const struct list *keys)
     return CONTAINER_OF(keys->next, struct export_key, link);
 }
 
-/* Returns the next key for a batch, without unlinking it, or NULL: a queued key, or else the one verified longest ago
+/* Unlinks and returns the next key for a batch, or NULL: a queued key, or else the one verified longest ago
  * if that was VERIFY_MS ago. If the batch already has a key (`is_first` is false), half that age is enough, so that
  * verifications are grouped. */
-static struct export_key *next_due(const struct export *x, bool is_first)
+static struct export_key *take_due(struct export *x, bool is_first)
 {
-    if (!list_is_empty(&x->pending))
-        return first_key(&x->pending);
+    if (!fair_is_empty(&x->pending))
+        return CONTAINER_OF(fair_pop(&x->pending), struct export_key, link);
     struct export_key *oldest = first_key(&x->synced);
     uint64_t age_ms = is_first ? VERIFY_MS : VERIFY_MS / 2;
     if (oldest == NULL || x->now_ms < oldest->verified_ms + age_ms)
         return NULL;
+    list_remove(&oldest->link);
     return oldest;
 }
 
@@ -275,11 +276,10 @@ static void send_batch(struct export *x)
     struct etcd_op ops[EXPORT_BATCH];
     size_t n = 0;
     buf_reset(&x->values);
-    while (n < EXPORT_BATCH) {
-        struct export_key *k = next_due(x, n == 0);
+    while (n < EXPORT_BATCH && x->values.len < EXPORT_BATCH_BYTES) {
+        struct export_key *k = take_due(x, n == 0);
         if (k == NULL)
             break;
-        list_remove(&k->link);
         x->batch[n] = k;
         prepare_txn(x, k, &txns[n]);
         if (k->is_written) /* It only needs to be verified. */
@@ -315,7 +315,7 @@ static uint64_t next_batch_ms(const struct export *x)
 {
     if (x->lease == 0 || x->is_writing)
         return UINT64_MAX;
-    if (!list_is_empty(&x->pending))
+    if (!fair_is_empty(&x->pending))
         return x->write_ms;
     const struct export_key *oldest = first_key(&x->synced);
     if (oldest == NULL)

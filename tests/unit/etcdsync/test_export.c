@@ -422,6 +422,21 @@ static void test_slow_takeover_loses_no_keys(void **state)
     assert_int_equal(n_deletes(), 0);
 }
 
+static void test_key_does_not_wait_behind_another_service(void **state)
+{
+    (void)state;
+    char line[64];
+    for (int i = 0; i < 2000; i++) {
+        (void)snprintf(line, sizeof(line), "register greedy i%d 10.0.0.1 80", i);
+        registry_fixture_command(&fixture.world, line);
+    }
+    registry_fixture_command(&fixture.world, "register web a 10.0.0.1 80");
+    while (counts(0).writes == 0)
+        run(1);
+    assert_true(counts(0).pending > 1000);
+    assert_non_null(strstr(etcd_contents(), "/svc/web/rollcall-a"));
+}
+
 static void test_export_recovers_from_outage(void **state)
 {
     (void)state;
@@ -562,6 +577,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_key_without_lease_is_reclaimed, setup, teardown),
         cmocka_unit_test_setup_teardown(test_verification_is_batched, setup, teardown),
         cmocka_unit_test(test_export_converges_after_faults),
+        cmocka_unit_test_setup_teardown(test_key_does_not_wait_behind_another_service, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
