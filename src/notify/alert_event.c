@@ -4,7 +4,7 @@
  * recovers, a second event resolves the alert. A change that leaves the alert as it was produces no event. Every
  * instance change also re-evaluates the service.
  *
- * If a new alert cannot be stored (out of memory or table full), it appears in notifications only as a count. If a
+ * If a new alert cannot be stored for lack of memory, it appears in notifications only as a count. If a
  * recovery cannot be stored, the alert is marked unverified until alert_tracker_verify compares it with the
  * registry. */
 #include "notify/alert_event.h"
@@ -19,10 +19,11 @@
 struct alert_tracker {
     const struct registry *registry;
     struct alert_table alerts;
-    struct alert_record **ring; /* event history: a ring of `cap` counted references */
-    uint32_t cap, first, n_events;
-    uint64_t last;       /* number of the newest event */
-    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
+    struct alert_record **history; /* counted references, oldest first */
+    uint32_t n_events;
+    struct fair_queue history_shares; /* Its limit is the capacity of the history. */
+    uint64_t last;                    /* number of the newest event */
+    bool has_new_events;              /* this process has generated an event, in addition to any restored ones */
 };
 
 const char *alert_kind_name(enum alert_kind k)
@@ -47,10 +48,12 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     if (tracker == NULL)
         return ERR_NOMEM;
     tracker->registry = r;
-    tracker->cap = MAX(cap, 1);
-    tracker->ring = calloc(tracker->cap, sizeof(struct alert_record *));
+    cap = MAX(cap, 1);
+    tracker->history = calloc((size_t)cap + 1, sizeof(struct alert_record *));
     int rc = alerts_init(&tracker->alerts, hash_key);
-    if (rc != 0 || tracker->ring == NULL) {
+    if (rc == 0)
+        rc = fair_init(&tracker->history_shares, cap, hash_key);
+    if (rc != 0 || tracker->history == NULL) {
         alert_tracker_free(tracker);
         return ERR_NOMEM;
     }
@@ -63,8 +66,9 @@ void alert_tracker_free(struct alert_tracker *tracker)
     if (tracker == NULL)
         return;
     for (uint32_t i = 0; i < tracker->n_events; i++)
-        alert_record_unref(tracker->ring[(tracker->first + i) % tracker->cap]);
-    free(tracker->ring);
+        alert_record_unref(tracker->history[i]);
+    free(tracker->history);
+    fair_fini(&tracker->history_shares);
     alerts_fini(&tracker->alerts);
     free(tracker);
 }
@@ -86,23 +90,11 @@ struct alert_table *alert_tracker_table(struct alert_tracker *tracker)
 /* Returns event `i` of the history, where 0 is the oldest. */
 static const struct alert_event *history_at(const struct alert_tracker *tracker, uint32_t i)
 {
-    return &tracker->ring[((uint64_t)tracker->first + i) % tracker->cap]->event;
+    return &tracker->history[i]->event;
 }
 
-/* Appends a record to the history ring, which takes its own reference and drops its oldest event if it is full. */
-static void append_history(struct alert_tracker *tracker, struct alert_record *r)
-{
-    if (tracker->n_events == tracker->cap) {
-        alert_record_unref(tracker->ring[tracker->first]);
-        tracker->first = (tracker->first + 1) % tracker->cap;
-        tracker->n_events--;
-    }
-    tracker->ring[((uint64_t)tracker->first + tracker->n_events) % tracker->cap] = alert_record_ref(r);
-    tracker->n_events++;
-    tracker->last = r->event.number;
-}
-
-const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
+/* Returns the index of the oldest event whose number is above `after`, or n_events. */
+static uint32_t history_index(const struct alert_tracker *tracker, uint64_t after)
 {
     uint32_t low = 0;                  /* the events before `low` have numbers up to `after` */
     uint32_t high = tracker->n_events; /* those from `high` on have higher numbers */
@@ -113,9 +105,43 @@ const struct alert_event *alert_history_next(const struct alert_tracker *tracker
         else
             high = middle;
     }
-    if (low == tracker->n_events)
+    return low;
+}
+
+/* Drops the oldest event of the token that has the most. */
+static void shorten_history(struct alert_tracker *tracker)
+{
+    struct fair_share *largest = fair_largest(&tracker->history_shares);
+    struct alert_record *r = CONTAINER_OF(largest->waiting.next, struct alert_record, in_history);
+    uint32_t i = history_index(tracker, r->event.number - 1);
+    tracker->n_events--;
+    memmove(&tracker->history[i], &tracker->history[i + 1], (tracker->n_events - i) * sizeof(r));
+    fair_release(largest, &r->in_history, r->n_slots);
+    fair_put(&tracker->history_shares, largest);
+    alert_record_unref(r);
+}
+
+/* Appends a record to the history, which takes its own reference, and makes room for it. Skips it if out of memory. */
+static void append_history(struct alert_tracker *tracker, struct alert_record *r)
+{
+    struct fair_queue *shares = &tracker->history_shares;
+    tracker->last = r->event.number;
+    struct fair_share *share = fair_get(shares, alert_record_token(r), NULL);
+    if (share == NULL)
+        return;
+    fair_hold(share, &r->in_history, r->n_slots);
+    tracker->history[tracker->n_events] = alert_record_ref(r);
+    tracker->n_events++;
+    while (shares->root.running > shares->limit)
+        shorten_history(tracker);
+}
+
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
+{
+    uint32_t i = history_index(tracker, after);
+    if (i == tracker->n_events)
         return NULL;
-    return history_at(tracker, low);
+    return history_at(tracker, i);
 }
 
 bool alert_event_matches(const struct alert_event *event, const char *service)
@@ -156,7 +182,7 @@ struct alert_update {
 };
 
 /* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless skips_history is
- * set, also appends the event to the history, with a higher number if necessary. Returns 0, ERR_NOMEM or ERR_LIMIT. */
+ * set, also appends the event to the history, with a higher number if necessary. Returns 0 or ERR_NOMEM. */
 static int record_event(struct alert_tracker *tracker, struct alert_update *update, struct alert **in_out)
 {
     struct alert *alert = *in_out;
@@ -310,6 +336,11 @@ static uint64_t instance_event_number(uint64_t revision)
     return 2 * revision;
 }
 
+static uint64_t service_event_number(uint64_t revision)
+{
+    return 2 * revision + 1;
+}
+
 /* Builds an event of this kind for the changed instance, and raises or resolves the instance's alert with it. The
  * reason of a health failure is the check's output. */
 static void update_instance_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
@@ -361,26 +392,38 @@ static bool classify_service(const struct effect *x, bool has_expired, enum aler
     return true;
 }
 
-/* Raises (ALERT_SERVICE_DOWN) or resolves (any other `kind`) the alert about the whole service of a registry change.
- * The event is numbered directly after that of the changed instance. If the service has no instance left, the alert
- * also records whether the last one was removed automatically, so that `rollcall explain` still knows the service. */
+/* Returns true if the change removes an instance without a deregistration, and yet raises no ALERT_SERVICE_DOWN: a
+ * check's `remove=`, or a lease expiry in maintenance. `rollcall explain` must still know the service afterwards. */
+static bool is_removal_without_outage(const struct effect *x)
+{
+    if (x->u.change.kind == CHANGE_EXPIRED)
+        return x->u.change.old_state == STATE_MAINTENANCE;
+    return x->u.change.kind == CHANGE_REMOVED;
+}
+
+/* Raises (ALERT_SERVICE_DOWN) or resolves (any other `kind`) the alert about the whole service of a registry change. */
 static void update_service_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                  uint64_t wall_us)
 {
-    /* Expiry in maintenance is no failure, so it must be flagged. An ordinary expiry yields ALERT_SERVICE_DOWN. */
-    bool has_expired_in_maintenance = x->u.change.kind == CHANGE_EXPIRED && x->u.change.old_state == STATE_MAINTENANCE;
+    const struct service *s = x->u.change.service;
+    struct alert_event event = {
+        .number = service_event_number(x->u.change.revision),
+        .wall_us = wall_us,
+        .kind = kind,
+        .severity = SEVERITY_INFO,
+    };
+    if (kind == ALERT_SERVICE_DOWN)
+        event.severity = SEVERITY_CRITICAL;
+    describe_service(&event, s);
+
     struct alert_update update = {
-        .event = {.number = instance_event_number(x->u.change.revision) + 1,
-                  .wall_us = wall_us,
-                  .kind = kind,
-                  .severity = kind == ALERT_SERVICE_DOWN ? SEVERITY_CRITICAL : SEVERITY_INFO},
+        .event = event,
         .spec = latest_spec(x),
         .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
-        .is_unregistered = x->u.change.service->n_registered == 0,
-        .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
+        .is_unregistered = s->n_registered == 0,
+        .is_automatic_removal = is_removal_without_outage(x),
         .is_cluster_wide = true,
     };
-    describe_service(&update.event, x->u.change.service);
     update_alert(tracker, &update);
 }
 
@@ -427,8 +470,7 @@ static const struct instance *instance_of(const struct alert_tracker *tracker, c
     return registry_find(tracker->registry, event->service, event->subject);
 }
 
-/* Adds the alert for a saved event, and marks it unverified if it is active. Returns NULL if memory runs out or the
- * table is full. */
+/* Adds the alert for a saved event, and marks it unverified if it is active. Returns NULL if memory runs out. */
 static struct alert *add_saved_alert(struct alert_tracker *tracker, const struct alert_event *saved,
                                      enum alert_severity severity)
 {

@@ -57,8 +57,8 @@ static inline bool alert_event_duration(const struct alert_event *event, uint64_
 
 struct alert_tracker;
 
-/* Creates a tracker with a history of `cap` events (at least one). `hash_key` seeds name hashing. Borrows the registry.
- * Returns 0 or ERR_NOMEM. */
+/* Creates a tracker with a history of `cap` events (at least one); an event with a large spec counts as several.
+ * `hash_key` seeds name hashing. Borrows the registry. Returns 0 or ERR_NOMEM. */
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
 void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes

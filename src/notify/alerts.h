@@ -4,11 +4,14 @@
 #define NOTIFY_ALERTS_H
 
 #include "access/access.h"
+#include "base/fair.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "notify/alert_event.h"
 
-#define ALERTS_MAX         10000                        /* capacity of the alert table */
+#define ALERTS_MAX 10000 /* capacity of the alert table, in slots */
+/* A record takes one slot, and another for this much of a spec that it keeps in memory. */
+#define ALERT_SLOT_BYTES   4096
 #define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
 
 /* A reference-counted alert event that owns its strings. */
@@ -16,6 +19,8 @@ struct alert_record {
     uint32_t refs;
     struct alert_event event;
     struct instance_spec *spec; /* reference to the spec of the instance that caused the event, or NULL */
+    uint32_t n_slots;
+    struct list in_history; /* in its token's share of the event history */
     char strings[];
 };
 
@@ -24,11 +29,15 @@ int alert_record_new(const struct alert_event *event, struct instance_spec *spec
 /* Takes another reference to the record, and returns `r`. */
 struct alert_record *alert_record_ref(struct alert_record *r);
 void alert_record_unref(struct alert_record *r); /* accepts NULL */
+/* Returns the token that is charged for the record, as fair_get expects it: the author of its instance. */
+const char *alert_record_token(const struct alert_record *r);
 
 struct alert {
     struct map_node by_key;
     struct list link;             /* in alert_table.all, least recently updated first */
     struct list evictable;        /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    struct list held;             /* in `share` */
+    struct fair_share *share;     /* of its token and service, or of its token's evictable alerts */
     uint64_t evictable_ms;        /* approximate monotonic time at which it became evictable; 0 until stamped */
     struct alert_record *newest;  /* the latest event: a failure or its recovery */
     uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
@@ -51,6 +60,7 @@ struct alert {
 struct alert_table {
     struct map by_key;
     struct list all, evictable;
+    struct fair_queue shares;
     uint64_t hash_key, n_changes;
     uint32_t n_unverified;
     uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
@@ -65,8 +75,8 @@ int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* ret
 void alerts_fini(struct alert_table *table);
 /* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
 struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);
-/* Adds an alert, taking ownership of `r` on success. A full table evicts its oldest evictable alert. Returns 0,
- * ERR_NOMEM, or ERR_LIMIT if no alert can be evicted. */
+/* Adds an alert, taking ownership of `r` on success. The table may exceed ALERTS_MAX until alerts_trim. Returns 0 or
+ * ERR_NOMEM. */
 int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out) MUST_CHECK;
 /* Iterates over the alerts, least recently updated first. Pass NULL to start; returns NULL at the end. */
 struct alert *alerts_next(const struct alert_table *table, const struct alert *after);
@@ -80,6 +90,8 @@ void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool i
 void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified);
 /* Removes the alert from the table and frees it. */
 void alerts_remove(struct alert_table *table, struct alert *alert);
+/* Evicts alerts of the tokens that have the most, until the table is within ALERTS_MAX. */
+void alerts_trim(struct alert_table *table);
 /* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
 
@@ -88,7 +100,7 @@ struct alert_table *alert_tracker_table(struct alert_tracker *tracker);
 /* Returns the event's service, or NULL if it is not in the registry. */
 const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event);
 /* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
- * unverified. Returns NULL if memory runs out or the table is full. */
+ * unverified. Returns NULL if memory runs out. */
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
 /* Rebuilds, after a restart, the alerts of unregistered instances that expired and of unregistered services that went

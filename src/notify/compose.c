@@ -1,4 +1,4 @@
-/* Composes one message from many alerts. It lists the most severe and oldest alerts, and counts all of them.
+/* Composes one message from many alerts. It lists each token's most severe and oldest alerts, and counts all.
  *
  * The message ID is the number of the newest event, which is the same on all nodes. A retry or a new leader therefore
  * produces the same ID, and receivers can drop duplicates. A message with node-local alerts gets a node-specific ID so
@@ -10,6 +10,8 @@
 #include "base/minmax.h"
 #include "notify/private.h"
 
+#define DETAIL_SLOTS_MAX 64 /* The listed events show about 256 KiB of large specs, so that a receiver accepts them. */
+
 /* ── selecting alerts ── */
 
 /* Returns true if the alert belongs in the next message of a reminder: it is active, the notifier has received it, this
@@ -17,6 +19,8 @@
 static bool should_repeat(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
 {
     if (alert->change <= to->repeat_cursor) /* An earlier message of this reminder had it. */
+        return false;
+    if (alert->change > to->repeat_end) /* Otherwise changing alerts could prolong the reminder forever. */
         return false;
     if (!alert_is_active(alert) || (alert->notified & to->bit) == 0)
         return false;
@@ -56,7 +60,7 @@ static bool select_alert(const struct notify *n, const struct notify_receiver *t
 /* ── building the message ── */
 
 /* Stores the number of distinct services among the alerts in *out. Returns 0 or ERR_NOMEM. */
-static int count_services(const struct alert *const *selected, size_t n_selected, uint32_t *out)
+static int count_services(struct alert *const *selected, size_t n_selected, uint32_t *out)
 {
     size_t cap = 2 * n_selected + 1;             /* The set stays less than half full, so probing always ends. */
     uint64_t *seen = calloc(cap, sizeof(*seen)); /* a hash set with linear probing; 0 is an empty slot */
@@ -105,9 +109,52 @@ static bool is_alertmanager(const struct config_notify *c)
     return c->type == CONFIG_NOTIFY_WEBHOOK && c->format == CONFIG_FORMAT_ALERTMANAGER;
 }
 
-/* Fills the message's event list, most severe first, with at most NOTIFY_LISTED events except for Alertmanager. The
- * list is stored in n->listed and replaces that of the previous message. Returns 0 or ERR_NOMEM. */
-static int list_events(struct notify *n, const struct notify_receiver *to, const struct alert *const *all, size_t n_all,
+/* An alert in the queue that orders a message. */
+struct turn {
+    struct list link;
+    struct alert *alert;
+};
+
+/* Orders the alerts so that their tokens take turns, each with its most severe and then its oldest alerts first. A
+ * message that has room for only some of them then omits those of the token with the most. Returns 0 or ERR_NOMEM. */
+static int order_alerts(struct alert **alerts, size_t n_alerts, struct turn *turns, struct fair_queue *queue)
+{
+    for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
+        for (size_t i = 0; i < n_alerts; i++) {
+            const struct alert_record *r = alerts[i]->newest;
+            if (r->event.severity != (enum alert_severity)severity)
+                continue;
+            struct fair_share *share = fair_get(queue, alert_record_token(r), NULL); /* fair_fini frees it. */
+            if (share == NULL)
+                return ERR_NOMEM;
+            turns[i].alert = alerts[i];
+            fair_push(share, &turns[i].link);
+        }
+    }
+    for (size_t i = 0; i < n_alerts; i++)
+        alerts[i] = CONTAINER_OF(fair_pop(queue), struct turn, link)->alert;
+    return 0;
+}
+
+/* Calls order_alerts with temporary storage. Returns 0 or ERR_NOMEM. */
+static int sort_alerts(const struct notify *n, struct alert **alerts, size_t n_alerts)
+{
+    struct fair_queue queue;
+    int rc = fair_init(&queue, 0, n->alerts->hash_key);
+    if (rc != 0)
+        return rc;
+    struct turn *turns = calloc(n_alerts, sizeof(*turns));
+    rc = ERR_NOMEM;
+    if (turns != NULL)
+        rc = order_alerts(alerts, n_alerts, turns, &queue);
+    free(turns);
+    fair_fini(&queue);
+    return rc;
+}
+
+/* Fills the message's event list, with at most NOTIFY_LISTED events except for Alertmanager. The list is stored in
+ * n->listed and replaces that of the previous message. Returns 0 or ERR_NOMEM. */
+static int list_events(struct notify *n, const struct notify_receiver *to, struct alert *const *all, size_t n_all,
                        struct notify_message *m)
 {
     size_t n_listed = n_all;
@@ -117,63 +164,80 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
     n->listed = calloc(n_listed, sizeof(*n->listed));
     if (n->listed == NULL)
         return ERR_NOMEM;
-    for (int s = SEVERITY_CRITICAL; s >= SEVERITY_INFO; s--) {
-        for (size_t i = 0; i < n_all && m->n_events < n_listed; i++)
-            if (all[i]->newest->event.severity == (enum alert_severity)s)
-                n->listed[m->n_events++] = all[i]->newest->event;
-    }
-    /* After the receiver rejected a message, omit all client-supplied text except names. */
-    if (to->omits_details) {
-        for (size_t i = 0; i < m->n_events; i++) {
+    uint32_t n_detail_slots = 0;
+    for (size_t i = 0; i < n_listed; i++) {
+        const struct alert_record *r = all[i]->newest;
+        n->listed[i] = r->event;
+        bool has_large_spec = r->event.spec != NULL && r->n_slots > 1;
+        if (has_large_spec) {
+            n_detail_slots += r->n_slots - 1;
+            if (n_detail_slots > DETAIL_SLOTS_MAX)
+                n->listed[i].spec = NULL;
+        }
+        if (to->omits_details) { /* The receiver has rejected a message, so omit all client text except names. */
             n->listed[i].reason = "";
             n->listed[i].spec = NULL;
         }
     }
     m->events = n->listed;
+    m->n_events = n_listed;
     return 0;
 }
 
-/* Collects the alerts of the message in `out`, marks them as in flight, and sets the message's ID, severity and counts.
- * Returns their number. An Alertmanager message takes at most NOTIFY_ALERTS; if it is full, cursor_in_flight records
- * where it ends. */
-static size_t select_alerts(struct notify *n, struct notify_receiver *to, const struct alert **out,
-                            struct notify_message *m)
+/* Collects the alerts that the notifier should receive in `out`, oldest first, and returns their number. A reminder for
+ * Alertmanager takes at most NOTIFY_ALERTS; if it is full, cursor_in_flight records where it ends. */
+static size_t select_alerts(struct notify *n, struct notify_receiver *to, struct alert **out)
 {
-    size_t max = is_alertmanager(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
+    size_t max = SIZE_MAX;
+    if (to->is_repeat && is_alertmanager(to->config))
+        max = NOTIFY_ALERTS;
+    if (to->repeat_cursor == 0)
+        to->repeat_end = n->alerts->n_changes;
     size_t n_selected = 0;
-    bool has_local = false;
     LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
         alert->sent &= ~to->bit;
-        if (n_selected == max)
-            continue;
-        if (!select_alert(n, to, alert))
-            continue;
+        if (n_selected < max && select_alert(n, to, alert))
+            out[n_selected++] = alert;
+    }
+    to->cursor_in_flight = 0;
+    if (n_selected == max) /* More alerts may follow in another message. */
+        to->cursor_in_flight = out[n_selected - 1]->change;
+    return n_selected;
+}
+
+/* Marks the alerts as in flight, and sets the message's ID, severity and counts. */
+static void include_alerts(const struct notify *n, const struct notify_receiver *to, struct alert *const *alerts,
+                           size_t n_alerts, struct notify_message *m)
+{
+    bool has_local = false;
+    for (size_t i = 0; i < n_alerts; i++) {
+        struct alert *alert = alerts[i];
         count_event(m, &alert->newest->event);
         alert->sent |= to->bit;
         notify_set_bit(&alert->sent_active, to, alert_is_active(alert));
         if (!alert->is_cluster_wide)
             has_local = true;
-        out[n_selected++] = alert;
     }
-    to->cursor_in_flight = 0;
-    if (n_selected == max) /* More alerts may follow in another message. */
-        to->cursor_in_flight = out[n_selected - 1]->change;
     if (to->is_repeat)
         m->id = to->repeat_id;
     if (has_local)
         m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
-    return n_selected;
 }
 
 /* Selects the alerts for the notifier, marks them as in flight, and fills in the message's events and counts.
  * `selected` is scratch space for all alerts. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
-static int fill_message(struct notify *n, struct notify_receiver *to, const struct alert **selected,
-                        struct notify_message *m)
+static int fill_message(struct notify *n, struct notify_receiver *to, struct alert **selected, struct notify_message *m)
 {
-    size_t n_selected = select_alerts(n, to, selected, m);
+    size_t n_selected = select_alerts(n, to, selected);
     if (n_selected == 0)
         return ERR_NOTFOUND;
-    int rc = list_events(n, to, selected, n_selected, m);
+    int rc = sort_alerts(n, selected, n_selected);
+    if (rc != 0)
+        return rc;
+    if (is_alertmanager(to->config)) /* The others stay due. */
+        n_selected = MIN(n_selected, NOTIFY_ALERTS);
+    include_alerts(n, to, selected, n_selected, m);
+    rc = list_events(n, to, selected, n_selected, m);
     if (rc != 0)
         return rc;
     rc = count_services(selected, n_selected, &m->n_services);
@@ -187,7 +251,7 @@ int notify_compose(struct notify *n, struct notify_receiver *to, const struct lo
 {
     *m = (struct notify_message){
         .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
-    const struct alert **selected = malloc((n->alerts->by_key.len + 1) * sizeof(*selected));
+    struct alert **selected = malloc((n->alerts->by_key.len + 1) * sizeof(*selected));
     if (selected == NULL)
         return ERR_NOMEM;
     int rc = fill_message(n, to, selected, m);

@@ -18,7 +18,7 @@ struct notify_message {
     enum alert_severity severity; /* highest severity of the events; info if all are recoveries */
     bool is_repeat;               /* the message is a reminder of alerts that are still active */
     bool is_test;
-    const struct alert_event *events; /* ordered by descending severity, then oldest first */
+    const struct alert_event *events; /* tokens take turns, each by descending severity and then oldest first */
     size_t n_events;
     uint32_t n_by_kind[NOTIFY_KINDS]; /* event counts, including events that are not listed */
     uint32_t n_services;              /* distinct services, including those of unlisted events */

@@ -10,6 +10,7 @@
  *   client's output could block the alerts of all services.
  * - Alerts muted by quiet hours or a silence are rechecked periodically. Those still active afterwards are sent in one
  *   message.
+ * - Sending never waits until alerts or silences stop changing, because one client could keep changing them.
  * - state.c handles restarts and leader changes. */
 #include "notify/private.h"
 
@@ -35,7 +36,10 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
     n->tracker = tracker;
     n->alerts = alert_tracker_table(tracker);
     n->sender = sender;
-    list_init(&n->silences);
+    if (silences_init(n) != 0) {
+        notify_free(n);
+        return ERR_NOMEM;
+    }
     *out = n;
     return 0;
 }
@@ -146,18 +150,19 @@ static void evaluate_alert(struct notify *n, struct notify_receiver *to, struct 
         to->values.is_dirty = true;
 }
 
-bool notify_evaluate(struct notify *n, const struct loop_time *t)
+/* Evaluates the alerts with change numbers in (*cursor, end], up to MATCH_BUDGET, and advances the cursor. */
+static void evaluate_range(struct notify *n, uint64_t *cursor, uint64_t end, const struct loop_time *t)
 {
-    if (n->evaluated == n->alerts->n_changes)
-        return true;
+    if (*cursor >= end)
+        return;
     size_t n_comparisons = 0;
-    for (struct alert *alert = alerts_since(n->alerts, n->evaluated); alert != NULL;
-         alert = alerts_next(n->alerts, alert)) {
+    struct alert *alert = alerts_since(n->alerts, *cursor);
+    for (; alert != NULL && alert->change <= end; alert = alerts_next(n->alerts, alert)) {
         if (n_comparisons >= MATCH_BUDGET)
-            return false;
+            return;
         alert->is_silenced = silence_covers(n, alert);
         alert->matched = 0;
-        n_comparisons += 1 + n->n_silences;
+        n_comparisons += 1 + n->n_patterns;
         for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
             struct notify_receiver *to = &n->notifiers[i];
             if (to->config == NULL)
@@ -165,10 +170,31 @@ bool notify_evaluate(struct notify *n, const struct loop_time *t)
             evaluate_alert(n, to, alert, t);
             n_comparisons += to->config->n_services + to->config->n_tags;
         }
-        n->evaluated = alert->change;
+        *cursor = alert->change;
     }
-    n->evaluated = n->alerts->n_changes;
-    return true;
+    *cursor = end;
+}
+
+static bool is_sweeping(const struct notify *n)
+{
+    return n->swept < n->sweep_end;
+}
+
+static bool is_evaluated(const struct notify *n)
+{
+    return n->evaluated == n->alerts->n_changes && !is_sweeping(n) && !n->have_silences_changed;
+}
+
+bool notify_evaluate(struct notify *n, const struct loop_time *t)
+{
+    if (n->have_silences_changed && !is_sweeping(n)) {
+        n->have_silences_changed = false;
+        n->swept = 0;
+        n->sweep_end = n->evaluated;
+    }
+    evaluate_range(n, &n->swept, n->sweep_end, t);
+    evaluate_range(n, &n->evaluated, n->alerts->n_changes, t);
+    return is_evaluated(n);
 }
 
 /* Has the notifier's state saved without waiting for the minimum interval between saves. */
@@ -186,7 +212,10 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
     bool has_muted = false;
     bool has_new = false;
     to->window_end_ms = NEVER_MS;
+    to->has_closed_window = true;
     LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
+        if (alert->change > n->evaluated) /* Its evaluation will open the next window. */
+            break;
         if ((notify_unreported(n, alert) & to->bit) == 0)
             continue;
         if (!notify_wants_kind(to, alert->newest->event.kind)) {
@@ -231,17 +260,20 @@ static void schedule_reminder(struct notify_receiver *to, const struct loop_time
 {
     to->repeat_id = 0;
     to->repeat_cursor = 0;
+    to->is_reminder_next = false;
     to->repeat_ms = NEVER_MS;
     if (to->config->repeat_ms > 0)
         to->repeat_ms = t->mono_ms + to->config->repeat_ms;
 }
 
-/* Starts sending the due alerts or, if there are none, the reminder. If the message would be empty, clears has_due or
- * schedules the next reminder instead. If composing it fails, schedules a retry. */
+/* Starts sending the due alerts or, if there are none or it is its turn, the reminder. If the message would be empty,
+ * clears has_due or schedules the next reminder instead. If composing it fails, schedules a retry. */
 static void send_message(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
-    to->is_repeat = !to->has_due;
+    to->is_repeat = !to->has_due || to->is_reminder_next;
+    to->is_reminder_next = false;
+    to->has_closed_window = false;
     int rc = notify_compose(n, to, t, &m);
     if (rc == 0) {
         to->in_flight = m.id;
@@ -252,6 +284,7 @@ static void send_message(struct notify *n, struct notify_receiver *to, const str
         schedule_reminder(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {
         to->has_due = false;
+        to->is_reminder_next = to->repeat_id != 0;
     }
 }
 
@@ -289,6 +322,7 @@ static void handle_delivered(struct notify *n, struct notify_receiver *to, const
     memcpy(to->dropped, to->dropped_in_flight, sizeof(to->dropped));
     if (!to->is_repeat) {
         mark_notified(n, to, t);
+        to->is_reminder_next = to->repeat_id != 0;
     } else if (to->cursor_in_flight != 0) { /* The reminder continues in another message. */
         to->repeat_cursor = to->cursor_in_flight;
         to->repeat_id = t->wall_us;
@@ -333,15 +367,17 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
     if (to->config == NULL || to->in_flight != 0)
         return false;
     to->is_in_quiet_hours = is_within_quiet_hours(n, to, t->wall_us);
-    if (t->mono_ms >= to->window_end_ms) {
-        close_window(n, to, t);
-        return true;
-    }
     if (t->mono_ms >= to->repeat_ms) {
         to->repeat_ms = NEVER_MS;
         to->repeat_id = t->wall_us;
     }
-    if (!has_message(to) || t->mono_ms < to->retry_ms)
+    bool may_send = has_message(to) && t->mono_ms >= to->retry_ms;
+    bool must_send_first = may_send && to->has_closed_window; /* Short windows could otherwise take every turn. */
+    if (t->mono_ms >= to->window_end_ms && !must_send_first) {
+        close_window(n, to, t);
+        return true;
+    }
+    if (!may_send)
         return false;
     if (notify_next_save_ms(to) <= t->mono_ms) /* Save the due alerts first, so that a crash cannot lose them. */
         return false;
@@ -349,23 +385,29 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
     return true;
 }
 
-/* Each call does at most one long piece of work: evaluating alerts, a scan for one notifier, or saving one value. */
+/* Runs the notifiers' timers in turn, until one of them has scanned the alerts. */
+static void tick_receivers(struct notify *n, const struct loop_time *t)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        size_t slot = (n->next_notifier + i) % CONFIG_NOTIFY_MAX;
+        if (tick_receiver(n, &n->notifiers[slot], t)) {
+            n->next_notifier = slot + 1;
+            return;
+        }
+    }
+}
+
+/* Each call evaluates a batch of alerts, scans them for at most one notifier, and saves at most one value. */
 void notify_tick(struct notify *n, const struct loop_time *t)
 {
     bool has_settled = t->mono_ms >= n->settle_ms;
     alerts_expire(n->alerts, t->mono_ms, ALERT_RETENTION_MS);
     silences_tick(n, t);
     alert_tracker_verify(n->tracker, has_settled, t->wall_us);
-    bool is_evaluated = notify_evaluate(n, t);
-    if (!is_evaluated)
-        return;
-    if (has_settled || n->alerts->n_unverified == 0) {
-        for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-            bool has_scanned = tick_receiver(n, &n->notifiers[i], t);
-            if (has_scanned)
-                return;
-        }
-    }
+    alerts_trim(n->alerts);
+    (void)notify_evaluate(n, t);
+    if (has_settled || n->alerts->n_unverified == 0)
+        tick_receivers(n, t);
     (void)notify_save(n, t);
 }
 
@@ -385,7 +427,7 @@ uint64_t notify_next_ms(const struct notify *n)
 {
     uint64_t work_ms = NEVER_MS;
     uint64_t save_ms = NEVER_MS;
-    if (n->evaluated != n->alerts->n_changes)
+    if (!is_evaluated(n))
         work_ms = 0;
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         const struct notify_receiver *to = &n->notifiers[i];

@@ -75,7 +75,8 @@ uint64_t notify_next_ms(const struct notify *n);
 struct notify_silence {
     const char *service; /* service name or glob pattern; "*" matches all */
     uint64_t until_us;
-    const char *note; /* operator's comment, at most SILENCE_NOTE_MAX bytes */
+    const char *note;  /* operator's comment, at most SILENCE_NOTE_MAX bytes */
+    const char *token; /* name of the token that is charged for a new silence, or NULL for an administrator */
 };
 /* Suppresses a service's notifications until `until_us` (wall clock), and saves the silence. A past time or 0 ends it.
  * Alerts that are still active when it ends are sent. Returns 0, ERR_BADARG (invalid name or overlong note), ERR_LIMIT

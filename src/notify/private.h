@@ -6,12 +6,17 @@
 #include "notify/notify.h"
 
 #define NEVER_MS   UINT64_MAX
-#define VALUES_MAX 64 /* saved values per notifier, enough for ALERTS_MAX; unsaved alerts are resent */
+#define VALUES_MAX 64 /* saved values per notifier, usually enough for ALERTS_MAX; unsaved alerts are resent */
 
 struct silence {
-    struct list link;
+    struct map_node by_name;
+    struct list link;         /* in notify.silences */
+    struct list pattern_link; /* in notify.patterns if the name is a pattern, otherwise unlinked */
+    struct list held;         /* in `share` */
+    struct fair_share *share;
+    uint32_t n_slots;
     uint64_t until_us;
-    bool is_pattern;
+    char token[AUTHOR_SIZE];            /* of the client that created it, or "" for an administrator */
     char service[SERVICE_NAME_MAX + 1]; /* name or pattern, normalised by label_fold */
     char note[SILENCE_NOTE_MAX + 1];
 };
@@ -22,6 +27,7 @@ struct notifier_values {
     bool is_writing;             /* a save is in progress */
     uint64_t next_ms;            /* earliest monotonic time of the next save */
     uint64_t after;              /* during a save, the change number of the last alert processed */
+    uint64_t end;                /* during a save, the newest change number at its start */
     uint32_t n_stored;           /* number of values in the store */
     uint32_t next;               /* during a save, the index of the next value to write */
     uint64_t hashes[VALUES_MAX]; /* hash of each stored value, to skip unchanged ones; 0 if unknown */
@@ -37,10 +43,13 @@ struct notify_receiver {
     uint64_t repeat_ms;        /* time of the next reminder of active alerts */
     uint64_t repeat_id;        /* message ID of the pending reminder, or 0 if none is due */
     uint64_t repeat_cursor;    /* in a multi-message reminder, change number of the last alert delivered, or 0 */
+    uint64_t repeat_end;       /* change number of the last alert that belongs to the reminder */
     uint64_t cursor_in_flight; /* next repeat_cursor, or 0 if the message in flight ends the reminder */
     uint64_t retry_ms;         /* earliest time of the next delivery attempt */
     uint32_t backoff_ms;       /* current retry delay, or 0 if the last attempt did not fail */
     uint64_t in_flight;        /* ID of the message being delivered, or 0 if none */
+    bool is_reminder_next;     /* the reminder has waited for a regular message, and goes before the next one */
+    bool has_closed_window;    /* a grouping window has closed since the last delivery attempt */
     bool is_repeat;            /* the current message is a reminder */
     bool omits_details;        /* omit check output and metadata, because the receiver rejected a message */
     bool is_in_quiet_hours;    /* as of the last tick; delays alerts that are not critical */
@@ -61,9 +70,15 @@ struct notify {
     uint64_t settle_ms; /* until this time the registry may be incomplete, and unverified alerts block sending */
     /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
     uint64_t evaluated;
+    /* After a change of the silences, the alerts with change numbers in (swept, sweep_end] are evaluated again. */
+    uint64_t swept, sweep_end;
+    bool have_silences_changed; /* Another such sweep must follow. */
     struct notify_receiver notifiers[CONFIG_NOTIFY_MAX];
-    struct list silences;
-    size_t n_silences;
+    size_t next_notifier; /* Notifiers take turns; the index of the first one to look at. */
+    struct list silences, patterns;
+    struct map silences_by_name;
+    struct fair_queue silence_shares;
+    size_t n_patterns;
     struct alert_event *listed; /* storage for the events of the most recently composed message */
 };
 
@@ -108,8 +123,8 @@ static inline bool notify_is_muted(const struct notify_receiver *to, const struc
 
 /* notify.c */
 struct notify_receiver *notify_find(struct notify *n, const char *name); /* returns NULL for an unknown name */
-/* Matches changed alerts against the notifiers' filters and opens grouping windows. The work per call is bounded;
- * returns true once all alerts are evaluated. */
+/* Matches changed alerts against the notifiers' filters and the silences, and opens grouping windows. The work per call
+ * is bounded; returns true once all alerts are evaluated. */
 bool notify_evaluate(struct notify *n, const struct loop_time *t);
 
 /* Composes a message of the due alerts, or of the active alerts for a reminder, and marks them as in flight. The
@@ -136,6 +151,7 @@ bool notify_matches(const char *pattern, const char *name);
 void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
 void silence_restore(struct notify *n, const char *service, const char *value, size_t len);
+int silences_init(struct notify *n) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 void silences_free(struct notify *n);
 
 #endif

@@ -1,16 +1,19 @@
 /* Silences suppress a service's notifications for a limited time. Each has its own store key, which any node may
- * write. */
+ * write. Its value is "UNTIL NOTE", or "UNTIL:TOKEN NOTE" if a token without admin rights has created it. */
 #include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/text/ascii.h"
 #include "notify/private.h"
 
 #define SILENCES_MAX      1000
-#define SILENCE_VALUE_MAX (24 + SILENCE_NOTE_MAX)
+#define SILENCE_VALUE_MAX (24 + AUTHOR_SIZE + SILENCE_NOTE_MAX)
+/* Every alert is matched against every pattern, so a token's pattern counts as this many silences towards its share. */
+#define PATTERN_SLOTS 25
 
 bool notify_matches(const char *pattern, const char *name)
 {
@@ -20,62 +23,112 @@ bool notify_matches(const char *pattern, const char *name)
     return fnmatch(label_fold(pattern, folded_pattern), label_fold(name, folded_name), 0) == 0;
 }
 
+static uint64_t name_hash(const struct notify *n, const char *folded)
+{
+    return hash_bytes(folded, strlen(folded), n->alerts->hash_key);
+}
+
 static struct silence *find(const struct notify *n, const char *folded)
 {
-    LIST_FOR_EACH (struct silence, s, &n->silences, link)
+    MAP_FOR_EACH_HASH (struct silence, s, &n->silences_by_name, by_name, name_hash(n, folded))
         if (strcmp(s->service, folded) == 0)
             return s;
     return NULL;
 }
 
+/* Creates a silence with the name and token of `silence`. Returns NULL if out of memory. */
+static struct silence *add(struct notify *n, const struct notify_silence *silence)
+{
+    struct silence *s = calloc(1, sizeof(*s));
+    if (s == NULL)
+        return NULL;
+    s->share = fair_get(&n->silence_shares, silence->token, silence->service);
+    if (s->share == NULL) {
+        free(s);
+        return NULL;
+    }
+    strcpy(s->service, silence->service);
+    if (silence->token != NULL)
+        snprintf(s->token, sizeof(s->token), "%s", silence->token);
+    bool is_pattern = strchr(s->service, '*') != NULL;
+    list_init(&s->pattern_link);
+    if (is_pattern) {
+        list_push(&n->patterns, &s->pattern_link);
+        n->n_patterns++;
+    }
+    s->n_slots = 1;
+    if (is_pattern && silence->token != NULL)
+        s->n_slots = PATTERN_SLOTS;
+    fair_hold(s->share, &s->held, s->n_slots);
+    list_push(&n->silences, &s->link);
+    map_insert(&n->silences_by_name, &s->by_name, name_hash(n, s->service));
+    n->have_silences_changed = true;
+    return s;
+}
+
 /* Unlinks and frees a silence. Does not change the store. */
 static void drop(struct notify *n, struct silence *s)
 {
+    if (!list_is_empty(&s->pattern_link))
+        n->n_patterns--;
+    list_remove(&s->pattern_link);
     list_remove(&s->link);
+    map_remove(&n->silences_by_name, &s->by_name);
+    fair_release(s->share, &s->held, s->n_slots);
+    fair_put(&n->silence_shares, s->share);
     free(s);
-    n->n_silences--;
+    n->have_silences_changed = true;
+}
+
+int silences_init(struct notify *n)
+{
+    list_init(&n->silences);
+    list_init(&n->patterns);
+    int rc = map_init(&n->silences_by_name);
+    if (rc != 0)
+        return rc;
+    return fair_init(&n->silence_shares, SILENCES_MAX, n->alerts->hash_key);
 }
 
 void silences_free(struct notify *n)
 {
     while (!list_is_empty(&n->silences))
         drop(n, CONTAINER_OF(n->silences.next, struct silence, link));
+    map_fini(&n->silences_by_name);
+    fair_fini(&n->silence_shares);
 }
 
-/* Adds, replaces or, if until_us is 0, removes a silence in memory, and has all alerts evaluated again. The service
- * name must be valid and normalised. Returns 0, ERR_LIMIT or ERR_NOMEM. */
+/* Adds, replaces or, if until_us is 0, removes a silence in memory. The service name must be valid and normalised.
+ * Returns 0, ERR_LIMIT or ERR_NOMEM. */
 static int apply(struct notify *n, const struct notify_silence *silence, struct err *e)
 {
     struct silence *s = find(n, silence->service);
-    n->evaluated = 0;
     if (silence->until_us == 0) {
         if (s != NULL)
             drop(n, s);
         return 0;
     }
     if (s == NULL) {
-        if (n->n_silences == SILENCES_MAX)
+        if (n->silences_by_name.len == SILENCES_MAX)
             return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
-        s = calloc(1, sizeof(*s));
+        s = add(n, silence);
         if (s == NULL)
             return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-        strcpy(s->service, silence->service);
-        s->is_pattern = strchr(silence->service, '*') != NULL;
-        list_push(&n->silences, &s->link);
-        n->n_silences++;
     }
     s->until_us = silence->until_us;
     strcpy(s->note, silence->note);
     return 0;
 }
 
-/* Writes a silence to the store, or deletes it there if until_us is 0. */
-static void save(struct notify *n, const struct notify_silence *silence)
+/* Writes the silence with this normalised name to the store, or deletes it there if `s` is NULL. */
+static void save(struct notify *n, const char *name, const struct silence *s)
 {
     char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
-    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", silence->service);
-    if (silence->until_us != 0)
-        snprintf(value, sizeof(value), "%" PRIu64 " %s", silence->until_us, silence->note);
+    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", name);
+    if (s != NULL && s->token[0] != '\0')
+        snprintf(value, sizeof(value), "%" PRIu64 ":%s %s", s->until_us, s->token, s->note);
+    else if (s != NULL)
+        snprintf(value, sizeof(value), "%" PRIu64 " %s", s->until_us, s->note);
     n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
 }
 
@@ -91,6 +144,16 @@ static int check_pattern(const char *service, struct err *e)
                    service);
 }
 
+/* Returns true if the token has half of the silences that the others have left. Only the node that receives a request
+ * tests this, because the nodes may load silences in different orders. */
+static bool is_share_full(struct notify *n, const char *token)
+{
+    struct fair_share *share = fair_get(&n->silence_shares, token, NULL);
+    bool is_full = share != NULL && fair_is_full(&n->silence_shares, share);
+    fair_put(&n->silence_shares, share);
+    return is_full;
+}
+
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
 {
     int rc = check_pattern(s->service, e);
@@ -99,13 +162,17 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     if (strlen(s->note) > SILENCE_NOTE_MAX)
         return err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
     char folded[SERVICE_NAME_MAX + 1];
-    struct notify_silence silence = {.service = label_fold(s->service, folded), .note = s->note};
+    struct notify_silence silence = {.service = label_fold(s->service, folded), .note = s->note, .token = s->token};
     if (s->until_us > t->wall_us) /* A time in the past ends the silence. */
         silence.until_us = s->until_us;
+    bool is_new = silence.until_us != 0 && find(n, folded) == NULL;
+    if (is_new && s->token != NULL && is_share_full(n, s->token))
+        return err_set(e, ERR_LIMIT, "too many alert silences: token %s has used its share of %d", s->token,
+                       SILENCES_MAX);
     rc = apply(n, &silence, e);
     if (rc != 0)
         return rc;
-    save(n, &silence);
+    save(n, folded, find(n, folded));
     return 0;
 }
 
@@ -119,11 +186,19 @@ void silence_restore(struct notify *n, const char *service, const char *value, s
         return;
     char *note;
     uint64_t until_us = strtoull(text, &note, 10); /* An empty value yields 0, which removes the silence. */
-    if (*note == ' ')
+    const char *token = NULL;
+    if (*note == ':') {
+        token = note + 1;
+        note += strcspn(note, " ");
+    }
+    if (*note == ' ') {
+        *note = '\0';
         note++;
+    }
     if (strlen(note) > SILENCE_NOTE_MAX)
         return;
-    const struct notify_silence silence = {.service = label_fold(service, folded), .until_us = until_us, .note = note};
+    const struct notify_silence silence = {
+        .service = label_fold(service, folded), .until_us = until_us, .note = note, .token = token};
     (void)!apply(n, &silence, NULL); /* on failure, the service's alerts are merely not silenced */
 }
 
@@ -133,17 +208,9 @@ void silences_tick(struct notify *n, const struct loop_time *t)
         if (s->until_us > t->wall_us)
             continue;
         if (n->is_leader)
-            save(n, &(struct notify_silence){.service = s->service});
+            save(n, s->service, NULL);
         drop(n, s);
-        n->evaluated = 0;
     }
-}
-
-static bool matches_service(const struct silence *s, const char *folded_service)
-{
-    if (s->is_pattern)
-        return fnmatch(s->service, folded_service, 0) == 0;
-    return strcmp(s->service, folded_service) == 0;
 }
 
 /* An alert about the server has an empty service name, which the pattern "*" matches. */
@@ -151,8 +218,10 @@ bool silence_covers(const struct notify *n, const struct alert *alert)
 {
     char service[SERVICE_NAME_MAX + 1];
     snprintf(service, sizeof(service), "%.*s", (int)strcspn(alert->key, "/"), alert->key);
-    LIST_FOR_EACH (const struct silence, s, &n->silences, link)
-        if (matches_service(s, service))
+    if (find(n, service) != NULL)
+        return true;
+    LIST_FOR_EACH (const struct silence, s, &n->patterns, pattern_link)
+        if (fnmatch(s->service, service, 0) == 0)
             return true;
     return false;
 }

@@ -5,9 +5,10 @@
  *                      │ └ the event (notify/alert_line.h), with the alert's severity and start time
  *                      └ flags: 1 notified, 2 due; 0 while the grouping window is open
  *
- * The state is saved when a window opens, when it closes, after delivery, and once per second while alerts change,
- * regardless of their number. Each event loop iteration writes one value. An alert that changes during a save moves to
- * the end of the list, so none is missed; if it appears twice, the later line wins.
+ * The state is saved when a window opens, when it closes, after delivery, and while alerts change, at a rate of
+ * one value per second. Each event loop iteration writes one value. An alert that changes during a save moves to
+ * the end of the list, and if it appears twice, the later line wins. Such alerts get one more value and otherwise wait
+ * for the next save, because sending waits for the save to end.
  *
  * After loading, alert_tracker_verify checks which alerts are still active. Unparsable lines are skipped, which may
  * duplicate a notification. */
@@ -20,7 +21,7 @@
 #include "notify/alert_line.h"
 #include "notify/private.h"
 
-#define WRITE_MS 1000 /* minimum interval between saves, except when a window closes or a message is delivered */
+#define WRITE_MS 1000 /* pause after a save, for each of its values, unless a window closes or a message is delivered */
 enum { FLAG_NOTIFIED = 1, FLAG_DUE = 2 };
 
 /* Stores part `index` of the notifier's delivery state. A `len` of 0 deletes that part. */
@@ -75,6 +76,7 @@ static void continue_save(struct notify *n, struct notify_receiver *from)
     struct buf value;
     buf_init(&value, 0);
     struct alert *alert = alerts_since(n->alerts, v->after);
+    bool has_only_new_changes = alert != NULL && alert->change > v->end;
     while (alert != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX) {
         write_alert_line(n, from, alert, &value);
         v->after = alert->change;
@@ -86,7 +88,7 @@ static void continue_save(struct notify *n, struct notify_receiver *from)
         v->hashes[v->next] = 0;
     buf_fini(&value);
 
-    v->is_writing = alert != NULL && v->next < VALUES_MAX;
+    v->is_writing = alert != NULL && v->next < VALUES_MAX && !has_only_new_changes;
     if (v->is_writing) {
         v->n_stored = MAX(v->n_stored, v->next);
         return;
@@ -116,9 +118,13 @@ bool notify_save(struct notify *n, const struct loop_time *t)
             v->is_dirty = false;
             v->next_ms = t->mono_ms + WRITE_MS;
             v->after = 0;
+            v->end = n->alerts->n_changes;
             v->next = 0;
         }
         continue_save(n, from);
+        bool is_hurried = v->next_ms == 0; /* Another save must follow at once. */
+        if (!is_hurried)
+            v->next_ms = t->mono_ms + (uint64_t)WRITE_MS * MAX(v->next, 1);
         return true;
     }
     return false;

@@ -79,6 +79,7 @@ static enum command_outcome list_silences(struct command_call *call)
 enum command_outcome command_silence(struct command_call *call)
 {
     const struct command_server *s = call->server;
+    const struct render_context context = command_context(call);
     uint64_t duration_ms;
     struct err e;
 
@@ -97,6 +98,8 @@ enum command_outcome command_silence(struct command_call *call)
         silence.until_us = s->time->wall_us + duration_ms * 1000;
     if (call->argc > 3)
         silence.note = call->argv[3].text;
+    if (!access_allows(context.client, RIGHT_ADMIN, NULL))
+        silence.token = access_name(context.client);
     if (notify_silence(s->notify, &silence, s->time, &e) != 0)
         return command_fail_err(call, &e);
     (void)command_ok(call);

@@ -42,7 +42,7 @@ struct test_instance {
     struct meta meta[8];
     struct port_input ports[8];
     const char *check; /* Optional TTL health check; the initial state is then `starting`. */
-    const char *region;
+    const char *region, *author;
     struct region_input region_addresses[4]; /* Per-region addresses (the ADDR option of REGISTER). */
 };
 

@@ -4,6 +4,7 @@ unit_tests += \
 	tests/unit/notify/test_notifier \
 	tests/unit/notify/test_notify \
 	tests/unit/notify/test_options \
+	tests/unit/notify/test_shares \
 	tests/unit/notify/test_state \
 	tests/unit/notify/test_text
 
@@ -18,6 +19,8 @@ tests_unit_notify_test_notifier_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_notify_test_notifier_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_notify_SOURCES = tests/unit/notify/test_notify.c $(notify_fixture)
 tests_unit_notify_test_notify_LDFLAGS = $(WRAP_HEAP)
+tests_unit_notify_test_shares_SOURCES = tests/unit/notify/test_shares.c $(notify_fixture)
+tests_unit_notify_test_shares_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_state_SOURCES = tests/unit/notify/test_state.c $(notify_fixture)
 tests_unit_notify_test_state_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_options_SOURCES = tests/unit/notify/test_options.c $(config_fixture)

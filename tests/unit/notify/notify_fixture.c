@@ -59,6 +59,8 @@ static void receive(struct notify_fixture *f, const struct notify_message *m)
                : is_duplicate(f, m) ? " twice"
                                     : "");
     f->n_received++;
+    if (f->on_message != NULL)
+        f->on_message(m);
     if (m->n_events > SHOWN_MAX) {
         for (enum alert_kind k = 0; k < ALERT_KINDS; k++)
             if (m->n_by_kind[k] > 0)
@@ -266,7 +268,8 @@ void notify_restart(struct notify_fixture *f, size_t node)
         notify_fixture_set_leader(f, (int)node);
 }
 
-static void tick(struct notify_node *node)
+/* Reports the outcome of the deliveries that have ended. */
+static void end_deliveries(struct notify_node *node)
 {
     struct loop_time t = notify_now(node->fixture);
     for (size_t i = 0; i < NOTIFY_SLOTS && !node->is_dead; i++) {
@@ -281,6 +284,19 @@ static void tick(struct notify_node *node)
         node->needs_tick = true;
         (void)notify_sent(node->notify, node->deliveries[i].notifier, node->deliveries[i].id, &o, &t);
     }
+}
+
+void notify_step(struct notify_fixture *f)
+{
+    struct loop_time t = notify_now(f);
+    end_deliveries(&f->nodes[0]);
+    notify_tick(f->nodes[0].notify, &t);
+}
+
+static void tick(struct notify_node *node)
+{
+    struct loop_time t = notify_now(node->fixture);
+    end_deliveries(node);
     while (!node->is_dead && (node->needs_tick || notify_next_ms(node->notify) <= t.mono_ms)) {
         node->needs_tick = false;
         notify_tick(node->notify, &t);

@@ -52,6 +52,7 @@ struct notify_fixture {
         uint64_t id;
     } last[NOTIFY_SLOTS];
     uint64_t n_received;
+    void (*on_message)(const struct notify_message *m); /* Optional; sees each message that the receiver gets. */
     const char *down;        /* Notifier whose deliveries fail; "*" for all, NULL for none. */
     const char *rejection;   /* If set, failed deliveries are rejections with this reason, not I/O errors. */
     uint64_t wall_offset_us; /* Added to the wall clock to simulate a clock change. */
@@ -68,6 +69,8 @@ void notify_fixture_fini(struct notify_fixture *f);
 void notify_reload(struct notify_fixture *f, const char *config);
 /* Advances virtual time in increments of at most 100 ms, running every node after each increment. */
 void notify_advance(struct notify_fixture *f, uint64_t ms);
+/* Runs a single event loop iteration of node 0, even if it has more work. */
+void notify_step(struct notify_fixture *f);
 /* Replaces a node, dead or alive, with a new process that has only the persisted state. */
 void notify_restart(struct notify_fixture *f, size_t node);
 void notify_fixture_set_leader(struct notify_fixture *f, int node);

@@ -165,6 +165,7 @@ static void alerts_are_bounded(void **state)
         c.reason = "x";
         alert_tracker_condition(f.nodes[0].events, &c, 5);
     }
+    alerts_trim(table);
     assert_int_equal(table->by_key.len, ALERTS_MAX);
     assert_int_equal(table->dropped[ALERT_DEGRADED], 5);
     snprintf(subject, sizeof(subject), "s3");
@@ -173,6 +174,7 @@ static void alerts_are_bounded(void **state)
     snprintf(subject, sizeof(subject), "new");
     c.reason = "x";
     alert_tracker_condition(f.nodes[0].events, &c, 5);
+    alerts_trim(table);
     assert_int_equal(table->dropped[ALERT_DEGRADED], 5);
     assert_int_equal(table->by_key.len, ALERTS_MAX);
     assert_null(alerts_find(table, NULL, "s3"));

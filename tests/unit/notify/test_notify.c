@@ -122,8 +122,8 @@ static void alertmanager_receives_every_event(void **state)
         set_critical("shop", id);
     }
     notify_advance(&f, MINUTE);
-    expect("30 alerts: 200 critical of 1, 200 listed, first critical shop/i0\n"
-           "30 alerts: 99 critical 1 service_down of 1, 100 listed, first service_down shop\n");
+    expect("30 alerts: 199 critical 1 service_down of 1, 200 listed, first service_down shop\n"
+           "30 alerts: 100 critical of 1, 100 listed, first critical shop/i199\n");
     notify_advance(&f, 5 * MINUTE);
     expect("330 alerts again: 200 critical of 1, 200 listed, first critical shop/i0\n"
            "330 alerts again: 99 critical 1 service_down of 1, 100 listed, first service_down shop\n");
