@@ -43,21 +43,23 @@ class Saturator:
     config: str
     in_cluster: bool
     upstream: typing.Optional[typing.Callable]
+    through: tuple
 
 
 SATURATORS = []
 
 
-def saturates(*resources, options=None, config="", in_cluster=False, upstream=None):
+def saturates(*resources, options=None, config="", in_cluster=False, upstream=None, through=()):
     """Registers a saturator for one or more rows of the table.
 
         options, config  additional settings of the server
         in_cluster       the server is the only node of a cluster; `s.etcd` is its Etcd, and `s.add_node(name)`
                          starts another node
-        upstream         the behaviour of the upstream resolver (upstream.py), which must resolve www.example.org"""
+        upstream         the behaviour of the upstream resolver (upstream.py), which must resolve www.example.org
+        through          a wrapper command that executes a standalone server"""
     def register(fill):
         SATURATORS.append(Saturator(resources, contextlib.contextmanager(fill), options or {}, config, in_cluster,
-                                    upstream))
+                                    upstream, through))
         return fill
     return register
 

@@ -47,9 +47,10 @@ def test_bystander_is_unaffected(saturator, server, request, tmp_path):
         if saturator.in_cluster:
             c = request.getfixturevalue("cluster")(nodes=0)
             s = c.add("n0", options=options, config=config)
+            s.wait_log("event=leader node=n0")  # Only this node has the notifier.
             s.etcd = c.etcd
             s.add_node = lambda name: c.add(name, options=options)
         else:
-            s = server(options=options, config=config)
+            s = server(options=options, config=config, through=saturator.through)
         with saturator.fill(s):
             run_bystander(s)
