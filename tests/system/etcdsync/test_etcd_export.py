@@ -19,7 +19,7 @@ WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80
 def contents(etcd):
     """Returns etcd's contents as {key: value}, without the cluster's internal keys."""
     found = json.loads(etcd.ctl("get", "", "--from-key", "--write-out=json")).get("kvs", [])
-    pairs = {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv["value"]).decode() for kv in found}
+    pairs = {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv.get("value", "")).decode() for kv in found}
     return {key: json.loads(value) if value.startswith("{") else value for key, value in pairs.items()
             if not key.startswith("/rollcall/")}
 
