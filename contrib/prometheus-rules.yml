@@ -33,6 +33,11 @@ groups:
         expr: increase(rollcall_quota_refusals_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "The token {{ $labels.token }} has reached its {{ $labels.quota }} quota."}
+      - alert: RollcallStoreDamaged
+        expr: rollcall_store_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The store of {{ $labels.instance }} was damaged, and instances may be missing."}
       - alert: RollcallUpstreamsFailing
         expr: rollcall_upstreams_failing == 1
         for: 1m

@@ -25,6 +25,7 @@ struct row {
 enum {
     ROW_CONFIG,
     ROW_TEST,
+    ROW_REPAIR,
     ROW_DEV,
     ROW_DNS,
     ROW_REGISTRY,
@@ -43,6 +44,7 @@ static const struct row rows[ROWS] = {
     [ROW_CONFIG] = {"config", 'c', "FILE", NULL,
                     "read this configuration file (default: " ROLLCALL_CONFIG ", if it exists)"},
     [ROW_TEST] = {"test", 't', NULL, NULL, "validate the configuration and the files it refers to, then exit"},
+    [ROW_REPAIR] = {"repair", 0, NULL, NULL, "rebuild a damaged SQLite store from its intact rows, then exit"},
     [ROW_DEV] = {"dev", 0, NULL, NULL,
                  "development mode: in-memory store, verbose log, DNS 127.0.0.1:5300, "
                  "protocol 127.0.0.1:5380, HTTP 127.0.0.1:8500"},
@@ -148,6 +150,9 @@ static int apply_option(struct options *o, size_t row, const char *arg, struct e
         return 0;
     case ROW_TEST:
         o->action = OPTIONS_TEST;
+        return 0;
+    case ROW_REPAIR:
+        o->action = OPTIONS_REPAIR;
         return 0;
     case ROW_DEV:
         o->source.is_dev = true;

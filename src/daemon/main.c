@@ -121,8 +121,19 @@ static int finish_test(const struct options *o, struct inputs *in)
     return EXIT_SUCCESS;
 }
 
-/* Loads the files, and then tests them or runs the server. Returns the exit status. As PID 1, it first forks, and
- * continues in the child. */
+/* Performs --repair, and returns the exit status. Frees `in`. */
+static int repair_store(struct inputs *in)
+{
+    struct err e;
+    int rc = server_store_salvage(in->config, &e);
+    inputs_free(in);
+    if (rc != 0)
+        return report_failure(&e);
+    return EXIT_SUCCESS;
+}
+
+/* Loads the files, and then tests them, repairs the store or runs the server. Returns the exit status. As PID 1, it
+ * first forks, and continues in the child. */
 static int test_or_run(struct options *o)
 {
     struct inputs *in;
@@ -130,7 +141,7 @@ static int test_or_run(struct options *o)
     bool is_test = o->action == OPTIONS_TEST;
     bool is_init = getpid() == 1;
     signal(SIGCHLD, SIG_DFL); /* If the parent ignored it, the kernel would discard the exit status of each child. */
-    if (!is_test)
+    if (o->action == OPTIONS_RUN)
         server_defer_signals(SIG_BLOCK);
     if (is_init) {
         if (daemonize_under_init(&e) != 0)
@@ -150,6 +161,8 @@ static int test_or_run(struct options *o)
     }
     if (is_test)
         return finish_test(o, in);
+    if (o->action == OPTIONS_REPAIR)
+        return repair_store(in);
     open_log(in->config);
     return run(o, in, is_init);
 }
@@ -177,6 +190,7 @@ int main(int argc, char **argv)
             status = report_failure(&e);
         break;
     case OPTIONS_TEST:
+    case OPTIONS_REPAIR:
     case OPTIONS_RUN:
         status = test_or_run(&o);
         break;

@@ -145,6 +145,8 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 /* ── storage.c, in calling order ── */
 
 int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
+/* For --repair: switches to the server's user, repairs the SQLite file and prints the outcome. */
+int server_store_salvage(const struct config *c, struct err *e) MUST_CHECK;
 int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
 /* Opens the store. In an upgrade, first blocks until the old process has released the registry. A shared store (etcd)
  * is not opened here, because the cluster module does that. */

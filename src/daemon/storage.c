@@ -1,7 +1,7 @@
 /* Selects and opens the server's store, and restores the registry from it.
  *
- * The server refuses to start if the file is inaccessible, is corrupt or contains an invalid instance, because clients
- * would treat an incomplete registry as authoritative. */
+ * The server refuses to start if the file is inaccessible, contains an invalid instance, or has damage that could undo
+ * a drain or a setting (store/io/sqlite_open.h). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/server.h"
@@ -20,8 +20,11 @@
 #include "base/log.h"
 #include "store/io/backends.h"
 #include "store/io/sqlite.h"
+#include "store/io/sqlite_open.h"
+#include "store/io/sqlite_repair.h"
 #include "store/options.h"
 #include "sys/mkdir.h"
+#include "sys/privileges.h"
 
 #define TEMP_DIR_TEMPLATE "/tmp/rollcalld-XXXXXX"
 
@@ -60,6 +63,31 @@ int server_store_check(const struct config *c, struct err *e)
     int rc = 0;
     if (denied != NULL)
         rc = err_set(e, ERR_IO, "cannot write %s: %s; it must belong to %s", denied, strerror(errno), c->server.user);
+    free(path);
+    return rc;
+}
+
+int server_store_salvage(const struct config *c, struct err *e)
+{
+    if (strcmp(store_config(c)->type, store_sqlite.name) != 0)
+        return err_set(e, ERR_BADARG, "--repair applies only to [store] type = sqlite");
+    if (geteuid() == 0 && privileges_uid(c->server.user) != 0) { /* The new file must belong to that user. */
+        int rc = privileges_drop(c->server.user, e);
+        if (rc != 0)
+            return rc;
+    }
+    char *path = store_path(c);
+    if (path == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    bool was_damaged = false;
+    int rc = sqlite_database_repair(path, &was_damaged, e);
+    if (rc == 0 && was_damaged)
+        printf("rollcalld: repaired %s, and kept the original as %s" SQLITE_KEPT_SUFFIX "\n"
+               "Instances, drains and overrides may be missing or outdated. Review them after the start, and then "
+               "remove the original.\n",
+               path, path);
+    else if (rc == 0)
+        printf("rollcalld: %s is intact\n", path);
     free(path);
     return rc;
 }

@@ -184,14 +184,18 @@ struct store_update {
     const char *text;  /* Error message if `code` is not 0. Like `record`, valid until the next poll. */
     const struct store_record *record;
     struct owner *owner; /* For a committed STORE_PUT: the other node to which the instance is bound, or NULL. */
+    bool is_read_only;   /* For UPDATE_FAILED: the store accepts no writes until an operator intervenes. */
 };
 
+#define STORE_READ_ONLY_MESSAGE "the store is read-only, so nothing has changed; `rollcall status store` shows why"
+
 struct store_status {
-    uint64_t registry_id;     /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
-    const char *path;         /* Location of the store, or NULL. Valid until the store is closed. */
-    uint64_t writes, commits; /* Successful writes and commits since the store was opened. */
-    uint64_t waiting;         /* Operations submitted but not yet completed. */
-    char error[ERR_TEXT_MAX]; /* The reason that writes are currently failing, or "". */
+    uint64_t registry_id;      /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
+    const char *path;          /* Location of the store, or NULL. Valid until the store is closed. */
+    uint64_t writes, commits;  /* Successful writes and commits since the store was opened. */
+    uint64_t waiting;          /* Operations submitted but not yet completed. */
+    char error[ERR_TEXT_MAX];  /* The reason that writes are currently failing, or "". */
+    char damage[ERR_TEXT_MAX]; /* Damage that has been found and that the operator has yet to review, or "". */
 };
 
 /* The first member of every backend's state. */

@@ -6,8 +6,8 @@
 
 struct store_values {
     struct store_status status;
-    const char *backend, *id, *error;
-    bool is_durable, is_failing;
+    const char *backend, *id, *error, *damage;
+    bool is_durable, is_failing, is_damaged;
 };
 
 #define AT(member) METRIC_MEMBER(struct store_values, member)
@@ -26,6 +26,8 @@ static const struct metric status_rows[] = {
     {"store_waiting", "rollcall_store_waiting", "Changes waiting to be written.", AT(status.waiting)},
     {"store_failing", NULL, "Current write error, or empty.", AT(error)},
     {NULL, "rollcall_store_failing", "1 while writes to the store fail, otherwise 0.", AT(is_failing)},
+    {"store_damaged", NULL, "Damage that was found in the store and has not been reviewed, or empty.", AT(damage)},
+    {NULL, "rollcall_store_damaged", "1 while damage to the store has not been reviewed, otherwise 0.", AT(is_damaged)},
 };
 const struct metric_table store_status_metrics = METRIC_TABLE(INFO_STORE, status_rows);
 
@@ -40,6 +42,8 @@ void store_collect(const struct store_vtable *vtable, struct store *store, uint6
     (void)snprintf(id, sizeof(id), "%016" PRIx64, v.status.registry_id);
     v.error = v.status.error;
     v.is_failing = v.error[0] != '\0';
+    v.damage = v.status.damage;
+    v.is_damaged = v.damage[0] != '\0';
     metrics_emit(sink, &store_metrics, &v);
     if (vtable->status != NULL || sink->prometheus != NULL) /* Dashboards expect the series with every backend. */
         metrics_emit(sink, &store_status_metrics, &v);

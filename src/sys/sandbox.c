@@ -72,6 +72,7 @@ static const char *const allowed_calls[] = {
     /* the store: SQLite and its lock file */
     "pread64", "pwrite64", "preadv", "preadv2", "pwritev", "pwritev2", "fsync", "fdatasync", "sync_file_range",
     "ftruncate", "ftruncate64", "fallocate", "flock", "fchmod", "fchown", "fchown32", "utimensat", "utimensat_time64",
+    "link", "linkat",
     /* creating and removing directories and socket files */
     "mkdir", "mkdirat", "rmdir", "unlink", "unlinkat", "rename", "renameat", "renameat2", "chmod", "fchmodat",
     "fchmodat2", "umask", NULL};

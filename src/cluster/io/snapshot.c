@@ -61,6 +61,9 @@ static void load(struct local_node *n)
         return;
     }
     cluster_preload_nodes(n->cluster, buf_cstr(&s->file.nodes));
+    if (s->file.damage[0] != '\0')
+        log_event(LOG_LEVEL_ERROR, "snapshot_damaged", "file", s->path, "reason", s->file.damage, "impact",
+                  "instances may be missing from DNS until etcd is reachable", NULL);
     uint64_t wall_ms = n->time->wall_us / 1000;
     uint64_t age_ms = 0;
     if (wall_ms > s->file.wall_ms)

@@ -242,8 +242,8 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
     alerting_report(n, &c);
 }
 
-/* Raises an alert while the local store is failing, and resolves it afterwards. Does nothing for a shared store, which
- * the cluster module checks. */
+/* Raises an alert while the local store is failing, and another while it reports damage. Does nothing for a shared
+ * store, which the cluster module checks. */
 static void check_local_store(struct alerting *n)
 {
     struct store *store = current_store(n);
@@ -253,6 +253,8 @@ static void check_local_store(struct alerting *n)
     store->vtable->status(store, &now);
     const char *reason = now.error[0] != '\0' ? now.error : NULL;
     alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .reason = reason});
+    const char *damage = now.damage[0] != '\0' ? now.damage : NULL;
+    alerting_report(n, &(struct condition){.subject = "store file", .severity = SEVERITY_CRITICAL, .reason = damage});
 }
 
 /* Checks the store, and has the other modules check themselves and, when due, their certificates. A call within

@@ -294,9 +294,11 @@ static void apply_commit(struct registry *r, struct setting_entry *e, struct reg
         replica_finish_write(r, out, from);
 }
 
-static const char *failure_message(enum store_update_kind kind)
+static const char *failure_message(const struct store_update *update)
 {
-    if (kind == UPDATE_OUTCOME_UNKNOWN)
+    if (update->is_read_only)
+        return STORE_READ_ONLY_MESSAGE;
+    if (update->kind == UPDATE_OUTCOME_UNKNOWN)
         return "the store did not confirm the write, which may have been applied or may be applied later; try again";
     return "cannot write the change to the store; nothing has changed, try again";
 }
@@ -321,7 +323,7 @@ static int complete_write(struct registry *r, const struct store_update *update,
         r->counts.store_failures++;
         if (update->kind == UPDATE_OUTCOME_UNKNOWN && e->stored != NULL)
             e->is_in_doubt = true;
-        reply_error(r, out, w->request, ERR_UNAVAILABLE, "%s", failure_message(update->kind));
+        reply_error(r, out, w->request, ERR_UNAVAILABLE, "%s", failure_message(update));
     }
     write_free(r, w);
     start_queued(r, e, now_ms, out);

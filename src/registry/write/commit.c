@@ -81,13 +81,23 @@ static void count_put(struct registry *r, const struct op *op, enum change_kind 
         r->counts.state_changes++;
 }
 
+/* Replies to a write that the store has refused. `what` names it, such as "registration". */
+static void reply_unwritten(struct registry *r, const struct op *op, const struct store_update *update,
+                            const char *what, struct effects *out)
+{
+    if (update->is_read_only)
+        reply_error(r, out, op->request, ERR_UNAVAILABLE, STORE_READ_ONLY_MESSAGE);
+    else
+        reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                    "cannot write the %s to the store; nothing has changed, try again", what);
+}
+
 void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                struct effects *out)
 {
     struct entry *e = op->entry;
     if (update->kind != UPDATE_DONE) {
-        reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                    "cannot write the registration to the store; nothing has changed, try again");
+        reply_unwritten(r, op, update, "registration", out);
         return;
     }
     struct instance_spec *old_spec = e->pub.spec;
@@ -117,13 +127,13 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
 
 /* Handles a delete that the store failed to commit. A client's DEREGISTER gets an error. Any other delete is retried
  * after RETRY_MS, and an expired instance becomes STATE_LOST in the meantime. */
-static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+static void delete_failed(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                          struct effects *out)
 {
     struct entry *e = op->entry;
     enum instance_state old = e->pub.state;
     if (op->cause == OP_DEREGISTER) {
-        reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                    "cannot write the change to the store; nothing has changed, try again");
+        reply_unwritten(r, op, update, "change", out);
         return;
     }
     e->retry_ms = now_ms + RETRY_MS;
@@ -153,7 +163,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
     struct entry *e = op->entry;
     enum change_kind kind = removal_kind(op->cause);
     if (update->kind != UPDATE_DONE) {
-        delete_failed(r, op, now_ms, out);
+        delete_failed(r, op, update, now_ms, out);
         return;
     }
     if (op->cause == OP_ADD_STATIC) {
@@ -230,8 +240,7 @@ static void state_apply(struct registry *r, struct op *op, const struct store_up
     struct entry *e = op->entry;
     bool has_failed = update->kind != UPDATE_DONE;
     if (has_failed && op->cause == OP_DRAIN) {
-        reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                    "cannot write the change to the store; nothing has changed, try again");
+        reply_unwritten(r, op, update, "change", out);
         return;
     }
     e->is_unsaved = has_failed;

@@ -124,7 +124,8 @@ static void queue_free(struct queue *q)
 
 /* ── the store thread ── */
 
-/* Records the result of a transaction in the status. Logs only the first failure and the recovery. */
+/* Records the result of a transaction in the status, and wakes the control thread if it differs from the last. Logs
+ * only the first failure and the recovery. */
 static void update_status(struct sqlite_store *s, int rc, const struct err *e)
 {
     pthread_mutex_lock(&s->lock);
@@ -134,6 +135,9 @@ static void update_status(struct sqlite_store *s, int rc, const struct err *e)
     else
         (void)snprintf(s->status.error, sizeof(s->status.error), "%s", e->text);
     pthread_mutex_unlock(&s->lock);
+    bool is_failing = rc != 0;
+    if (is_failing != was_failing)
+        s->wake(s->wake_arg);
     if (rc != 0 && !was_failing)
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", e->text, "impact",
                   "registrations and other changes are rejected until the store is writable again; DNS is still served",
@@ -187,6 +191,7 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
     for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
         w->is_committed = rc == 0;
+        w->is_read_only = sqlite_file_read_only_reason(s->file) != NULL;
         /* Use the maximum, because the write of a static instance's health state may carry no revision. */
         s->revision = MAX(s->revision, w->revision);
     }
@@ -195,12 +200,27 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     finish_group(s, group, rc == 0);
 }
 
+/* Copies the file's description of damage to the status, and wakes the control thread if it has changed. The caller
+ * holds s->file_lock. */
+static void update_damage(struct sqlite_store *s)
+{
+    char damage[ERR_TEXT_MAX];
+    sqlite_file_describe_damage(s->file, damage);
+    pthread_mutex_lock(&s->lock);
+    bool has_changed = strcmp(damage, s->status.damage) != 0;
+    memcpy(s->status.damage, damage, sizeof(damage));
+    pthread_mutex_unlock(&s->lock);
+    if (has_changed)
+        s->wake(s->wake_arg);
+}
+
 /* Writes the current time and revision to the file, and records the outcome in the status. */
 static void heartbeat(struct sqlite_store *s)
 {
     struct err e;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_heartbeat(s->file, s->revision, &e);
+    update_damage(s);
     pthread_mutex_unlock(&s->file_lock);
     update_status(s, rc, &e);
 }
@@ -316,6 +336,18 @@ static void sqlite_close(struct store *store)
     free(s);
 }
 
+static void init_status(struct sqlite_store *s)
+{
+    s->status.path = s->path;
+    s->status.registry_id = sqlite_file_registry_id(s->file);
+    sqlite_file_describe_damage(s->file, s->status.damage);
+    const char *reason = sqlite_file_read_only_reason(s->file);
+    if (reason != NULL) {
+        struct err e;
+        update_status(s, err_set(&e, ERR_IO, "%s", reason), &e);
+    }
+}
+
 /* Opens or creates the database, and starts the store thread, which calls `wake` when writes have finished. Returns 0,
  * or an error after which nothing remains to be closed. */
 static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
@@ -341,8 +373,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     int rc = sqlite_file_open(path, &s->file, e);
     if (rc == 0) {
         s->revision = sqlite_file_revision(s->file);
-        s->status.path = s->path;
-        s->status.registry_id = sqlite_file_registry_id(s->file);
+        init_status(s);
         rc = start_thread(s, e);
     }
     if (rc != 0) {
@@ -530,6 +561,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
     for (; n < cap && s->done.n > 0; n++) {
         struct sqlite_write *w = queue_pop(&s->done);
         out[n] = (struct store_update){.kind = w->is_committed ? UPDATE_DONE : UPDATE_FAILED, .ticket = w->ticket};
+        out[n].is_read_only = w->is_read_only;
         free(w);
     }
     if (check_hung(s))

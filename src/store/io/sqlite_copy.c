@@ -1,12 +1,11 @@
 /* The new file needs no journal, because it gets its final name only after it has been synced. The source and the time
- * are stored as the registry ID and the heartbeat (see sqlite_file.h). */
+ * are stored as the registry ID and the heartbeat (see sqlite_table.h). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "store/io/sqlite_copy.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <sys/file.h>
@@ -16,10 +15,13 @@
 #include "base/minmax.h"
 #include "registry/registry.h"
 #include "spec/spec_text.h"
+#include "store/io/sqlite_audit.h"
+#include "store/io/sqlite_ops.h"
 #include "store/io/sqlite_rows.h"
 #include "store/io/sqlite_schema.h"
 
 #define VERSION_ADVICE "delete the file"
+#define NODES_KEY      "nodes" /* in the table `kv` */
 
 static int os_error(const char *path, struct err *e)
 {
@@ -30,104 +32,67 @@ static int os_error(const char *path, struct err *e)
  *
  * The functions that insert rows return an SQLite result code. */
 
-/* Executes a statement with its bound parameters, and resets it. Returns SQLITE_OK or an SQLite error code. */
-static int run(sqlite3_stmt *s)
-{
-    (void)sqlite3_step(s); /* sqlite3_reset repeats the error. */
-    return sqlite3_reset(s);
-}
-
-static int insert_setting(sqlite3_stmt *s, const struct registry_setting *setting)
-{
-    sqlite3_bind_text(s, 1, setting_kind_name(setting->kind), -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 2, setting->key, -1, SQLITE_STATIC);
-    sqlite3_bind_blob(s, 3, setting->value, (int)setting->len, SQLITE_STATIC);
-    return run(s);
-}
-
-/* Inserts one instance with the prepared statement `s`, and returns an SQLite result code. Overwrites `scratch`. */
-static int insert_instance(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *scratch)
+/* Overwrites `scratch`. */
+static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row *row, struct buf *scratch)
 {
     char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
     const struct instance_spec *spec = row->spec;
-    const char *attributes = NULL;
+    struct sqlite_write op = {
+        .kind = STORE_PUT,
+        .service = row->service,
+        .id = spec->id,
+        .state = row->state,
+        .is_draining = row->is_draining,
+        .check_tags = spec_check_tags(spec, tags),
+        .address = spec_address(spec, address),
+        .port = spec->port,
+        .weight = spec->weight,
+        .priority = spec->priority,
+        .lease_ms = spec->lease_ms,
+    };
     buf_reset(scratch);
     spec_text_write(spec, scratch);
     if (scratch->len > 0)
-        attributes = buf_cstr(scratch);
+        op.attributes = buf_cstr(scratch);
     if (scratch->failed)
         return SQLITE_NOMEM;
-    sqlite3_bind_text(s, 1, row->service, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 2, spec->id, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 3, spec_address(spec, address), -1, SQLITE_STATIC);
-    sqlite3_bind_int(s, 4, spec->port);
-    sqlite3_bind_int(s, 5, spec->weight);
-    sqlite3_bind_int(s, 6, spec->priority);
-    sqlite3_bind_int64(s, 7, spec->lease_ms);
-    sqlite3_bind_text(s, 8, instance_state_name((enum instance_state)row->state), -1, SQLITE_STATIC);
-    sqlite3_bind_int(s, 9, row->is_draining);
-    sqlite3_bind_text(s, 10, attributes, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 11, spec_check_tags(spec, tags), -1, SQLITE_STATIC);
-    return run(s);
+    return sqlite_write_op(w, &op, false);
 }
 
-/* Inserts the instances and settings, and returns an SQLite result code. The rows are collected while the registry
- * changes, so one may appear twice. The later one replaces the earlier. */
-static int insert_rows(sqlite3 *db, const struct sqlite_copy_row *rows, size_t n)
+/* Inserts the instances and settings. The rows are collected while the registry changes, so one may appear twice. The
+ * later one replaces the earlier. */
+static int insert_rows(struct sqlite_writer *w, const struct sqlite_copy_row *rows, size_t n)
 {
-    static const char instance_sql[] = "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
-    static const char setting_sql[] = "REPLACE INTO setting VALUES (NULL, ?, ?, ?)";
     struct buf scratch = {0};
-    sqlite3_stmt *instances = NULL;
-    sqlite3_stmt *settings = NULL;
-    int code = sqlite3_prepare_v2(db, instance_sql, -1, &instances, NULL);
-    if (code == SQLITE_OK)
-        code = sqlite3_prepare_v2(db, setting_sql, -1, &settings, NULL);
+    int code = SQLITE_OK;
     for (size_t i = 0; i < n && code == SQLITE_OK; i++)
         if (rows[i].setting != NULL)
-            code = insert_setting(settings, rows[i].setting);
+            code =
+                sqlite_write_op(w, &(struct sqlite_write){.kind = STORE_SETTING, .setting = *rows[i].setting}, false);
         else
-            code = insert_instance(instances, &rows[i], &scratch);
-    sqlite3_finalize(instances);
-    sqlite3_finalize(settings);
+            code = insert_instance(w, &rows[i], &scratch);
     buf_fini(&scratch);
     return code;
 }
 
-/* Stores the description of the nodes in the table `kv`, and returns an SQLite result code. */
-static int insert_nodes(sqlite3 *db, const struct buf *nodes)
-{
-    sqlite3_stmt *s;
-    if (nodes->len == 0)
-        return SQLITE_OK;
-    int code = sqlite3_prepare_v2(db, "INSERT INTO kv (key, value) VALUES ('nodes', ?)", -1, &s, NULL);
-    if (code != SQLITE_OK)
-        return code;
-    sqlite3_bind_blob(s, 1, nodes->data, (int)nodes->len, SQLITE_STATIC);
-    code = run(s);
-    sqlite3_finalize(s);
-    return code;
-}
-
-/* Writes the source, the time, the revision, the nodes and all rows in one transaction. Returns an SQLite result
- * code. */
+/* Writes the time, the revision, the nodes and all rows in one transaction. */
 static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n)
 {
-    char begin_sql[160];
-    snprintf(begin_sql, sizeof(begin_sql),
-             "BEGIN; UPDATE registry SET id = %" PRId64 "; INSERT INTO server VALUES (1, %" PRIu64 ", '', 0, %" PRId64
-             ")",
-             (int64_t)c->source, c->wall_ms, (int64_t)c->revision);
-    int code = sqlite3_exec(db, begin_sql, NULL, NULL, NULL);
-    if (code != SQLITE_OK)
-        return code;
-    code = insert_nodes(db, &c->nodes);
-    if (code != SQLITE_OK)
-        return code;
-    code = insert_rows(db, rows, n);
-    if (code != SQLITE_OK)
-        return code;
-    return sqlite3_exec(db, "COMMIT", NULL, NULL, NULL);
+    const struct sqlite_heartbeat header = {.wall_ms = c->wall_ms, .revision = c->revision, .boot_id = ""};
+    struct sqlite_writer writer;
+    int code = sqlite_writer_init(&writer, db);
+    if (code == SQLITE_OK)
+        code = sqlite_writer_begin(&writer);
+    if (code == SQLITE_OK)
+        code = sqlite_write_heartbeat(&writer, &header);
+    if (code == SQLITE_OK)
+        code = sqlite_write_kv(&writer, NODES_KEY, c->nodes.data, c->nodes.len);
+    if (code == SQLITE_OK)
+        code = insert_rows(&writer, rows, n);
+    if (code == SQLITE_OK)
+        code = sqlite_writer_commit(&writer, 0);
+    sqlite_writer_fini(&writer);
+    return code;
 }
 
 /* Makes a database of the empty file at `path`, without syncing it. */
@@ -135,21 +100,13 @@ static int write_database(const char *path, const struct sqlite_copy *c, const s
                           struct err *e)
 {
     sqlite3 *db;
-    int code = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL);
+    int code = sqlite_schema_create_unsynced(path, c->source, &db);
     if (code == SQLITE_OK)
-        code = sqlite3_exec(db, "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF", NULL, NULL, NULL);
-    int rc;
-    if (code == SQLITE_OK)
-        rc = sqlite_schema_apply(db, path, e);
-    else
-        rc = sqlite_error(db, path, e);
-    if (rc == 0) {
         code = insert_all(db, c, rows, n);
-        if (code != SQLITE_OK)
-            rc = err_set(e, ERR_IO, "%s: %s", path, sqlite3_errstr(code));
-    }
     sqlite3_close(db);
-    return rc;
+    if (code != SQLITE_OK)
+        return err_set(e, ERR_IO, "%s: %s", path, sqlite3_errstr(code));
+    return 0;
 }
 
 static int sync_and_rename(int fd, const char *from, const char *to, struct err *e)
@@ -210,48 +167,41 @@ int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row 
 
 /* ── reading ── */
 
-/* Sets the time and the revision of `c` from the file, and returns 0. If the header is unreadable or names a source
- * other than c->source, sets both to 0 and returns ERR_FORMAT. */
-static int read_header(sqlite3 *db, struct sqlite_copy *c, struct err *e)
+/* Sets the time and the revision of the struct sqlite_copy `arg`. */
+static bool read_header(const struct sqlite_row *row, bool is_intact, void *arg)
 {
-    sqlite3_stmt *row;
-    int code = sqlite_first_row(db, "SELECT r.id, alive_ms, revision FROM registry r, server", &row);
-    bool is_same_source = code == SQLITE_ROW && (uint64_t)sqlite3_column_int64(row, 0) == c->source;
-    c->wall_ms = 0;
-    c->revision = 0;
-    if (is_same_source) {
-        c->wall_ms = (uint64_t)sqlite3_column_int64(row, 1);
-        c->revision = (uint64_t)sqlite3_column_int64(row, 2);
+    struct sqlite_copy *c = arg;
+    if (is_intact) {
+        c->wall_ms = (uint64_t)row->fields[SERVER_ALIVE_MS].number;
+        c->revision = (uint64_t)row->fields[SERVER_REVISION].number;
     }
-    sqlite3_finalize(row);
-    if (!is_same_source)
-        return err_set(e, ERR_FORMAT, "%s belongs to another cluster", c->path);
+    return false;
+}
+
+/* Appends the description of the nodes to the struct buf `arg`. */
+static int read_nodes(void *arg, const char *key, const void *value, size_t len)
+{
+    if (strcmp(key, NODES_KEY) == 0)
+        buf_append(arg, value, len);
     return 0;
 }
 
-/* Replaces `out` with the description of the nodes, which is empty if the file has none. */
-static void read_nodes(sqlite3 *db, struct buf *out)
-{
-    sqlite3_stmt *row;
-    buf_reset(out);
-    if (sqlite_first_row(db, "SELECT value FROM kv WHERE key = 'nodes' AND length(value) > 0", &row) == SQLITE_ROW) {
-        const void *text = sqlite3_column_blob(row, 0);
-        buf_append(out, text, (size_t)sqlite3_column_bytes(row, 0));
-    }
-    sqlite3_finalize(row);
-}
-
-/* Verifies the format, the source and the age of the file, and sets the time and the revision of `c`. */
-static int check_file(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
+/* Verifies the format, the contents, the source and the age of the file. Sets the time and the revision of `c`. */
+static int check_file(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct sqlite_audit *audit,
+                      struct err *e)
 {
     int rc = sqlite_schema_check_version(db, c->path, VERSION_ADVICE, e);
+    if (rc == 0)
+        rc = sqlite_audit(db, c->path, audit, e);
     if (rc != 0)
         return rc;
-    if (sqlite_schema_apply(db, c->path, NULL) != 0) /* Its advice is for the store, not for a copy. */
-        return err_set(e, ERR_FORMAT, "%s is damaged", c->path);
-    rc = read_header(db, c, e);
-    if (rc != 0)
-        return rc;
+    if (audit->verdict != VERDICT_INTACT && audit->verdict != VERDICT_USABLE)
+        return err_set(e, ERR_FORMAT, "%s is damaged (%s)", c->path, audit->finding);
+    if (audit->registry_id != c->source)
+        return err_set(e, ERR_FORMAT, "%s belongs to another cluster", c->path);
+    c->wall_ms = 0;
+    if (sqlite_table_scan(db, TABLE_SERVER, read_header, c) != SQLITE_OK)
+        return sqlite_error(db, c->path, e);
     uint64_t now_ms = clock_wall_us() / 1000;
     uint64_t distance_ms = MAX(now_ms, c->wall_ms) - MIN(now_ms, c->wall_ms);
     if (distance_ms >= max_age_ms)
@@ -264,15 +214,22 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
     if (access(c->path, R_OK) != 0)
         return os_error(c->path, e);
     sqlite3 *db;
+    struct sqlite_audit audit = {0};
+    int code = sqlite3_open_v2(c->path, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX, NULL);
+    if (code == SQLITE_OK)
+        code = sqlite3_exec(db, "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON", NULL, NULL, NULL);
     int rc;
-    if (sqlite3_open_v2(c->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK)
-        rc = check_file(db, c, max_age_ms, e);
+    if (code == SQLITE_OK)
+        rc = check_file(db, c, max_age_ms, &audit, e);
     else
         rc = err_set(e, ERR_FORMAT, "%s cannot be opened as a database", c->path);
+    struct sqlite_source from = {.db = db, .path = c->path, .has_damaged_instances = audit.verdict == VERDICT_USABLE};
+    memcpy(c->damage, audit.finding, sizeof(audit.finding));
+    buf_reset(&c->nodes);
     if (rc == 0)
-        rc = sqlite_rows_load(&(struct sqlite_source){.db = db, .path = c->path}, each, arg, e);
+        rc = sqlite_rows_kv_each(&from, read_nodes, &c->nodes, e);
     if (rc == 0)
-        read_nodes(db, &c->nodes);
+        rc = sqlite_rows_load(&from, each, arg, e);
     sqlite3_close(db);
     return rc;
 }

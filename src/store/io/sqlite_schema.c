@@ -1,51 +1,51 @@
-/* Creates the tables in an empty file, and verifies any other file before the store uses it.
- *
- * Nothing is written to a file that belongs to another program (judged by its application_id and tables), has another
- * schema version, is corrupt, or is not a database. */
+/* The header of the file identifies the program (application_id) and the schema version (user_version). */
 #include "store/io/sqlite_schema.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
-#define APPLICATION_ID 0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
-#define SCHEMA_VERSION 6          /* Raise it with every change of the tables, and never reuse a lower number. */
-#define PRIMARY_CODE   0xff       /* the bits of an extended result code that hold the primary one */
+#include "base/minmax.h"
+#include "store/io/sqlite_writer.h"
+#include "sys/random.h"
 
-/* sqlite_file.h describes the tables. */
-static const char schema_sql[] =
-    "CREATE TABLE registry (id INTEGER NOT NULL) STRICT;"
-    "INSERT INTO registry VALUES (random());"
-
-    "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
-    "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
-
-    "CREATE TABLE instance (seq INTEGER PRIMARY KEY, service TEXT NOT NULL, id TEXT NOT NULL, address TEXT NOT NULL, "
-    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, "
-    "state TEXT NOT NULL, draining INTEGER NOT NULL, attributes TEXT, check_tags TEXT NOT NULL DEFAULT '') STRICT;"
-    "CREATE UNIQUE INDEX instance_name ON instance (" SQL_NAME ");"
-
-    "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
-    "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");"
-
-    "CREATE TABLE static_health (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, "
-    "draining INTEGER NOT NULL, check_tags TEXT NOT NULL DEFAULT '') STRICT;"
-    "CREATE UNIQUE INDEX static_health_name ON static_health (" SQL_NAME ");"
-
-    "CREATE TABLE setting (seq INTEGER PRIMARY KEY, kind TEXT NOT NULL, key TEXT NOT NULL, value BLOB NOT NULL, "
-    "UNIQUE (kind, key)) STRICT;"
-
-    "CREATE TABLE kv (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;";
+#define APPLICATION_ID        0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
+#define APPLICATION_ID_OFFSET 68
+#define FIRST_PAGE_SIZE       4096 /* The first page holds only the header and the schema. */
+#define PRIMARY_CODE          0xff /* the bits of an extended result code that hold the primary one */
 
 /* ── errors ── */
 
-static int corruption_error(const char *path, const char *detail, struct err *e)
+int sqlite_damage_error(const char *path, const char *detail, struct err *e)
 {
-    return err_set(
-        e, ERR_FORMAT,
-        "%s is damaged (%.60s); try `sqlite3 %s .recover`, or remove the file to start with an empty registry", path,
-        detail, path);
+    return err_set(e, ERR_FORMAT,
+                   "%s is damaged (%.80s); restore a backup, or run rollcalld --repair to keep what is intact", path,
+                   detail);
+}
+
+int sqlite_path_error(const char *path, struct err *e)
+{
+    bool is_directory_error = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
+    if (!is_directory_error)
+        return err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
+    return err_set(e, ERR_IO,
+                   "%s: %s; the directory of [store] path must exist, and the server's user must own it and its files "
+                   "(chown -R)",
+                   path, strerror(errno));
+}
+
+bool sqlite_is_corrupt(int code)
+{
+    return (code & PRIMARY_CODE) == SQLITE_CORRUPT || (code & PRIMARY_CODE) == SQLITE_NOTADB;
+}
+
+bool sqlite_is_write_denied(int os_errno)
+{
+    return os_errno == EROFS || os_errno == EACCES || os_errno == EPERM;
 }
 
 /* SQLite reports SQLITE_IOERR instead of SQLITE_FULL if the disk fills while the -shm file grows. */
@@ -77,8 +77,9 @@ int sqlite_error(sqlite3 *db, const char *path, struct err *e)
         return io_error(db, path, e);
     case SQLITE_NOTADB:
         return err_set(e, ERR_FORMAT, "%s is not an SQLite database; move it, or change [store] path", path);
+    case SQLITE_ERROR: /* The statements are fixed, so the stored schema or its format number is wrong. */
     case SQLITE_CORRUPT:
-        return corruption_error(path, detail, e);
+        return sqlite_damage_error(path, detail, e);
     case SQLITE_BUSY:
     case SQLITE_LOCKED:
         return err_set(e, ERR_UNAVAILABLE, "%s: the database is locked by another program (%s)", path, detail);
@@ -128,47 +129,49 @@ static int read_identity(sqlite3 *db, const char *path, struct file_identity *ou
     return rc;
 }
 
-/* Returns the text after the first line, or all of it if there is only one. Most reports of quick_check begin with the
- * heading "*** in database main ***". */
-static const char *skip_heading(const char *report)
+uint64_t sqlite_new_registry_id(void)
 {
-    const char *newline = strchr(report, '\n');
-    if (newline == NULL)
-        return report;
-    return newline + 1;
+    return random_u64() | 1;
 }
 
-/* Runs SQLite's quick_check, so that corruption is detected at startup and not by some later write. */
-static int check_pages(sqlite3 *db, const char *path, struct err *e)
+static int create_table(sqlite3 *db, enum sqlite_table table)
 {
-    sqlite3_stmt *row;
-    const char *report = NULL;
-    if (sqlite_first_row(db, "PRAGMA quick_check(1)", &row) == SQLITE_ROW)
-        report = (const char *)sqlite3_column_text(row, 0);
-    int rc = 0;
-    if (report == NULL)
-        rc = sqlite_error(db, path, e);
-    else if (strcmp(report, "ok") != 0)
-        rc = corruption_error(path, skip_heading(report), e);
-    sqlite3_finalize(row);
-    return rc;
+    char *sql = sqlite_table_definition(table);
+    if (sql == NULL)
+        return SQLITE_NOMEM;
+    int code = sqlite3_exec(db, sql, NULL, NULL, NULL);
+    sqlite3_free(sql);
+    return code;
 }
 
-/* Creates the schema and sets the application ID and version, in one transaction. After an error, closing the database
- * rolls it back and leaves the file empty. */
-static int create_tables(sqlite3 *db, const char *path, struct err *e)
+int sqlite_schema_create(sqlite3 *db, uint64_t registry_id)
 {
-    char commit_sql[96];
-    (void)snprintf(commit_sql, sizeof(commit_sql), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
-                   APPLICATION_ID, SCHEMA_VERSION);
-    int code = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+    char begin_sql[96];
+    struct sqlite_writer writer = {0};
+    (void)snprintf(begin_sql, sizeof(begin_sql),
+                   "BEGIN IMMEDIATE; PRAGMA application_id = %d; PRAGMA user_version = %d", APPLICATION_ID,
+                   SQLITE_SCHEMA_VERSION);
+    int code = sqlite3_exec(db, begin_sql, NULL, NULL, NULL);
+    for (enum sqlite_table table = 0; table < N_TABLES && code == SQLITE_OK; table++)
+        code = create_table(db, table);
     if (code == SQLITE_OK)
-        code = sqlite3_exec(db, schema_sql, NULL, NULL, NULL);
+        code = sqlite_writer_init(&writer, db);
     if (code == SQLITE_OK)
-        code = sqlite3_exec(db, commit_sql, NULL, NULL, NULL);
+        code = sqlite_writer_put_registry(&writer, registry_id);
+    if (code == SQLITE_OK)
+        code = sqlite_writer_commit(&writer, 0);
+    sqlite_writer_fini(&writer);
+    return code;
+}
+
+int sqlite_schema_create_unsynced(const char *path, uint64_t registry_id, sqlite3 **db)
+{
+    int code = sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, NULL);
+    if (code == SQLITE_OK)
+        code = sqlite3_exec(*db, "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF", NULL, NULL, NULL);
     if (code != SQLITE_OK)
-        return sqlite_error(db, path, e);
-    return 0;
+        return code;
+    return sqlite_schema_create(*db, registry_id);
 }
 
 static int unknown_version(const char *path, int version, const char *advice, struct err *e)
@@ -176,7 +179,7 @@ static int unknown_version(const char *path, int version, const char *advice, st
     return err_set(e, ERR_FORMAT,
                    "%s has schema version %d, but this rollcalld supports only version %d; "
                    "use the rollcalld that wrote it, or %s",
-                   path, version, SCHEMA_VERSION, advice);
+                   path, version, SQLITE_SCHEMA_VERSION, advice);
 }
 
 int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advice, struct err *e)
@@ -184,23 +187,49 @@ int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advic
     struct file_identity file = {0};
     if (read_identity(db, path, &file, NULL) != 0)
         return 0;
-    if (file.application_id == APPLICATION_ID && file.version != SCHEMA_VERSION)
+    if (file.application_id == APPLICATION_ID && file.version != SQLITE_SCHEMA_VERSION)
         return unknown_version(path, file.version, advice, e);
     return 0;
 }
 
-int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
+int sqlite_schema_identify(sqlite3 *db, const char *path, bool *is_empty, struct err *e)
 {
     struct file_identity file = {0};
     int rc = read_identity(db, path, &file, e);
     if (rc != 0)
         return rc;
-    bool is_empty = file.application_id == 0 && file.version == 0 && file.n_objects == 0;
-    if (is_empty)
-        return create_tables(db, path, e);
+    *is_empty = file.application_id == 0 && file.version == 0 && file.n_objects == 0;
+    if (*is_empty)
+        return 0;
     if (file.application_id != APPLICATION_ID)
         return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
-    if (file.version != SCHEMA_VERSION)
+    if (file.version != SQLITE_SCHEMA_VERSION)
         return unknown_version(path, file.version, "change [store] path", e);
-    return check_pages(db, path, e);
+    return 0;
+}
+
+bool sqlite_has_wal(const char *path)
+{
+    char wal_path[SQLITE_PATH_MAX];
+    struct stat st;
+    (void)snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
+    return stat(wal_path, &st) == 0 && st.st_size > 0;
+}
+
+bool sqlite_schema_is_stub(const char *path)
+{
+    static const char magic[] = "SQLite format 3";
+    char page[FIRST_PAGE_SIZE + 1];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t len = read(fd, page, sizeof(page));
+    close(fd);
+    if (len == 0)
+        return true;
+    if (len < 0 || len > FIRST_PAGE_SIZE || sqlite_has_wal(path))
+        return false;
+    if (memcmp(page, magic, MIN((size_t)len, sizeof(magic))) != 0)
+        return false;
+    return len < APPLICATION_ID_OFFSET + 4 || memcmp(page + APPLICATION_ID_OFFSET, "roll", 4) == 0;
 }

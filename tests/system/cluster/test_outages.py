@@ -283,6 +283,22 @@ def test_snapshot_of_an_unknown_version_is_neither_served_nor_replaced(cluster, 
     wait_until(lambda: snapshots(tmp_path, "a"))
 
 
+def test_damaged_instance_in_a_snapshot_is_not_served(cluster, tmp_path):
+    c = cluster(nodes=0)
+    node = add_node(c, "a", tmp_path).start()
+    node.call("REGISTER", "web", "10.0.0.1", 80, "ID", "intact")
+    node.call("REGISTER", "web", "10.0.0.2", 80, "ID", "damaged")
+    node.stop()
+    c.etcd.stop()
+    path, = snapshots(tmp_path, "a")
+    damaged = contents(path).replace(b"10.0.0.2", b"10.0.0.6")
+    with open(path, "wb") as f:
+        f.write(damaged)
+    launch_until(node, "event=snapshot_loaded")
+    assert "web/damaged" in node.wait_log("event=snapshot_damaged")[-1]
+    wait_until(lambda: node.query_records(node.name("all.web"), "A") == ["10.0.0.1"])
+
+
 def test_snapshot_expires_while_it_is_served(cluster, tmp_path):
     c = cluster(nodes=0)
     node = add_node(c, "a", tmp_path, {"etcd.snapshot_max_age": "4s"}).start()

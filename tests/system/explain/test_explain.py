@@ -203,7 +203,8 @@ def test_rules_fire_on_the_servers_metrics(server, tmp_path):
     register(s, "web", "a", ttl="1s")
     wait_until(lambda: passing(s)["web"] == 0)
     faults = {"ready": "NotReady", "store_failing": "StoreFailing", "upstreams_failing": "UpstreamsFailing",
-              "notify_failing": "NotificationsFailing", "services_omitted": "ServicesOmitted"}
+              "notify_failing": "NotificationsFailing", "services_omitted": "ServicesOmitted",
+              "store_damaged": "StoreDamaged"}
     samples = re.findall(r"^rollcall_(\w+)(?:{(.*)})? (\d+)$", http_request(s, "GET", "/metrics")[2], re.M)
     series = [{"series": f'rollcall_{name}{{instance="{node}",{labels}}}',
                "values": f"{n}+0x10 {1 - int(n) if name in faults and node == 'a' else n}+0x10"}

@@ -6,12 +6,12 @@ import json
 import os
 import signal
 import socket
-import sqlite3
 
 import pytest
 import redis
 
 import hosts
+import store_file
 from http_client import http_request, register
 from listing import pairs
 from scripted_target import ScriptedTarget
@@ -150,7 +150,7 @@ def test_instance_without_an_author_has_the_least_privilege(server, access, t):
     for name in "intact", "edited":
         assert register(s, name, ADMIN, Address="127.0.0.1", Check=check) == 200
     s.stop()
-    with contextlib.closing(sqlite3.connect(s.path("db"))) as db, db:
+    with store_file.edit(s.path("db")) as db:
         db.execute("UPDATE instance SET attributes = replace(attributes, ?, '') WHERE service = 'edited'",
                    ["author admin\n"])
     s.start()

@@ -8,6 +8,7 @@ import sqlite3
 
 import pytest
 
+import store_file
 from ports import free_port
 from waiting import wait_until
 
@@ -149,7 +150,7 @@ def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, firs
     assert sorted(saved) == ["all/silence/db", "history/0000000000", "notify/ops/00"]
     assert all(value.startswith(b"version 1\n") for value in saved.values())
     unknown = {key: value.replace(b"version 1\n", first_line) for key, value in saved.items()}
-    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
+    with store_file.edit(s.path("registry.db")) as db:
         db.executemany("UPDATE kv SET value = ? WHERE key = ?", [(value, key) for key, value in unknown.items()])
 
     s.start()

@@ -322,19 +322,6 @@ def test_start_on_a_full_disk(small_disk, end):
         assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
 
 
-def test_read_only_disk(small_disk):
-    path = f"{small_disk}/registry.db"
-    with running(new_server(options={"store.path": path})) as s:
-        s.call("REGISTER", "web", "10.0.0.1", 80)
-    subprocess.run(["mount", "-o", "remount,ro", small_disk], check=True)
-    s = new_server(options={"store.path": path})
-    try:
-        start_fails(s, path, "read-only")
-    finally:
-        s.clean()
-        subprocess.run(["mount", "-o", "remount,rw", small_disk], check=True)
-
-
 def test_missing_directory_fails_startup():
     s = new_server(options={"store.path": "{directory}/missing/too/registry.db"})
     try:

@@ -6,6 +6,7 @@ import sqlite3
 
 import pytest
 
+import store_file
 from http_target import HttpTarget
 from listing import check, instance, state
 from store_kills import new_server
@@ -28,7 +29,7 @@ def store_server():
 
 def age(server, seconds):
     """Backdates the stored timestamps to simulate downtime."""
-    with contextlib.closing(sqlite3.connect(server.path("registry.db"))) as db, db:
+    with store_file.edit(server.path("registry.db")) as db:
         db.execute("UPDATE server SET alive_ms = alive_ms - ?1, boot_ms = boot_ms - ?1", (seconds * 1000,))
         # On a machine that has just started, a long downtime includes a reboot.
         db.execute("UPDATE server SET boot_id = '' WHERE boot_ms < 0")
@@ -178,7 +179,7 @@ def test_reregistration_block_uses_wall_clock_time(store_server):
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
     s.call("DEREGISTER", "web", "a", "HOLD", "10m")
     s.stop()
-    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
+    with store_file.edit(s.path("registry.db")) as db:
         assert db.execute("UPDATE hold SET until_ms = until_ms - 600000").rowcount == 1
     s.start()
     assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[0] == "a"

@@ -20,6 +20,7 @@
 #include "spec/spec.h"
 #include "store/io/sqlite.h"
 #include "store/io/sqlite_copy.h"
+#include "store/io/sqlite_writer.h"
 
 #define POLLS_MAX 100000 /* Polls are 1 ms apart; the limit allows for a busy disk. */
 
@@ -82,7 +83,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *f = *state;
-    static const char *const suffixes[] = {"", ".lock", "-wal", "-shm", "-journal"};
+    static const char *const suffixes[] = {"", ".lock", "-wal", "-shm", "-journal", ".damaged"};
     store_sqlite.close(f->store);
     for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
         char path[160];
@@ -105,6 +106,42 @@ static void sql(struct fixture *f, const char *text)
     if (sqlite3_exec(db, text, NULL, NULL, &error) != SQLITE_OK)
         fail_msg("%s: %s", text, error);
     assert_int_equal(sqlite3_close(db), SQLITE_OK);
+}
+
+struct sealer {
+    sqlite3 *db;
+    struct sqlite_total totals[N_TOTALS];
+};
+
+static bool seal_row(const struct sqlite_row *row, bool is_intact, void *arg)
+{
+    struct sealer *s = arg;
+    char text[128];
+    uint64_t checksum = sqlite_row_checksum(row);
+    snprintf(text, sizeof(text), "UPDATE %s SET checksum = %lld WHERE seq = %lld", sqlite_table_name(row->table),
+             (long long)checksum, (long long)row->fields[COLUMN_SEQ].number);
+    assert_int_equal(sqlite3_exec(s->db, text, NULL, NULL, NULL), SQLITE_OK);
+    s->totals[sqlite_row_total(row)].n_rows++;
+    s->totals[sqlite_row_total(row)].sum += checksum;
+    return true;
+}
+
+/* Runs SQL, and then corrects the checksums and totals, as if a server had made the change. */
+static void forge(struct fixture *f, const char *text)
+{
+    struct sealer s = {0};
+    struct sqlite_writer writer;
+    sql(f, text);
+    sql(f, "DELETE FROM total");
+    assert_int_equal(sqlite3_open(f->path, &s.db), SQLITE_OK);
+    assert_int_equal(sqlite_writer_init(&writer, s.db), SQLITE_OK);
+    assert_int_equal(sqlite_writer_begin(&writer), SQLITE_OK);
+    for (enum sqlite_table table = 0; table < TABLE_TOTAL; table++)
+        assert_int_equal(sqlite_table_scan(s.db, table, seal_row, &s), SQLITE_OK);
+    memcpy(writer.changes, s.totals, sizeof(s.totals));
+    assert_int_equal(sqlite_writer_commit(&writer, 1000), SQLITE_OK);
+    sqlite_writer_fini(&writer);
+    assert_int_equal(sqlite3_close(s.db), SQLITE_OK);
 }
 
 static struct instance_spec *make_spec(const char *id)
@@ -264,7 +301,7 @@ static size_t read_file(const char *path, char *out, size_t cap)
 /* The version is changed in the WAL only, as by a server that crashed. A checkpoint would modify the file. */
 static void test_other_schema_versions_are_rejected(void **state)
 {
-    static const int versions[] = {-1, 0, 1, 2, 3, 4, 5, 7, 99};
+    static const int versions[] = {-1, 0, 1, 2, 3, 4, 5, 6, 99};
     static char before[1 << 17], after[1 << 17];
     struct fixture *f = *state;
     make_good_file(f);
@@ -278,12 +315,12 @@ static void test_other_schema_versions_are_rejected(void **state)
         assert_int_equal(sqlite3_close(db), SQLITE_OK);
 
         size_t len = read_file(f->path, before, sizeof(before));
-        snprintf(text, sizeof(text), "has schema version %d, but this rollcalld supports only version 6", versions[i]);
+        snprintf(text, sizeof(text), "has schema version %d, but this rollcalld supports only version 7", versions[i]);
         assert_open_fails(f, ERR_FORMAT, text);
         assert_int_equal(read_file(f->path, after, sizeof(after)), len);
         assert_memory_equal(before, after, len);
     }
-    sql(f, "PRAGMA user_version = 6");
+    sql(f, "PRAGMA user_version = 7");
     open_store(f);
     assert_int_equal(load(f).n, 1);
 }
@@ -365,8 +402,9 @@ static void test_invalid_rows_are_rejected(void **state)
     static const struct {
         const char *sql, *word;
     } rows[] = {
-        {"UPDATE instance SET address = '10.0.0'", "\"a\" of \"web\": invalid address \"10.0.0\": expected an IPv4 "
-                                                   "address, an IPv6 address, both as v4,v6, or a host name"},
+        {"UPDATE instance SET address = '10.0.0'",
+         "\"web/a\" and run rollcalld --repair: invalid address \"10.0.0\": expected an IPv4 "
+         "address, an IPv6 address, both as v4,v6, or a host name"},
         {"UPDATE instance SET address = '10.0.0.1', port = 70000", "port \"70000\""},
         {"UPDATE instance SET port = 80, weight = 70000", "WEIGHT"},
         {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
@@ -376,12 +414,12 @@ static void test_invalid_rows_are_rejected(void **state)
         {"UPDATE instance SET attributes = 'check nonsense'", "nonsense"},
         {"UPDATE instance SET attributes = 'check tcp://[1:2]'", "expected a host name"},
         {"UPDATE instance SET attributes = NULL, id = 'a b'", "\"a b\""},
-        {"INSERT INTO setting VALUES (1, 'overrid', 'k', x'')", "setting \"k\" of \"overrid\": unknown kind"},
+        {"INSERT INTO setting VALUES (1, 'overrid/k', x'', 0)", "unknown kind"},
     };
     struct fixture *f = *state;
     make_good_file(f);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        sql(f, rows[i].sql);
+        forge(f, rows[i].sql);
         assert_load_fails(f, rows[i].word);
     }
 }
@@ -398,7 +436,7 @@ static void test_load_callback_can_reject_record(void **state)
     make_good_file(f);
     open_store(f);
     assert_int_equal(store_sqlite.load(f->store, reject_record, NULL, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "\"a\" of \"web\": duplicate entry"));
+    assert_non_null(strstr(e.text, "\"web/a\" and run rollcalld --repair: duplicate entry"));
 }
 
 /* ── state after a restart ── */
@@ -424,7 +462,8 @@ static void test_expired_holds_are_not_loaded(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "INSERT INTO hold VALUES ('web', 'old', 1000), ('web', 'new', 9999999999999)");
+    forge(f, "INSERT INTO hold VALUES (1, 'web/old', 'web', 'old', 1000, 0), (2, 'web/new', 'web', 'new', "
+             "9999999999999, 0)");
     open_store(f);
     assert_string_equal(load(f).ids, "a new ");
 }
@@ -473,22 +512,22 @@ static void test_downtime_is_measured(void **state)
     assert_true(load(f).downtime_ms < 60000);
     close_store(f);
     /* Within one boot, downtime is measured without the wall clock. */
-    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000");
+    forge(f, "UPDATE server SET boot_ms = boot_ms - 100000");
     open_store(f);
     assert_in_range(load(f).downtime_ms, 100000, 160000);
     close_store(f);
     snprintf(text, sizeof(text), "UPDATE server SET boot_id = 'another', alive_ms = %llu",
              (unsigned long long)(clock_wall_us() / 1000 - 200000));
-    sql(f, text);
+    forge(f, text);
     open_store(f);
     assert_in_range(load(f).downtime_ms, 200000, 260000);
     close_store(f);
     /* Simulate a reboot after which the wall clock was set back. */
-    sql(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999");
+    forge(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999");
     open_store(f);
     assert_true(load(f).downtime_ms == UINT64_MAX);
     close_store(f);
-    sql(f, "DELETE FROM server");
+    forge(f, "DELETE FROM server");
     open_store(f);
     assert_true(load(f).downtime_ms == UINT64_MAX);
 }
@@ -498,9 +537,9 @@ static void test_failed_start_does_not_reset_downtime(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000; UPDATE instance SET port = 70000");
+    forge(f, "UPDATE server SET boot_ms = boot_ms - 100000; UPDATE instance SET port = 70000");
     assert_load_fails(f, "port \"70000\"");
-    sql(f, "UPDATE instance SET port = 80");
+    forge(f, "UPDATE instance SET port = 80");
     open_store(f);
     assert_in_range(load(f).downtime_ms, 100000, 160000);
     close_store(f);
@@ -526,12 +565,38 @@ static void test_revisions_are_monotonic(void **state)
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
     close_store(f);
-    sql(f, "UPDATE server SET revision = 5"); /* Simulate restoring an old backup. */
+    forge(f, "UPDATE server SET revision = 5"); /* Simulate restoring an old backup. */
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > first);
 }
 
+/* A server with a read-only store issues revisions that no heartbeat has reserved. */
+static void test_revisions_advance_with_the_downtime(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    forge(f, "UPDATE server SET revision = 1 << 60, boot_id = 'another', alive_ms = alive_ms - 5000");
+    open_store(f);
+    assert_true(store_sqlite.revision(f->store) >= (UINT64_C(1) << 60) + 5000000);
+}
+
 /* ── failures at run time ── */
+
+/* A write of the state must not give a valid checksum to the other columns. */
+static void test_write_does_not_hide_damage(void **state)
+{
+    struct fixture *f = *state;
+    open_store(f);
+    assert_true(put(f, "web", "a") && put(f, "web", "b"));
+    sql(f, "UPDATE instance SET port = 81 WHERE id = 'a'");
+    struct store_op op = {
+        .ticket = ++f->ticket, .kind = STORE_STATE, .service = "web", .id = "a", .state = STATE_WARNING};
+    assert_int_equal(store_sqlite.submit(f->store, &op), 0);
+    assert_true(wait_commit(f));
+    close_store(f);
+    open_store(f);
+    assert_string_equal(load(f).ids, "b ");
+}
 
 static void test_writes_fail_while_file_is_moved(void **state)
 {
@@ -667,7 +732,7 @@ static void test_copy_has_instances_and_settings(void **state)
     struct sqlite_copy read = {.path = f->path, .source = 7};
     struct buf listed = {0};
     assert_int_equal(sqlite_copy_read(&read, 3600000, list_record, &listed, NULL), 0);
-    assert_string_equal(buf_cstr(&listed), "b= a=new web/x ");
+    assert_string_equal(buf_cstr(&listed), "a=new b= web/x ");
     assert_true(read.wall_ms == written.wall_ms && read.revision == 9);
     assert_string_equal(buf_cstr(&read.nodes), "a\nb\n");
     buf_fini(&read.nodes);
@@ -708,6 +773,8 @@ int main(void)
         TEST(test_downtime_is_measured),
         TEST(test_failed_start_does_not_reset_downtime),
         TEST(test_revisions_are_monotonic),
+        TEST(test_revisions_advance_with_the_downtime),
+        TEST(test_write_does_not_hide_damage),
         TEST(test_writes_fail_while_file_is_moved),
         TEST(test_failed_write_aborts_its_group),
         TEST(test_kv_write_is_retried_after_failure),
