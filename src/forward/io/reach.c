@@ -65,12 +65,6 @@ static bool is_private(const struct hostnet_ip *ip)
     return false;
 }
 
-static bool is_tunnel(const struct hostnet *h, unsigned index)
-{
-    const struct hostnet_link *link = hostnet_find_link(h, index);
-    return link != NULL && hostnet_role(h, link) == HOSTNET_TUNNEL;
-}
-
 /* Returns true if the interface has a default route and is not a tunnel. */
 static bool is_lan(const struct hostnet *h, unsigned link)
 {
@@ -89,7 +83,7 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
             continue;
         if (is_lan(h, a->link))
             return REACH_LAN;
-        if (is_tunnel(h, a->link))
+        if (hostnet_is_tunnel(h, a->link))
             reach = REACH_TUNNEL;
         else
             reach = REACH_CONNECTED;
@@ -98,7 +92,7 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
     if (reach != REACH_ROUTED || !is_private(&ip))
         return reach;
     const struct hostnet_address *source = source_for(h, server);
-    if (source != NULL && is_tunnel(h, source->link))
+    if (source != NULL && hostnet_is_tunnel(h, source->link))
         return REACH_TUNNEL;
     return REACH_ROUTED;
 }

@@ -28,12 +28,6 @@ static bool is_usable(const struct hostnet_address *a)
     return a != NULL && !a->is_tentative && hostnet_ip_is_routable(&a->ip);
 }
 
-static bool is_tunnel(const struct hostnet *h, unsigned index)
-{
-    const struct hostnet_link *link = hostnet_find_link(h, index);
-    return link != NULL && hostnet_role(h, link) == HOSTNET_TUNNEL;
-}
-
 /* ── contests ── */
 
 /* Decides between two addresses of equal cost. Without a previous choice, an interface with a router is more likely to
@@ -138,7 +132,7 @@ static bool is_peer_captured(const struct hostnet *h, const struct hostnet_addre
     const struct hostnet_route *internet = &h->internet_v4;
     if (h->to_peer.is_v6)
         internet = &h->internet_v6;
-    if (h->to_peer.link != internet->link || !is_tunnel(h, internet->link))
+    if (h->to_peer.link != internet->link || !hostnet_is_tunnel(h, internet->link))
         return false;
     return !hostnet_ip_shares_prefix(&source->ip, &h->peer, source->prefix_len);
 }
@@ -156,7 +150,7 @@ static void offer_route(struct address_contest *c, const struct hostnet_route *r
 {
     const struct hostnet_link *link = hostnet_find_link(c->h, r->link);
     const struct hostnet_address *a = address_of_route(c, r);
-    if (link != NULL && a != NULL && !is_tunnel(c->h, r->link))
+    if (link != NULL && a != NULL && !hostnet_is_tunnel(c->h, r->link))
         offer(c, a, cost_of(link, r->is_v6) | metric);
 }
 

@@ -191,6 +191,14 @@ enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_lin
     return HOSTNET_UPLINK;
 }
 
+bool hostnet_is_tunnel(const struct hostnet *h, unsigned index)
+{
+    const struct hostnet_link *link = hostnet_find_link(h, index);
+    if (link == NULL)
+        return false;
+    return hostnet_role(h, link) == HOSTNET_TUNNEL;
+}
+
 /* ── digests ── */
 
 static bool is_guest_link_local(const struct hostnet *h, const struct hostnet_address *a)
