@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "forward/io/transport.h"
+#include "net/hostnet/kernel.h"
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
 
@@ -24,30 +25,6 @@ static int connect_to(const struct forward_server *server)
     close(fd);
     errno = error;
     return -1;
-}
-
-/* Returns the host's address from which the kernel would send to the server, or NULL. */
-static const struct hostnet_address *source_for(const struct hostnet *h, const struct forward_server *server)
-{
-    int fd = connect_to(server);
-    if (fd < 0)
-        return NULL;
-    union {
-        struct sockaddr any;
-        struct sockaddr_in v4;
-        struct sockaddr_in6 v6;
-    } local;
-    socklen_t len = sizeof(local);
-    int rc = getsockname(fd, &local.any, &len);
-    close(fd);
-    if (rc != 0)
-        return NULL;
-    struct hostnet_ip ip;
-    if (server->is_v6)
-        ip = hostnet_ip(true, local.v6.sin6_addr.s6_addr);
-    else
-        ip = hostnet_ip(false, (const uint8_t *)&local.v4.sin_addr);
-    return hostnet_find_address(h, &ip);
 }
 
 /* Returns true for a private address (RFC 1918, 4193, 6598). */
@@ -91,7 +68,8 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
     /* A tunnel may carry all traffic, but a global address remains reachable without it. */
     if (reach != REACH_ROUTED || !is_private(&ip))
         return reach;
-    const struct hostnet_address *source = source_for(h, server);
+    struct hostnet_ip source_ip = hostnet_source_towards(&ip, server->port);
+    const struct hostnet_address *source = hostnet_find_address(h, &source_ip);
     if (source != NULL && hostnet_is_tunnel(h, source->link))
         return REACH_TUNNEL;
     return REACH_ROUTED;

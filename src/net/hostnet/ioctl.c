@@ -109,17 +109,16 @@ static int read_ipv6(struct hostnet *h, int fd)
     return rc;
 }
 
-/* Returns the source address of packets to `to`, which is absent if there is no route. Connecting a UDP socket selects
- * the route and sends nothing. */
-static struct hostnet_ip source_towards(const struct hostnet_ip *to)
+/* Connecting a UDP socket selects the route and sends nothing. */
+struct hostnet_ip hostnet_source_towards(const struct hostnet_ip *to, uint16_t port)
 {
     union ip_socket_address address;
     socklen_t len = sizeof(address);
     if (hostnet_ip_is_v6(to)) {
-        address.v6 = (struct sockaddr_in6){.sin6_family = AF_INET6, .sin6_port = htons(DISCARD_PORT)};
+        address.v6 = (struct sockaddr_in6){.sin6_family = AF_INET6, .sin6_port = htons(port)};
         memcpy(&address.v6.sin6_addr, to->bytes, sizeof(address.v6.sin6_addr));
     } else {
-        address.v4 = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(DISCARD_PORT)};
+        address.v4 = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(port)};
         memcpy(&address.v4.sin_addr, to->bytes, sizeof(address.v4.sin_addr));
     }
     int fd = socket(address.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
@@ -137,7 +136,7 @@ static struct hostnet_ip source_towards(const struct hostnet_ip *to)
 /* Returns the route to `to`, on the assumption that it leaves through the interface that has its source address. */
 static struct hostnet_route look_up(const struct hostnet *h, const struct hostnet_ip *to)
 {
-    struct hostnet_ip source = source_towards(to);
+    struct hostnet_ip source = hostnet_source_towards(to, DISCARD_PORT);
     const struct hostnet_address *address = hostnet_find_address(h, &source);
     bool is_this_host = hostnet_ip_equal(&source, to);
     if (address == NULL || is_this_host)

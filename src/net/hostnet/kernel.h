@@ -14,6 +14,8 @@ int hostnet_read_netlink(struct hostnet *h) MUST_CHECK;
 /* The same for a process that may not use netlink. It finds neither the kinds of the interfaces nor `defaults` nor
  * gateways nor changes of carrier. Returns 0, ERR_NOMEM, or ERR_IO with errno set. */
 int hostnet_read_ioctl(struct hostnet *h) MUST_CHECK;
+/* Returns the source address of UDP packets to this address and port, which is absent if there is no route. */
+struct hostnet_ip hostnet_source_towards(const struct hostnet_ip *to, uint16_t port);
 
 /* Returns a non-blocking socket that becomes readable when an interface, an address, a route or a policy rule changes,
  * or -1 with errno set. */
