@@ -13,20 +13,6 @@
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
 
-/* Returns a UDP socket that is connected to the server, or -1 with errno set. */
-static int connect_to(const struct forward_server *server)
-{
-    struct sockaddr_storage address;
-    socklen_t len = forward_server_sockaddr(server, &address);
-    int fd = socket(address.ss_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0 || connect(fd, (struct sockaddr *)&address, len) == 0)
-        return fd;
-    int error = errno;
-    close(fd);
-    errno = error;
-    return -1;
-}
-
 /* Returns true for a private address (RFC 1918, 4193, 6598). */
 static bool is_private(const struct hostnet_ip *ip)
 {
@@ -86,7 +72,7 @@ bool upstream_is_closed_here(const struct hostnet *h, const struct forward_serve
 {
     if (!is_loopback(server) && !hostnet_has_address(h, server->is_v6, server->address))
         return false;
-    int fd = connect_to(server);
+    int fd = forward_server_connect(server, SOCK_DGRAM);
     if (fd < 0) /* These errors mean that IPv6 is disabled. */
         return errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL || errno == ENETUNREACH;
     static const char query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1"; /* localhost IN A, without RD */

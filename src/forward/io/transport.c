@@ -98,7 +98,8 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 
 /* ── sockets ── */
 
-socklen_t forward_server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
+/* Writes the socket address of a server, and returns its length. */
+static socklen_t server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
 {
     memset(out, 0, sizeof(*out));
     if (s->is_v6) {
@@ -114,6 +115,22 @@ socklen_t forward_server_sockaddr(const struct forward_server *s, struct sockadd
     a->sin_port = htons(s->port);
     memcpy(&a->sin_addr, s->address, 4);
     return sizeof(*a);
+}
+
+int forward_server_connect(const struct forward_server *server, int type)
+{
+    struct sockaddr_storage address;
+    socklen_t len = server_sockaddr(server, &address);
+    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return -1;
+    int rc = connect(fd, (struct sockaddr *)&address, len);
+    if (rc == 0 || errno == EINPROGRESS)
+        return fd;
+    int error = errno;
+    close(fd);
+    errno = error;
+    return -1;
 }
 
 /* Called when a UDP socket to an upstream is readable, or a send on it has failed. Passes a batch of packets, and any
@@ -234,28 +251,12 @@ static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
 
 /* ── forward_callbacks ── */
 
-/* Returns a non-blocking socket that is connected or connecting to the upstream, or -1. */
-static int connect_to(const struct forward_server *server, int type)
-{
-    struct sockaddr_storage address;
-    socklen_t len = forward_server_sockaddr(server, &address);
-    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return -1;
-    int rc = connect(fd, (struct sockaddr *)&address, len);
-    if (rc != 0 && errno != EINPROGRESS) {
-        close(fd);
-        return -1;
-    }
-    return fd;
-}
-
 /* Opens socket number `sock` to an upstream for the forwarder. Returns false on failure. */
 static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct forwarder *f = arg;
     struct upstream_socket *slot = &f->sockets[sock];
-    int fd = connect_to(to, is_tcp ? SOCK_STREAM : SOCK_DGRAM);
+    int fd = forward_server_connect(to, is_tcp ? SOCK_STREAM : SOCK_DGRAM);
     if (fd < 0)
         return false;
     if (is_tcp) {

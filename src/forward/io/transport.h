@@ -48,7 +48,8 @@ void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c);
 /* Returns the forwarding state, for reading its counters and upstream health. Safe to call from any thread. */
 const struct forward *forwarder_state(const struct forwarder *f);
 
-/* Writes the socket address of a server, and returns its length. */
-socklen_t forward_server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out);
+/* Returns a non-blocking socket of `type`, SOCK_DGRAM or SOCK_STREAM, that is connected or connecting to the server, or
+ * -1 with errno set. */
+int forward_server_connect(const struct forward_server *server, int type);
 
 #endif
