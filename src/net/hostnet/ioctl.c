@@ -144,7 +144,8 @@ static struct hostnet_route look_up(const struct hostnet *h, const struct hostne
     return (struct hostnet_route){.is_v6 = hostnet_ip_is_v6(to), .link = address->link, .source = source};
 }
 
-int hostnet_read_ioctl(struct hostnet *h)
+/* Adds the addresses of both families, and their interfaces. */
+static int read_addresses(struct hostnet *h)
 {
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
@@ -153,6 +154,12 @@ int hostnet_read_ioctl(struct hostnet *h)
     if (rc == 0)
         rc = read_ipv6(h, fd);
     close(fd);
+    return rc;
+}
+
+int hostnet_read_ioctl(struct hostnet *h)
+{
+    int rc = read_addresses(h);
     if (rc != 0)
         return rc;
     h->internet_v4 = look_up(h, &HOSTNET_PUBLIC_V4);
