@@ -128,6 +128,17 @@ static void flood_from_many_addresses_gives_way(void **state)
     assert_int_equal(submit("deb.debian.org", 1), 0);
 }
 
+/* The waiters are not overdue, and share nothing but their address. */
+static void scattered_flood_gives_way_to_another_address(void **state)
+{
+    setup(1, SLOTS);
+    for (uint64_t client = 2; client < 12; client++) {
+        flood("www.#.com", SLOTS, client);
+        upstreams_run(&u, 1);
+    }
+    assert_int_equal(submit("www.example.com", 1), 0);
+}
+
 static void flood_does_not_displace_a_slow_query(void **state)
 {
     setup(1, SLOTS);
@@ -205,7 +216,7 @@ int main(void)
         TEST(scattered_flood_gives_way_when_overdue),  TEST(flood_from_many_addresses_gives_way),
         TEST(flood_does_not_displace_a_slow_query),    TEST(burst_to_one_zone_gets_all_slots_of_its_address),
         TEST(slow_zone_gives_up_a_tcp_socket),         TEST(slow_zone_does_not_demote_the_first_upstream),
-        TEST(unique_names_do_not_evict_a_name_in_use),
+        TEST(unique_names_do_not_evict_a_name_in_use), TEST(scattered_flood_gives_way_to_another_address),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
