@@ -592,7 +592,7 @@ static void local_response_explains_the_failover_unless_it_has_instances(void **
         {"NOERROR opt | " WEB " A 10.1.0.1", "NOERROR rd ra opt | " WEB " A 10.1.0.1"},
         {"NOERROR ede=3 | " WEB " A 10.1.0.1",
          "NOERROR rd ra opt ede=3 ede=0 (no local instance: failover to dc2.service.local) | " WEB " A 10.1.0.1"},
-        {"SERVFAIL opt", "SERVFAIL rd ra " TO_DC2},
+        {"SERVFAIL opt", "NOERROR aa rd ra " TO_DC2}, /* The remote cluster has confirmed the name. */
     };
     setup();
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
