@@ -435,6 +435,8 @@ static void test_key_does_not_wait_behind_another_service(void **state)
         run(1);
     assert_true(counts(0).pending > 1000);
     assert_non_null(strstr(etcd_contents(), "/svc/web/rollcall-a"));
+    while (counts(0).writes < 2001) /* No call may be in flight at the end. */
+        run(100);
 }
 
 static void test_export_recovers_from_outage(void **state)
