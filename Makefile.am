@@ -3,10 +3,11 @@ ACLOCAL_AMFLAGS = -I m4
 ARFLAGS = cr
 # With -I, the headers in src/sys and src/net would hide system headers of the same name.
 AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
-AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_SANITIZE) -fno-strict-aliasing -pthread $(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
+AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) -fno-strict-aliasing -pthread \
+	$(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
 	$(SECCOMP_CFLAGS) $(FSTRM_CFLAGS)
-AM_LDFLAGS = $(RC_SANITIZE) -pthread
+AM_LDFLAGS = $(RC_HARDEN_LDFLAGS) $(RC_SANITIZE) -pthread
 
 bin_PROGRAMS =
 sbin_PROGRAMS =

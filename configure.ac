@@ -115,9 +115,40 @@ AC_DEFINE_UNQUOTED([HAVE_SECCOMP], [$has_seccomp],
 AM_CONDITIONAL([WITH_SECCOMP], [test $has_seccomp = 1])
 AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])])
 
-RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wno-unused-parameter"
+RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Werror=format-security -Wno-unused-parameter"
 AS_IF([test "x$enable_werror" = xyes], [RC_WARN="$RC_WARN -Werror"])
 AC_SUBST([RC_WARN])
+
+# ── hardening, as in a Debian package; the user's flags come later on the command line, so they take precedence ──
+# RC_HARDEN(VARIABLE, FLAG): appends FLAG to RC_HARDEN_VARIABLE if a program links with it and with the user's flags.
+AC_DEFUN([RC_HARDEN], [
+  AC_MSG_CHECKING([whether $CC accepts $2])
+  rc_saved_CFLAGS=$CFLAGS rc_saved_LDFLAGS=$LDFLAGS
+  CFLAGS="$rc_werror $RC_HARDEN_CFLAGS $CFLAGS"
+  $1="$2 $$1"
+  AC_LINK_IFELSE([AC_LANG_PROGRAM([[#include <stdio.h>]], [[return puts("needs a relocation");]])],
+    [RC_HARDEN_$1="$RC_HARDEN_$1 $2"; AC_MSG_RESULT([yes])], [AC_MSG_RESULT([no])])
+  CFLAGS=$rc_saved_CFLAGS LDFLAGS=$rc_saved_LDFLAGS
+])
+# clang only warns about a flag that the target lacks. -Werror detects that, unless the user's flags cause warnings too.
+rc_saved_CFLAGS=$CFLAGS
+CFLAGS="-Werror $CFLAGS"
+AC_LINK_IFELSE([AC_LANG_PROGRAM()], [rc_werror=-Werror], [rc_werror=])
+CFLAGS=$rc_saved_CFLAGS
+for flag in -fPIE -fstack-protector-strong -fstack-clash-protection -fcf-protection -mbranch-protection=standard; do
+  RC_HARDEN([CFLAGS], [$flag])
+done
+for flag in -pie -Wl,-z,relro -Wl,-z,now; do
+  RC_HARDEN([LDFLAGS], [$flag])
+done
+# _FORTIFY_SOURCE needs optimization, and hides calls from the sanitizers. The compiler or the user may have set it.
+AS_CASE(["$RC_SANITIZE $CFLAGS"], [*-fsanitize=*], [], [
+  AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[
+#if !defined __OPTIMIZE__ || defined _FORTIFY_SOURCE
+#error
+#endif]])], [RC_HARDEN_CFLAGS="$RC_HARDEN_CFLAGS -D_FORTIFY_SOURCE=2"])])
+AC_SUBST([RC_HARDEN_CFLAGS])
+AC_SUBST([RC_HARDEN_LDFLAGS])
 
 AC_CONFIG_FILES([Makefile])
 AC_OUTPUT

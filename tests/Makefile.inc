@@ -7,7 +7,8 @@ tree_tests = \
 	tests/tree/layers \
 	tests/tree/layers_can_fail \
 	$(lint_tests)
-dist_check_SCRIPTS += $(tree_tests) tests/variants/reduced_build
+dist_check_SCRIPTS += $(tree_tests) tests/variants/hardening tests/variants/reduced_build
+TESTS += tests/variants/hardening
 if FULL_BUILD
 TESTS += $(tree_tests)
 else

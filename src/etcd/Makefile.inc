@@ -23,7 +23,7 @@ libetcd_io_a_SOURCES = \
 # Generated code is compiled without the project's warnings.
 noinst_LIBRARIES += libetcd_proto.a
 nodist_libetcd_proto_a_SOURCES = proto/etcd.pb-c.c proto/etcd.pb-c.h
-libetcd_proto_a_CFLAGS = $(RC_SANITIZE) $(PROTOBUF_C_CFLAGS)
+libetcd_proto_a_CFLAGS = $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) $(PROTOBUF_C_CFLAGS)
 BUILT_SOURCES += $(nodist_libetcd_proto_a_SOURCES)
 CLEANFILES += $(nodist_libetcd_proto_a_SOURCES)
 EXTRA_DIST += src/etcd/io/etcd.proto

@@ -39,7 +39,7 @@ libhealth_io_a_SOURCES = \
 # Generated code is compiled without the project's warnings.
 noinst_LIBRARIES += libhealth_proto.a
 nodist_libhealth_proto_a_SOURCES = proto/health.pb-c.c proto/health.pb-c.h
-libhealth_proto_a_CFLAGS = $(RC_SANITIZE) $(PROTOBUF_C_CFLAGS)
+libhealth_proto_a_CFLAGS = $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) $(PROTOBUF_C_CFLAGS)
 BUILT_SOURCES += $(nodist_libhealth_proto_a_SOURCES)
 CLEANFILES += $(nodist_libhealth_proto_a_SOURCES)
 EXTRA_DIST += src/health/io/health.proto
