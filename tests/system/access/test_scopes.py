@@ -6,6 +6,7 @@ import pytest
 
 from access_fixture import connect, run, secret, token_file
 from http_client import http_request
+from waiting import wait_until
 
 pytestmark = pytest.mark.invariant
 
@@ -16,6 +17,7 @@ moved DNAME payroll
 mail MX 10 payroll
 fixed.payroll A 192.0.2.1
 legacy CNAME billing
+fixed.gone A 192.0.2.1
 """
 
 
@@ -35,7 +37,7 @@ def test_explanations_do_not_depend_on_other_services(server, tmp_path, zone):
     relative = ["payroll", "PAYROLL", "pairoll", "a.payroll", "blue.payroll", "all.payroll", "peers.payroll",
                 "_payroll._tcp", "_payroll._blue", "_http._tcp.payroll", "billing", "a.billing", "secret.other",
                 "api.billing", "alias", "deep", "x.wild", "a.moved", "mail", "fixed.payroll", "legacy", "a.node",
-                "pay", "api-payroll"]
+                "pay", "api-payroll", "gone", "fixed.gone"]
     names = [*relative, *(f"{name}.service.local" for name in relative), "9.9.9.10.in-addr.arpa"]
 
     def observe():
@@ -52,6 +54,11 @@ def test_explanations_do_not_depend_on_other_services(server, tmp_path, zone):
         assert run(s, "admin", f"REGISTER {service} 10.9.9.9 80 ID a TAG blue TAG api PORT http 81")[0] == "a"
         assert run(s, "admin", f"REGISTER {service} 10.9.9.8 81 ID b WEIGHT 5")[0] == "b"
     assert observe() == before
+    if zone == ZONE:
+        assert "a service that the token may not read" in str(before["x.wild.service.local"])
+        run(s, "admin", "REGISTER gone 10.9.9.7 80 TTL 1s")  # An alert also makes a service known.
+        wait_until(lambda: "is down" in str(run(s, "admin", "EXPLAIN gone")))
+        assert observe() == before
 
 
 def test_explanation_has_only_the_services_of_the_token(server, tmp_path):
