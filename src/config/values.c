@@ -149,7 +149,7 @@ static int bytes_parse(const struct option *row, const char *value, uint64_t *ou
 
 static int size_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    uint64_t n;
+    uint64_t n = 0;
     int rc = bytes_parse(row, value, &n, e);
     if (rc == 0)
         *(uint32_t *)option_field(row, base) = (uint32_t)n;
