@@ -3,7 +3,9 @@
  *
  * Each step consumes 16 bytes with a 64x64-bit multiplication. A zero factor would erase the state, so if a factor
  * depended only on the input and a public constant, an attacker could cause collisions under every key. Both factors
- * therefore include a secret: a word derived from the key in one, and the running state in the other. */
+ * therefore include a secret: a word derived from the key in one, and the running state in the other.
+ *
+ * The checksums in SQLite files and the barrier keys in etcd use it with fixed keys, so it is part of both formats. */
 #ifndef BASE_HASH_H
 #define BASE_HASH_H
 

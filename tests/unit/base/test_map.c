@@ -136,6 +136,14 @@ static void hash_distinguishes_trailing_zeros(void **state)
             assert_true(hash_bytes(zeros, a, 9) != hash_bytes(zeros, b, 9));
 }
 
+/* Another value would make every stored row look damaged. */
+static void hash_keeps_its_stored_values(void **state)
+{
+    static const char text[] = "web/instance-1.example.org";
+    if (__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__)
+        assert_int_equal(hash_bytes(text, strlen(text), 0), UINT64_C(0x47148fdd79190c99));
+}
+
 /* Hashes 2^16 similar names into 2^16 buckets. If the low bits are uniform, about 1/e of the buckets stay empty. */
 static void hash_spreads_similar_names(void **state)
 {
@@ -199,6 +207,7 @@ int main(void)
         cmocka_unit_test(map_grows_incrementally),
         cmocka_unit_test(hash_depends_on_every_byte_length_and_key),
         cmocka_unit_test(hash_distinguishes_trailing_zeros),
+        cmocka_unit_test(hash_keeps_its_stored_values),
         cmocka_unit_test(hash_spreads_similar_names),
         cmocka_unit_test(list_operations_keep_links_consistent),
         cmocka_unit_test(rng_is_uniform_within_bound),
