@@ -38,7 +38,7 @@ void doctor_advise(struct doctor *d, const char *snippet)
                                      .n_servers = doctor_find_nodes(d, nodes),
                                      .config = config};
     struct buf text;
-    doctor_search_list(d, search);
+    doctor_safe_search_list(d, search);
     doctor_config_path(d, config);
     buf_init(&text, 0);
     must(snippet_find(snippet, &text));

@@ -79,9 +79,10 @@ int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
 /* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
  * about a node that is omitted. */
 size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX]);
-/* Gets the host's search domains, separated by spaces. */
-void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
-/* Returns true if the service domain is one of them, so that short names such as "web" resolve. */
+/* Gets the search domains of resolv.conf, separated by spaces, without those in the service domain. Gets "." if the
+ * host searches only such domains, because an empty list stands for the domain of the host's name. */
+void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
+/* Returns true if the C library searches the service domain, so that short names such as "web" resolve. */
 bool doctor_searches_services(const struct doctor *d);
 
 /* Opens a system file under --root for reading. Returns NULL on failure. */

@@ -3,6 +3,7 @@
 
 #include "cli/doctor/doctor.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -12,6 +13,7 @@
 #include "cli/server_info.h"
 
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
+#define BLANKS          " \t"
 #define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
 
 /* The result of a query for a domain's SOA record, from worst to best. */
@@ -22,20 +24,91 @@ enum outcome {
     HAS_SOA,
 };
 
-void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
+/* Returns true if `name`, with or without its final dot, is the service domain. */
+static bool is_service_domain(const struct doctor *d, const char *name)
 {
-    const char *list = d->resolv.search; /* Each domain has a space on both sides. */
+    size_t len = strlen(d->domain);
+    if (strncasecmp(name, d->domain, len) != 0)
+        return false;
+    return name[len] == '\0' || strcmp(name + len, ".") == 0;
+}
+
+/* Returns true if `name` is the service domain or a name below it. */
+static bool is_in_service_domain(const struct doctor *d, const char *name)
+{
+    while (!is_service_domain(d, name)) {
+        const char *dot = strchr(name, '.');
+        if (dot == NULL)
+            return false;
+        name = dot + 1;
+    }
+    return true;
+}
+
+/* Gets what follows the first dot of the host's name, or "". */
+static void read_host_domain(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
+{
+    char name[DOCTOR_FILE_MAX] = "";
+    if (d->root[0] != '\0')
+        (void)doctor_read(d, "/etc/hostname", name);
+    else
+        (void)gethostname(name, HOST_NAME_MAX + 1);
+    name[strcspn(name, "\n")] = '\0';
     out[0] = '\0';
-    if (strlen(list) > 2)
-        snprintf(out, DOCTOR_SEARCH_MAX, "%.*s", (int)strlen(list) - 2, list + 1);
+    const char *dot = strchr(name, '.');
+    if (dot != NULL)
+        snprintf(out, DOCTOR_SEARCH_MAX, "%.*s", HOST_NAME_MAX, dot + 1);
+}
+
+static bool has_search_line(const struct doctor *d)
+{
+    return d->resolv.search[strspn(d->resolv.search, BLANKS)] != '\0';
+}
+
+/* Gets the domains that the C library searches unless LOCALDOMAIN is set, separated by blanks. */
+static void read_host_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
+{
+    if (has_search_line(d))
+        snprintf(out, DOCTOR_SEARCH_MAX, "%s", d->resolv.search);
+    else
+        read_host_domain(d, out);
+}
+
+/* Returns the search list that replaces the host's in this process and its relatives, or NULL. */
+static const char *environment_list(const struct doctor *d)
+{
+    if (d->root[0] != '\0')
+        return NULL;
+    return getenv("LOCALDOMAIN");
+}
+
+void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX])
+{
+    char list[DOCTOR_SEARCH_MAX], *rest = NULL;
+    bool has_omitted = false;
+    size_t len = 0;
+    out[0] = '\0';
+    read_host_list(d, list);
+    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
+        if (is_in_service_domain(d, domain))
+            has_omitted = true;
+        else if (has_search_line(d))
+            len += (size_t)snprintf(out + len, DOCTOR_SEARCH_MAX - len, "%s%s", len > 0 ? " " : "", domain);
+    if (has_omitted && len == 0)
+        strcpy(out, ".");
 }
 
 bool doctor_searches_services(const struct doctor *d)
 {
-    char relative[DOCTOR_NAME_MAX + 3], absolute[DOCTOR_NAME_MAX + 3];
-    snprintf(relative, sizeof(relative), " %s ", d->domain);
-    snprintf(absolute, sizeof(absolute), " %s. ", d->domain);
-    return strcasestr(d->resolv.search, relative) != NULL || strcasestr(d->resolv.search, absolute) != NULL;
+    char list[DOCTOR_SEARCH_MAX], *rest = NULL;
+    if (environment_list(d) != NULL)
+        snprintf(list, sizeof(list), "%s", environment_list(d));
+    else
+        read_host_list(d, list);
+    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
+        if (is_service_domain(d, domain))
+            return true;
+    return false;
 }
 
 /* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. Returns how well it knows the
@@ -137,10 +210,10 @@ static void check_domain(struct doctor *d, const char *domain)
     }
 }
 
-/* Returns true for any domain except the service domain and the root. */
+/* Returns true for any domain except the root and those in the service domain. */
 static bool is_external(const struct doctor *d, const char *domain)
 {
-    return strcasecmp(domain, d->domain) != 0 && strcmp(domain, ".") != 0;
+    return !is_in_service_domain(d, domain) && strcmp(domain, ".") != 0;
 }
 
 /* Gets the first name server that systemd-resolved has for the numbered link. Returns false if there is none. */
@@ -224,19 +297,35 @@ static void check_links(struct doctor *d)
     pclose(f);
 }
 
+/* Warns about each domain of a search list that lets services capture other names. `fix` says how to remove it. */
+static void check_capture(struct doctor *d, const char *domains, const char *fix)
+{
+    char list[DOCTOR_SEARCH_MAX], *rest = NULL;
+    snprintf(list, sizeof(list), "%s", domains);
+    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest)) {
+        if (!is_in_service_domain(d, domain))
+            continue;
+        buf_printf(&d->advice, "%s\nUse full names instead, unless you trust every such client.\n", fix);
+        doctor_report(d, DOCTOR_WARNING,
+                      "%s is a search domain: a client that may register a service there can capture names such as "
+                      "deb.debian.org whenever their lookup fails",
+                      domain);
+    }
+}
+
 void doctor_search(struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
-    if (doctor_searches_services(d)) {
-        buf_puts(&d->advice,
-                 "Remove it from the search domains and use full names, unless you trust every such client.\n");
-        doctor_report(d, DOCTOR_WARNING,
-                      "%s is a search domain: a client that may register the service `org` can capture "
-                      "deb.debian.org whenever its lookup fails",
-                      d->domain);
-    }
-    doctor_search_list(d, list);
-    for (char *domain = strtok_r(list, " ", &rest); domain != NULL; domain = strtok_r(NULL, " ", &rest))
+    read_host_list(d, list);
+    if (has_search_line(d))
+        check_capture(d, list, "Remove it from the search domains. If it is the only one, write `search .`.");
+    else
+        check_capture(d, list, "It comes from the host's name. Add `search .` to resolv.conf, or rename the host.");
+    if (environment_list(d) != NULL)
+        check_capture(d, environment_list(d), "Remove it from the environment variable LOCALDOMAIN.");
+
+    snprintf(list, sizeof(list), "%s", d->resolv.search);
+    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
         if (is_external(d, domain))
             check_domain(d, domain);
     check_links(d);

@@ -356,7 +356,7 @@ def test_short_names(host):
     assert status == 0
     assert texts(found, "lookup")[-1].startswith("the system resolver resolves web: ")
     risk, = [f for f in found if f["state"] != "ok"]
-    assert risk["message"].startswith("service.local is a search domain: a client that may register")
+    assert risk["message"].startswith("Service.Local. is a search domain: a client that may register")
 
 
 def test_unresponsive_name_server_times_out(host):

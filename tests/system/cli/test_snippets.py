@@ -259,6 +259,48 @@ def test_service_cannot_capture_a_name_that_fails(host, source):
     assert host.resolve("deb.debian.org") == ["203.0.113.66"]
 
 
+def on_host(host, name, *command):
+    """Runs a command under another host name, and returns its output."""
+    return host.output("unshare", "--uts", "sh", "-c", 'echo "$0" >/proc/sys/kernel/hostname && exec "$@"', name,
+                       *command)
+
+
+def test_doctor_finds_every_search_domain_that_captures(host):
+    s = host.server
+    doctor = (s.client, "-s", f"{s.registry_host}:{s.registry_port}", "doctor")
+    lookup = ("getent", "ahostsv4", "deb.debian.org")
+    s.call("REGISTER", "org", "203.0.113.66", 80, "TAG", "deb.debian", "TAG", "deb.debian.org")
+    host.public_dns.handler = failed("SERVFAIL")
+    for name, line, kept in (("h.service.local", "", "."), ("h.org.Service.Local", "", "."),
+                             ("h", "search org.service.local.", "."), ("h", "domain service.local", "."),
+                             ("h", "search a.example service.local b.example", "a.example b.example")):
+        host.write("resolv.conf", f"nameserver 127.0.0.1\n{line}\n")
+        assert "203.0.113.66" in on_host(host, name, *lookup)
+        assert "is a search domain" in on_host(host, name, *doctor)
+        lines = on_host(host, name, *doctor, "--snippet", "resolv")
+        assert f"\nsearch {kept}\n" in lines
+        host.write("resolv.conf", lines)
+        assert on_host(host, name, *lookup) == ""
+        assert "is a search domain" not in on_host(host, name, *doctor)
+    assert "203.0.113.66" in host.output("env", "LOCALDOMAIN=service.local", *lookup)
+    assert "LOCALDOMAIN" in host.output("env", "LOCALDOMAIN=a.example service.local", *doctor)
+
+
+def test_domain_of_an_ordinary_host_name_is_still_searched(host):
+    s = host.server
+    doctor = (s.client, "-s", f"{s.registry_host}:{s.registry_port}", "doctor")
+    host.write("resolv.conf", on_host(host, "h.example.org", *doctor, "--snippet", "resolv"))
+    assert ADDRESS in on_host(host, "h.example.org", "getent", "ahostsv4", "www")
+    for name in ("h.example.org", "h.myservice.local", "h.service.local.example", "service.local"):
+        assert "is a search domain" not in on_host(host, name, *doctor)
+
+
+def test_networkmanager_accepts_an_empty_search_list(host):
+    host.write("resolv.conf", f"nameserver {UPSTREAM}\nsearch service.local\n")
+    install(host, "networkmanager", snippet(host, "networkmanager"))
+    assert [host.resolve(name) for name in ("web.service.local", "web")] == [[SERVICE_ADDRESS], []]
+
+
 @pytest.fixture
 def nodes(host):
     with host:
