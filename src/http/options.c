@@ -81,7 +81,7 @@ static const struct option options[] = {
      .sample = "/etc/rollcall/clients.pem",
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs. If it has an extended key usage, that must include "
-             "clientAuth."},
+             "clientAuth or anyExtendedKeyUsage."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
              "connect can then register and deregister any instance."},

@@ -86,7 +86,7 @@ def test_listeners_refuse_old_versions(server, ca, tmp_path, listener):
 def test_client_certificate_must_allow_client_authentication(server, ca, tmp_path):
     s = server(options={**tls_options(*ca.issue(tmp_path / "server"), ca.pem), "http.tls_client_ca": ca.pem})
     for usage, status in (("serverAuth", 403), ("emailProtection", 403), ("clientAuth", 200),
-                          ("serverAuth,clientAuth", 200), (None, 200)):
+                          ("serverAuth,clientAuth", 200), ("anyExtendedKeyUsage", 200), (None, 200)):
         context = ca.context()
         context.load_cert_chain(*ca.issue(tmp_path / "client", usage=usage))
         c = http.client.HTTPSConnection(s.ready["https"][0], timeout=TIMEOUT_S, context=context)
