@@ -159,6 +159,8 @@ const char *server_store_file(const struct server *s);
 void server_restore_health(struct server *s); /* restores the health of static instances once they are all loaded */
 void server_store_close(struct server *s);    /* waits for pending writes */
 void server_store_free(struct server *s);
+/* Submits the failed writes again before a standalone store is closed, since it may have recovered. */
+void server_store_retry(struct server *s);
 
 /* ── graceful upgrade ── */
 

@@ -130,10 +130,24 @@ const char *server_store_file(const struct server *s)
     return s->store_path;
 }
 
+static int submit_one(const struct store_op *op, void *arg)
+{
+    struct store *store = arg;
+    return store->vtable->submit(store, op);
+}
+
+void server_store_retry(struct server *s)
+{
+    if (s->registry != NULL && s->store_vtable->is_durable)
+        (void)!registry_save_failed(s->registry, submit_one, s->store); /* No later attempt is possible. */
+}
+
 void server_store_close(struct server *s)
 {
-    if (s->store != NULL && !s->store_vtable->is_shared)
-        s->store_vtable->close(s->store);
+    if (s->store == NULL || s->store_vtable->is_shared)
+        return;
+    server_store_retry(s);
+    s->store_vtable->close(s->store);
 }
 
 /* The stored health state of a static instance, held until the service files have been loaded. */

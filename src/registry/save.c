@@ -69,6 +69,30 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
     return save_holds(r, now_ms, each, arg);
 }
 
+/* Passes `each` the operation that makes up for a failed write of the instance, if there was one. */
+static int save_if_failed(const struct registry *r, struct instance *i,
+                          int (*each)(const struct store_op *op, void *arg), void *arg)
+{
+    const struct entry *e = entry_of(i);
+    bool awaits_retry = e->is_unsaved && e->retry_ms != 0;
+    if (!awaits_retry)
+        return 0;
+    if (i->state != STATE_LOST)
+        return save_instance(r, i, each, arg);
+    const struct store_op op = {
+        .kind = STORE_DELETE, .service = i->service->name, .id = i->spec->id, .revision = r->revision};
+    return each(&op, arg);
+}
+
+int registry_save_failed(const struct registry *r, int (*each)(const struct store_op *op, void *arg), void *arg)
+{
+    int rc = 0;
+    LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
+        for (struct list *at = s->pub.ordered.next; rc == 0 && at != &s->pub.ordered; at = at->next)
+            rc = save_if_failed(r, CONTAINER_OF(at, struct instance, link), each, arg);
+    return rc;
+}
+
 uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms)
 {
     uint64_t grace_ms = r->options.session_grace_ms;

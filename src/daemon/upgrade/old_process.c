@@ -215,6 +215,7 @@ static int release_registry(struct server *s, struct err *e)
     if (!s->store_vtable->is_durable)
         return server_store_save(s, &s->upgrade_out.saved_path, e);
     const struct store_vtable *durable = s->store_vtable;
+    server_store_retry(s);
     int rc = change_store(s, &store_memory, e);
     if (rc == 0)
         s->upgrade_out.released_store = durable;

@@ -36,10 +36,31 @@ static void write_pid(int fd)
     (void)!pwrite(fd, line, PID_LINE_LEN, 0);
 }
 
+static void format_path(const char *path, char out[SQLITE_PATH_MAX])
+{
+    (void)snprintf(out, SQLITE_PATH_MAX, "%s.lock", path);
+}
+
+void sqlite_lock_create(const char *path)
+{
+    char lock_path[SQLITE_PATH_MAX];
+    format_path(path, lock_path);
+    int fd = open(lock_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd >= 0)
+        close(fd);
+}
+
+bool sqlite_lock_exists(const char *path)
+{
+    char lock_path[SQLITE_PATH_MAX];
+    format_path(path, lock_path);
+    return access(lock_path, F_OK) == 0;
+}
+
 int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e)
 {
     char lock_path[SQLITE_PATH_MAX];
-    (void)snprintf(lock_path, sizeof(lock_path), "%s.lock", path);
+    format_path(path, lock_path);
     int flags = O_RDWR | O_CREAT;
     if (is_read_only)
         flags = O_RDONLY;

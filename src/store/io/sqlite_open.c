@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/log.h"
@@ -18,12 +19,14 @@
 #define BUSY_MS        2000       /* time to wait for another program's database lock */
 #define WAL_SIZE_LIMIT "67108864" /* bytes of the WAL retained after a checkpoint */
 #define CACHE_KIB      "16384"
+#define HEADER_SIZE    100 /* bytes in the header of an SQLite file */
 #define OPEN_FLAGS     (SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE)
 
 /* What is on the disk before SQLite touches it. */
 struct prior_state {
-    bool has_content; /* The file exists, and is long enough to have rows. */
-    bool has_wal;     /* The last server did not close the file. */
+    bool has_content; /* The file exists and is not empty. */
+    bool has_header;
+    bool has_wal; /* The last server did not close the file. */
     bool has_mark;
     struct sqlite_commit_mark mark; /* from the lock file */
 };
@@ -39,6 +42,10 @@ static int resolve_path(struct sqlite_database *d, const char *path, bool *is_ne
     if (errno != ENOENT)
         return sqlite_path_error(path, e);
     *is_new = true;
+    struct stat st;
+    bool is_link = lstat(path, &st) == 0;
+    if (!is_link)
+        sqlite_lock_create(path); /* It comes first, because it shows why the new file is empty. */
     /* Creating the file resolves a dangling symbolic link. Checks may contain secrets, hence the mode. */
     int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 && !sqlite_is_write_denied(errno))
@@ -186,6 +193,8 @@ static int check_last_commit(const struct sqlite_database *d, const struct prior
 /* Connects, creates the tables if there are none, and audits the file. Sets d->audit and d->mark. */
 static int connect_and_verify(struct sqlite_database *d, const struct prior_state *prior, struct err *e)
 {
+    if (prior->has_content && !prior->has_header) /* SQLite would overwrite a file of one byte. */
+        return sqlite_damage_error(d->path, "it ends within its header", e);
     int code;
     if (d->is_read_only)
         code = connect_read_only(d, prior);
@@ -244,24 +253,23 @@ static int lock_and_inspect(struct sqlite_database *d, const char *path, struct 
     if (!is_new && access(d->path, R_OK) != 0)
         return sqlite_path_error(d->path, e);
     d->is_read_only = sqlite_database_check_writable(d->path, &d->write_error) != 0;
+    bool had_lock_file = sqlite_lock_exists(d->path);
     rc = sqlite_lock_take(d->path, d->is_read_only, &d->lock_fd, e);
     if (rc != 0)
         return rc;
     prior->has_wal = sqlite_has_wal(d->path);
     prior->has_mark = sqlite_lock_read_mark(d->lock_fd, &prior->mark);
-    prior->has_content = !is_new && !sqlite_schema_is_stub(d->path);
-    if (prior->has_content)
-        return 0;
-    if (!is_new)
-        log_emptied(d, "the file has been truncated");
-    else if (prior->has_mark)
-        log_emptied(d, "the file has been removed");
-    if (d->is_read_only)
-        return 0;
-    int fd = open(d->path, O_WRONLY | O_TRUNC | O_CLOEXEC); /* SQLite would reject the remains as corrupt. */
-    if (fd < 0)
+    struct stat st = {0};
+    if (!is_new && stat(d->path, &st) != 0)
         return sqlite_path_error(d->path, e);
-    close(fd);
+    prior->has_content = st.st_size > 0;
+    prior->has_header = st.st_size >= HEADER_SIZE;
+
+    bool is_first_start_unfinished = had_lock_file && !prior->has_mark;
+    if (is_new && prior->has_mark)
+        log_emptied(d, "the file has been removed");
+    else if (!is_new && !prior->has_content && !is_first_start_unfinished)
+        log_emptied(d, "the file has been truncated");
     return 0;
 }
 

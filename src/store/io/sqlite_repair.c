@@ -101,12 +101,20 @@ static int open_original(struct repair *r, struct err *e)
     (void)sqlite3_db_config(r->original, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, (int *)NULL);
     (void)sqlite3_exec(r->original, "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON", NULL, NULL, NULL);
     int rc = sqlite_audit(r->original, r->path, &r->audit, e);
+    if (rc != 0)
+        return rc;
+    if (r->audit.verdict != VERDICT_INTACT) /* The rows of another version only look damaged. */
+        rc = sqlite_schema_check_version(r->original, r->path, "change [store] path", e);
     if (rc != 0 || has_intact_rows(&r->audit))
         return rc;
     bool is_empty;
-    if (sqlite_schema_identify(r->original, r->path, &is_empty, NULL) == 0)
-        return 0;
-    return err_set(e, ERR_FORMAT, "%s has no readable rows; restore a backup, or move the file away to start empty",
+    rc = sqlite_schema_identify(r->original, r->path, &is_empty, e);
+    bool is_header_readable = sqlite3_errcode(r->original) == SQLITE_OK;
+    if (rc == 0 || is_header_readable)
+        return rc;
+    return err_set(e, ERR_FORMAT,
+                   "%s has an unreadable header, but may have intact rows; restore the header or a backup, or else "
+                   "move the file away and keep it",
                    r->path);
 }
 

@@ -2,21 +2,16 @@
 #include "store/io/sqlite_schema.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
-#include "base/minmax.h"
 #include "store/io/sqlite_writer.h"
 #include "sys/random.h"
 
-#define APPLICATION_ID        0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
-#define APPLICATION_ID_OFFSET 68
-#define FIRST_PAGE_SIZE       4096 /* The first page holds only the header and the schema. */
-#define PRIMARY_CODE          0xff /* the bits of an extended result code that hold the primary one */
+#define APPLICATION_ID 0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
+#define PRIMARY_CODE   0xff       /* the bits of an extended result code that hold the primary one */
 
 /* ── errors ── */
 
@@ -76,7 +71,9 @@ int sqlite_error(sqlite3 *db, const char *path, struct err *e)
     case SQLITE_IOERR:
         return io_error(db, path, e);
     case SQLITE_NOTADB:
-        return err_set(e, ERR_FORMAT, "%s is not an SQLite database; move it, or change [store] path", path);
+        return err_set(
+            e, ERR_FORMAT,
+            "%s is not an SQLite database, or its header is damaged; restore a backup, or change [store] path", path);
     case SQLITE_ERROR: /* The statements are fixed, so the stored schema or its format number is wrong. */
     case SQLITE_CORRUPT:
         return sqlite_damage_error(path, detail, e);
@@ -214,22 +211,4 @@ bool sqlite_has_wal(const char *path)
     struct stat st;
     (void)snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
     return stat(wal_path, &st) == 0 && st.st_size > 0;
-}
-
-bool sqlite_schema_is_stub(const char *path)
-{
-    static const char magic[] = "SQLite format 3";
-    char page[FIRST_PAGE_SIZE + 1];
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t len = read(fd, page, sizeof(page));
-    close(fd);
-    if (len == 0)
-        return true;
-    if (len < 0 || len > FIRST_PAGE_SIZE || sqlite_has_wal(path))
-        return false;
-    if (memcmp(page, magic, MIN((size_t)len, sizeof(magic))) != 0)
-        return false;
-    return len < APPLICATION_ID_OFFSET + 4 || memcmp(page + APPLICATION_ID_OFFSET, "roll", 4) == 0;
 }

@@ -21,9 +21,6 @@ int sqlite_schema_create(sqlite3 *db, uint64_t registry_id);
 int sqlite_schema_create_unsynced(const char *path, uint64_t registry_id, sqlite3 **db);
 /* Returns ERR_FORMAT unless the header is that of a rollcall database of this version, or *is_empty is set. */
 int sqlite_schema_identify(sqlite3 *db, const char *path, bool *is_empty, struct err *e) MUST_CHECK;
-/* Returns true if the file is empty, or is a rollcall database that has been cut off before its first row. SQLite must
- * not have the file open, because closing another descriptor would release its locks. */
-bool sqlite_schema_is_stub(const char *path);
 /* Returns ERR_FORMAT, with `advice` at the end of the message, if `db` is a rollcall database of another version.
  * Returns 0 for anything else, even a damaged file. */
 int sqlite_schema_check_version(sqlite3 *db, const char *path, const char *advice, struct err *e) MUST_CHECK;

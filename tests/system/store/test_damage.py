@@ -12,8 +12,9 @@ import pytest
 import redis
 
 from listing import state
+from ports import free_port
 from rollcall_server import ServerError
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 NAME = "all.web.service.local"
 SQLITE = {"store.type": "sqlite", "store.path": "{directory}/state/registry.db"}
@@ -104,7 +105,7 @@ def test_emptied_database_logs_a_warning(server):
     s = server(options=SQLITE)
     s.restart()
     assert "store_emptied" not in s.log()
-    for empty in (lambda path: os.truncate(path, 0), lambda path: os.truncate(path, 1000), os.unlink,
+    for empty in (lambda path: os.truncate(path, 0), os.unlink,
                   lambda path: delete_rows(path, "instance"),
                   lambda path: delete_rows(path, "registry server setting instance hold static_health kv total")):
         register(s, 1)
@@ -114,6 +115,95 @@ def test_emptied_database_logs_a_warning(server):
         os.truncate(s.stderr_path, 0)
         s.start()
         assert "event=store_emptied" in s.log() and s.call("LIST") == []
+
+
+def stopped_with_an_instance(server):
+    s = server(options=SQLITE)
+    register(s, 1)
+    s.stop()
+    return s
+
+
+def test_remnant_of_a_database_is_refused_and_kept(server):
+    s = stopped_with_an_instance(server)
+    whole = database(s).read_bytes()
+    for size in (1, 15, 99, 100, 1000, 4096):
+        database(s).write_bytes(whole[:size])
+        os.truncate(s.stderr_path, 0)
+        with pytest.raises(ServerError, match="is damaged.*restore a backup"):
+            s.start()
+        assert database(s).read_bytes() == whole[:size] and "store_emptied" not in s.log()
+    assert repair(s).returncode == 0
+    s.start()
+    assert pathlib.Path(f"{database(s)}.damaged").read_bytes() == whole[:4096]
+
+
+def test_empty_file_without_a_lock_file_logs_a_warning(server):
+    s = stopped_with_an_instance(server)
+    os.truncate(database(s), 0)
+    os.unlink(f"{database(s)}.lock")
+    s.start()
+    assert "event=store_emptied" in s.log()
+
+
+@pytest.mark.parametrize("limit", [0, 100, 4096, 20000])
+def test_unfinished_first_start_leaves_no_trace(server, limit):
+    """The first start ends when a file reaches the size limit."""
+    s = stopped_with_an_instance(server)
+    for path in database(s).parent.iterdir():
+        path.unlink()
+    env = {**os.environ, "GCOV_PREFIX": s.path("coverage")}  # The limit would damage the shared coverage data.
+    done = subprocess.run(["prlimit", f"--fsize={limit}", "--core=0", *s.command], capture_output=True,
+                          env=env, timeout=TIMEOUT_S, check=False)
+    assert done.returncode != 0 and database(s).exists()
+    s.start()
+    register(s, 1)
+    assert "event=store_" not in s.log()
+
+
+def test_repair_leaves_other_databases_alone(server):
+    s = stopped_with_an_instance(server)
+    whole = database(s).read_bytes()
+    for sql, message in (("PRAGMA user_version = 6", "has schema version 6"),
+                         ("PRAGMA application_id = 0", "of another program")):
+        database(s).write_bytes(whole)
+        with contextlib.closing(sqlite3.connect(database(s))) as db:
+            for table, in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall():
+                db.execute(f"ALTER TABLE {table} DROP COLUMN checksum")
+            db.execute(sql)
+        other = database(s).read_bytes()
+        assert message in repair(s).stderr and database(s).read_bytes() == other
+    database(s).write_bytes(whole)
+    s.start()
+
+
+def test_damaged_header_can_be_restored(server):
+    """Follows the backup guide."""
+    s = stopped_with_an_instance(server)
+    change_bytes(database(s), b"SQLite format", b"SQLitd format")
+    with pytest.raises(ServerError, match="its header is damaged"):
+        s.start()
+    assert "may have intact rows" in repair(s).stderr
+    other = server(options=SQLITE)
+    subprocess.run(["dd", f"if={database(other)}", f"of={database(s)}", "bs=24", "count=1", "conv=notrunc"], check=True)
+    s.start()
+    assert addresses(s) == ["10.0.0.1"]
+
+
+def test_copy_of_a_running_server_needs_a_repair(server):
+    """A write commits after the WAL has been copied, and before the lock file is."""
+    s = server(options=SQLITE)
+    register(s, 1)
+    copies = {path: path.read_bytes() for path in (database(s), pathlib.Path(f"{database(s)}-wal"))}
+    register(s, 2)
+    s.stop()
+    for path, contents in copies.items():
+        path.write_bytes(contents)
+    with pytest.raises(ServerError, match="its WAL lacks acknowledged writes"):
+        s.start()
+    assert repair(s).returncode == 0
+    s.start()
+    assert addresses(s) == ["10.0.0.1"]
 
 
 def test_restored_copy_logs_a_warning(server):
@@ -206,6 +296,22 @@ def test_read_only_directory_after_a_crash(server, method):
     s.kill()
     s.restart()
     assert addresses(s) == ["10.0.0.1", "10.0.0.4"]
+
+
+@pytest.mark.parametrize("end", ["restart", "replace"])
+def test_failed_writes_are_saved_before_the_store_closes(server, end):
+    """The process ends before their next retry."""
+    s = server(options=SQLITE, through=Permissions.through, dns=f"127.0.0.1:{free_port()}")
+    register(s, 1)
+    register(s, 2, "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "i2", "PASSING")
+    register(s, 3, "TTL", "2s")
+    s.stop()
+    with read_only(s, Permissions):
+        s.call("REPORT", "web", "i2", "CRITICAL")
+        wait_until(lambda: addresses(s) == ["10.0.0.1"], what="one instance expires and one fails")
+    getattr(s, end)()
+    assert addresses(s) == ["10.0.0.1"] and len(s.call("LIST", "web")) == 2
 
 
 def test_read_only_directory_without_a_database(server):

@@ -285,7 +285,9 @@ static enum outcome recover(struct buf *list)
     struct sqlite_file *file;
     bool was_damaged = false;
     if (sqlite_database_repair(path, &was_damaged, &e) != 0) {
-        if (strstr(e.text, "move the file away") == NULL)
+        bool is_unrecognized =
+            strstr(e.text, "unreadable header") != NULL || strstr(e.text, "change [store] path") != NULL;
+        if (!is_unrecognized)
             fail_msg("%s", e.text);
         return UNREADABLE;
     }
