@@ -1,5 +1,5 @@
 /* Confirmation and the overlay on virtual time. Each scenario runs with several seeds on three nodes, and compares the
- * instances that each node serves with the simulated backends. Node 0 registers all of them. */
+ * instances that each node serves with the simulated backends. Node 0 registers them first. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -83,17 +83,22 @@ static bool serves_after(struct fixture *f, unsigned seconds, unsigned backends)
     return true;
 }
 
+static void register_backend(struct node *n, unsigned k, const char *check)
+{
+    const char id[] = {(char)('1' + k), '\0'};
+    const struct spec_input in = {.id = id, .address = "10.0.0.1", .port = id, .checks = &check, .n_checks = 1};
+    struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
+    must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
+    core_event(n->core, &ev, &n->time);
+    spec_unref(ev.u.reg.spec);
+}
+
 static void register_all(struct fixture *f, const char *check)
 {
     struct node *n = f->t.nodes.node[0];
     n->host.on_wake(&n->host);
-    for (char id[] = "1"; id[0] < '1' + N_BACKENDS; id[0]++) {
-        const struct spec_input in = {.id = id, .address = "10.0.0.1", .port = id, .checks = &check, .n_checks = 1};
-        struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
-        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
-        core_event(n->core, &ev, &n->time);
-        spec_unref(ev.u.reg.spec);
-    }
+    for (unsigned k = 0; k < N_BACKENDS; k++)
+        register_backend(n, k, check);
 }
 
 #define PLAIN    "tcp://:80 interval=1s"
@@ -433,6 +438,69 @@ static void a_rejecting_firewall_does_not_empty_a_service(struct fixture *f)
     must(serves_after(f, 40, ALL));
 }
 
+static void leave_only_node_1(struct fixture *f)
+{
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    node_kill(f->t.nodes.node[0]);
+    node_kill(f->t.nodes.node[2]);
+}
+
+/* Node 1 has never reached the first backend, but the others have shown that no firewall rejects it. */
+static void a_backend_that_died_first_does_not_return(struct fixture *f)
+{
+    begin(f, "tcp://");
+    leave_only_node_1(f);
+    f->refusing = 1;
+    must(serves_after(f, 2 * DETECT_S, ALL - 1));
+    f->refusing = ALL;
+    must(serves_after(f, 40, 0));
+}
+
+/* Node 1 reaches only the first backend, which then fails. */
+static void expect_after_own_backend_fails(struct fixture *f, const char *check, unsigned backends)
+{
+    begin(f, PLAIN);
+    struct node *n = f->t.nodes.node[1];
+    n->host.on_wake(&n->host);
+    register_backend(n, 0, check);
+    must(serves_after(f, 3, ALL) && view(f, 1).owned == 1);
+    f->rejected[1] = ALL - 1;
+    leave_only_node_1(f);
+    must(serves_after(f, 2 * DETECT_S, 1));
+    f->refusing = 1;
+    must(serves_after(f, 40, backends));
+}
+
+static void an_own_network_check_rules_out_a_firewall(struct fixture *f)
+{
+    expect_after_own_backend_fails(f, "tcp://", 0);
+}
+
+static void a_loopback_check_does_not_rule_out_a_firewall(struct fixture *f)
+{
+    expect_after_own_backend_fails(f, "tcp://127.0.0.1:80", ALL - 1);
+}
+
+/* Node 1 loses etcd, its peers and all backends but the first. */
+static void expect_cut_off_region(struct fixture *f, const char *check, unsigned seconds)
+{
+    begin(f, check);
+    leave_only_node_1(f);
+    f->cut[1] = ALL - 1;
+    f->required = 1;
+    must(serves_after(f, seconds, 1));
+}
+
+static void a_region_is_cut_off(struct fixture *f)
+{
+    expect_cut_off_region(f, "tcp://", 35);
+}
+
+static void a_region_with_fixed_timing_is_cut_off(struct fixture *f)
+{
+    expect_cut_off_region(f, PLAIN, 10);
+}
+
 /* Node 1 owns as many adaptive checks as its budget allows, and stands in for as many again. */
 static void own_checks_keep_their_interval(struct fixture *f)
 {
@@ -524,6 +592,11 @@ int main(int argc, char **argv)
         refusals_empty_a_service,
         a_firewall_removes_nothing,
         a_rejecting_firewall_does_not_empty_a_service,
+        a_backend_that_died_first_does_not_return,
+        an_own_network_check_rules_out_a_firewall,
+        a_loopback_check_does_not_rule_out_a_firewall,
+        a_region_is_cut_off,
+        a_region_with_fixed_timing_is_cut_off,
         own_checks_keep_their_interval,
         loopback_checks_during_an_outage,
         watchers_keep_their_history,

@@ -109,6 +109,12 @@ static bool is_node_specific(const struct instance *i, const struct check_spec *
     return host_is_loopback(spec->host);
 }
 
+bool confirm_is_network_check(const struct shared_health_deps *deps, const struct instance *i,
+                              const struct check_spec *spec)
+{
+    return !is_node_specific(i, spec) && !cluster_store_is_bound(deps->store, i->service->name, i->spec->id);
+}
+
 /* ── the owner ── */
 
 /* Returns the confirmation that is in progress for a check, or NULL. */
@@ -259,7 +265,7 @@ static bool intercept(void *arg, const struct event *ev)
             x = NULL;
         }
     }
-    if (!has_failed || is_node_specific(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
+    if (!has_failed || !confirm_is_network_check(&c->deps, i, spec))
         return false;
 
     const struct check_result result = instance_probe_result(i, ev);

@@ -4,7 +4,9 @@
 
 #include "cluster/health/health.h"
 
+struct check_spec;
 struct confirmer;
+struct instance;
 
 /* Copies `deps`, and registers with the core. Returns NULL if out of memory. */
 struct confirmer *confirmer_new(const struct shared_health_deps *deps);
@@ -19,6 +21,9 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
  * any. The last unsuccessful verdict confirms the failure. A verdict that matches no running confirmation is
  * ignored. */
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q);
+/* Returns true if any node can run this probe of the instance: it is no script, loopback or host-bound check. */
+bool confirm_is_network_check(const struct shared_health_deps *deps, const struct instance *i,
+                              const struct check_spec *spec);
 /* Fills in `confirmations`, `refuted` and `partition`. */
 void confirm_status(const struct confirmer *c, struct cluster_status *out);
 

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "cluster/health/confirm.h"
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
 #include "core/core.h"
@@ -56,6 +57,7 @@ struct overlay {
     bool is_refresh;
     bool is_isolated;         /* No peer replies to this node. */
     bool has_survivor;        /* The cursor's service has a healthy instance. */
+    bool has_reached_service; /* This node has reached an instance of the cursor's service over the network. */
     bool has_effects_to_undo; /* A later scan must undo an overlaid state or the checks of a stand-in. */
 };
 
@@ -310,6 +312,16 @@ static bool has_survivor(const struct overlay *o, const struct service *s)
     return false;
 }
 
+/* Returns true if a network check of any instance has succeeded on this node, so no firewall rejects the service. */
+static bool has_reached_service(const struct overlay *o, const struct service *s)
+{
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        for (uint16_t k = 0; k < instance_n_checks(i); k++)
+            if (i->checks->states[k].has_succeeded && confirm_is_network_check(&o->deps, i, &i->checks->specs[k]))
+                return true;
+    return false;
+}
+
 /* Returns true if the failure may leave the service without an instance. One that this node's own network can cause may
  * not, unless another cluster takes over. An isolated node could not reach that cluster either. */
 static bool may_empty_service(const struct overlay *o, const struct service *s, const struct finding *f)
@@ -317,7 +329,7 @@ static bool may_empty_service(const struct overlay *o, const struct service *s, 
     bool has_other_cluster = s->policy.failover[0] != 0;
     if (f->kind == FAILURE_TIMEOUT)
         return has_other_cluster && !o->is_isolated;
-    return has_other_cluster || !f->is_doubtful;
+    return has_other_cluster || !f->is_doubtful || o->has_reached_service;
 }
 
 /* Returns the state that the instance should have on this node. Each node decides for itself whether the service can
@@ -434,6 +446,7 @@ static void scan_step(struct overlay *o)
     const struct service *s = registry_walk_service(&o->cursor);
     if (s != NULL) {
         o->has_survivor = has_survivor(o, s);
+        o->has_reached_service = has_reached_service(o, s);
         return;
     }
     registry_walk_end(&o->cursor);
