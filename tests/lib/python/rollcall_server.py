@@ -56,7 +56,8 @@ class Server:
         # In strict mode, a system call that src/sys/sandbox.c does not allow is logged and terminates the server.
         wanted = {"server.sandbox": "strict",
                   "registry.lease_default": f"{LEASE_S}s"}
-        if not dev:
+        uses_sqlite = (options or {}).get("store.type") == "sqlite"
+        if not dev or uses_sqlite:
             wanted["server.state_dir"] = self.directory
         if not dev and os.geteuid() == 0:
             wanted["server.user"] = "root"  # The default user may not exist on this machine.
