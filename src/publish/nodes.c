@@ -147,15 +147,19 @@ static bool is_own_address(const struct publisher *p, const struct instance_spec
 
 /* Returns true if a bound instance is to leave DNS when its node loses the address. That applies only to an address
  * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
- * knows nothing about any other address, such as that of a container or a NAT router. */
-static bool has_node_address(const struct publisher *p, const struct instance_spec *d, const struct instance *old)
+ * knows nothing about any other address, such as that of a container or a NAT router. Of another node, only the
+ * address in its node key is known. `node` is NULL if it has never been seen. */
+static bool has_node_address(const struct publisher *p, const struct owner *node, const struct instance_spec *d,
+                             const struct instance *old)
 {
     char address[ADDRESS_TEXT_MAX];
     if (host_is_loopback(spec_target(d, NULL, address)))
         return false;
     if (old != NULL && attribute_count(old->spec, ATTRIBUTE_OWN_ADDRESS) > 0)
         return true;
-    return address_list_has(p->own_addresses, d);
+    if (node == p->nodes->self)
+        return address_list_has(p->own_addresses, d);
+    return node != NULL && node->is_live && strcmp(node->host, address) == 0;
 }
 
 /* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
@@ -211,7 +215,7 @@ bool pub_infer_node(const struct publisher *p, const char *service, const struct
     bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
     if (needs_binding(p, d, fallback, is_local))
         in->bound = ATTRIBUTE_FLAG_SET;
-    if (in->bound != NULL && has_node_address(p, d, has_same_endpoint ? old : NULL))
+    if (in->bound != NULL && has_node_address(p, p->nodes->self, d, has_same_endpoint ? old : NULL))
         in->own_address = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
@@ -226,5 +230,19 @@ bool pub_infer_node(const struct publisher *p, const char *service, const struct
     }
     if (is_own || in->bound != NULL)
         in->client = NULL;
+    return true;
+}
+
+bool pub_infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
+                           struct spec_input *in)
+{
+    if (!spec_is_bound(d) || in->own_address != NULL)
+        return false;
+    const struct instance *old = registry_find(p->registry, service, d->id);
+    if (old != NULL && !spec_same_endpoint(old->spec, d))
+        old = NULL;
+    if (!has_node_address(p, p->nodes->find(p->nodes, in->node), d, old))
+        return false;
+    in->own_address = ATTRIBUTE_FLAG_SET;
     return true;
 }

@@ -74,6 +74,8 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     bool has_changed = false;
     if (needs_node)
         has_changed = pub_infer_node(p, service, *out, in);
+    else if (p->nodes != NULL && in->node != NULL)
+        has_changed = pub_infer_own_address(p, service, *out, in);
     const char *region = default_region(p, service, *out);
     if (region != NULL) {
         in->region = region;
