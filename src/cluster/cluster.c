@@ -224,11 +224,22 @@ void cluster_stop_checks(struct cluster *c)
     c->health = NULL;
 }
 
+/* Returns true if this process replies to a ping from the node `sender`. While the peers know it only by the token of
+ * the previous process, it reports on host-bound instances alone. It therefore waits until the previous session has
+ * ended, after which the peers adopt the others instead of relying on this node. */
+static bool accepts_ping(const struct cluster *c, const char *sender)
+{
+    if (session_previous_token(c->membership) == NULL)
+        return true;
+    if (strcmp(sender, c->ctx.options.node) == 0)
+        return false; /* Under rule 8, this process would take itself for the holder of its name. */
+    return !node_has_session(node_find(c->membership, c->ctx.options.node));
+}
+
 bool cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
-    /* After a reply, the peers would rely on this node for its instances, which it neither renews nor reports. */
     if (q->kind == PEER_PING)
-        return session_previous_token(c->membership) == NULL;
+        return accepts_ping(c, q->from);
     const struct node *from = node_find(c->membership, q->from);
     if (from == NULL || c->health == NULL)
         return true;

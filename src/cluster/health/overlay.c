@@ -12,6 +12,7 @@
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
 #include "core/core.h"
+#include "registry/cluster/host.h"
 #include "registry/registry.h"
 
 #define SCAN_MS        250
@@ -119,9 +120,12 @@ static enum instance_state state_with(const struct instance *i, enum check_statu
     return stored;
 }
 
-/* Returns what the checks that this node runs have found. */
+/* Returns what this node has found itself: that it has lost the instance's address, which is as certain as a refused
+ * connection, or else the result of the checks that it runs. */
 static struct finding local_finding(const struct overlay *o, struct instance *i)
 {
+    if (instance_has_lost_address(i, i->spec))
+        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_REFUSED};
     uint64_t now_ms = o->deps.time->now_ms;
     enum instance_state state = instance_checked_state(i, now_ms);
     if (state == STATE_STARTING)
@@ -228,8 +232,8 @@ static void expire_reports(struct overlay *o)
     }
 }
 
-/* Reports the result of an instance that this node owns, to itself and to all peers. It starts when the result differs
- * from etcd and cannot be written. From then on, it sends every change and every refresh, until the report ends. */
+/* Reports the result of an instance that this node judges, to itself and to all peers. It starts when the result
+ * differs from etcd and cannot be written. It then sends every change and every refresh, until the report ends. */
 static void announce(struct overlay *o, struct instance *i)
 {
     const struct finding f = local_finding(o, i);
@@ -277,10 +281,12 @@ static struct finding host_finding(const struct overlay *o, const struct instanc
     return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = !is_long_silent};
 }
 
-/* Returns the best evidence of the instance's health: the silence of its host, the report of an owner that still
- * repeats it, this node's own probes, or an older report. */
+/* Returns the best evidence of the instance's health: the loss of its address, the silence of its host, the report of
+ * an owner that still repeats it, this node's own probes, or an older report. */
 static struct finding best_finding(const struct overlay *o, struct instance *i)
 {
+    if (instance_has_lost_address(i, i->spec))
+        return local_finding(o, i);
     const struct report *r = find_report(o, i);
     struct finding reported = {.status = CHECK_NONE};
     if (r != NULL)
@@ -422,16 +428,27 @@ static void start_scan(struct overlay *o)
     expire_reports(o);
 }
 
-/* Reports the checks of this node's instance, or starts or stops those of another node's. Then updates its state. */
+/* Returns true if the peers depend on this node for the instance's health: it owns the instance, or it has restarted
+ * without etcd and inherited one that is bound to its host. */
+static bool is_judged_here(const struct overlay *o, const struct instance *i)
+{
+    if (i->owner == NULL)
+        return true;
+    return node_is_self(owner_of(o, i)) && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
+}
+
+/* Starts or stops the checks of an instance that this process does not own, and reports on one that it judges. Then
+ * updates the state. */
 static void visit(struct overlay *o, struct instance *i)
 {
     if (i->owner != NULL) {
         stand_ins_update(&o->stand_ins, i);
         if (instance_n_checks(i) > 0)
             o->has_effects_to_undo = true; /* A later scan must stop the checks. */
-    } else if (instance_n_checks(i) > 0) {
-        announce(o, i);
     }
+    bool has_finding = instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec);
+    if (has_finding && is_judged_here(o, i))
+        announce(o, i);
     apply_finding(o, i);
 }
 

@@ -10,6 +10,7 @@ import pytest
 
 import hosts
 from cluster import Cluster
+from dns_client import DnsClient
 from http_client import http_request
 from ports import free_port
 from waiting import TIMEOUT_S, stays, wait_until
@@ -139,9 +140,13 @@ def test_rebuilt_host_serves_only_its_new_address(fleet):
         fleet[2].cli("register", "nat", translated, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
         fleet[2].cli("register", "local", "127.0.0.1", 9001, "--ttl=0", "--check", "tcp://")
         fleet[2].cli("register", "bare", old, 1, "--ttl=0")
+    wait_until(lambda: len(get(fleet[0], "catalog/nodes")) == 3)
+    with fleet.network[0]:
+        for name, address in (("remote", old), ("remote-nat", translated)):
+            fleet[0].cli("register", name, address, 9001, "--ttl=0", "--node=host2", "--bound")
     for name, address in (("explicit", {"Address": old}), ("default", {})):
         assert fleet.local(2, "agent/service/register", {"Name": name, "Check": LOCALHOST, **address}) == 200
-    for service in ("web", "bare", "explicit", "default"):
+    for service in ("web", "bare", "remote", "explicit", "default"):
         fleet.wait_answer(service, [old])
 
     fleet[2].kill()
@@ -152,12 +157,12 @@ def test_rebuilt_host_serves_only_its_new_address(fleet):
     rebuilt = fleet.add_host(2)
     with fleet.network[2]:
         rebuilt.cli("register", "web", new, 9001, "--ttl=0", "--check", "tcp://localhost:9001")
-    for service, address in (("nat", translated), ("local", "127.0.0.1"), ("default", new)):
+    for service, address in (("nat", translated), ("remote-nat", translated), ("local", "127.0.0.1"), ("default", new)):
         fleet.wait_answer(service, [address])
     wait_until(lambda: [i["checks"][0]["status"] for i in get(rebuilt, "services/web")["instances"]] == ["passing"] * 2)
     assert "no longer has its address" in rebuilt.cli("ls", "web").stdout
     wait_until(lambda: states(rebuilt, "web") == {old: "critical", new: "passing"})
-    for service, addresses in (("web", [new]), ("bare", []), ("explicit", [])):
+    for service, addresses in (("web", [new]), ("bare", []), ("remote", []), ("explicit", [])):
         fleet.wait_answer(service, addresses)
     assert nodes_of(rebuilt, "explicit", "passing") == nodes_of(fleet[0], "explicit", "passing") == []
 
@@ -179,6 +184,40 @@ def test_bound_instance_follows_the_addresses_of_a_running_node(fleet):
     assert register() and states(fleet[2], "web") == {second: "critical"}, "a repeated registration changes nothing"
     fleet.network[2].run("ip", "address", "add", f"{second}/24", "dev", "eth0")
     fleet.wait_answer("web", [second])
+
+
+def test_node_that_restarts_without_etcd_still_judges_its_host(fleet, tmp_path):
+    fleet.options = {**SHORT, "etcd.node_grace": "1h"}
+    peer = fleet.add_host(0)
+    kept, lost, lost_later = ADDRESSES[2], "10.78.0.3", "10.79.0.3"
+    host = fleet.network[2]
+    for address in (lost, lost_later):
+        host.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+    with host, socket.create_server(("127.0.0.1", 9001), backlog=4096) as backend:
+        node = fleet.add("host2", dev=False, config="", dns=f"{kept}:53", registry=f"{kept}:5380", http="127.0.0.1:0",
+                         options={"registry.insecure": "yes", "server.state_dir": tmp_path,
+                                  "forward.upstreams": "127.0.0.1:9"})
+        node.dns = DnsClient(f"{kept}:53")
+        for address in (kept, lost):
+            node.cli("register", "web", address, 9001, "--ttl=0", "--check", "tcp://localhost interval=200ms")
+        node.cli("register", "bare", lost_later, 1, "--ttl=0")
+        fleet.wait_answer("web", [kept, lost])
+        host.run("ip", "address", "delete", f"{lost}/24", "dev", "eth0")
+        fleet.wait_answer("web", [kept])
+        node.stop()
+        fleet.network.part(2, 3)
+        host.run("ip", "address", "delete", f"{lost_later}/24", "dev", "eth0")
+        node.launch()
+        node.wait_log("event=snapshot_loaded")
+        fleet.wait_answer("bare", [])
+        backend.close()
+        fleet.wait_answer("web", [])
+        with socket.create_server(("127.0.0.1", 9001), backlog=4096):
+            fleet.wait_answer("web", [kept])
+            stays(lambda: all(n.query_records(n.name("all", "web"), "A") == [kept] for n in (node, peer)), 1)
+        fleet.network.heal()
+        node.wait_log("event=node_joined node=host2")
+        node.stop()
 
 
 def test_dead_backend_leaves_while_renewals_are_spread_over_parted_nodes(fleet):
