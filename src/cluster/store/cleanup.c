@@ -7,8 +7,9 @@
 #include <string.h>
 
 /* Interval between scans for expired re-registration blocks. Blocks also stay this much longer, for clock skew. */
-#define SWEEP_MS  60000
-#define SWEEP_MAX 100 /* Maximum deletes per scan. */
+#define SWEEP_MS       60000
+#define SWEEP_MAX      500 /* Maximum deletes that are pending after a scan. */
+#define SWEEP_AGAIN_MS 100 /* Interval after a scan that has reached SWEEP_MAX. */
 
 #define COMPACT_RETRY_MS 60000 /* Short, so that the alert ends soon after the operator has repaired the cause. */
 #define REVISION_BYTES   64    /* What etcd stores for a revision of a key, besides the key and the value. */
@@ -86,20 +87,22 @@ static int delete_key(struct cluster_store *s, const struct key *k)
     return writes_submit(s, &op);
 }
 
-/* Submits deletes for up to SWEEP_MAX re-registration blocks that expired at least SWEEP_MS ago. */
-static void delete_expired_blocks(struct cluster_store *s)
+/* Submits deletes for up to SWEEP_MAX re-registration blocks that expired at least SWEEP_MS ago. Returns the time until
+ * the next scan. */
+static uint64_t delete_expired_blocks(struct cluster_store *s)
 {
-    size_t n_deleted = 0;
+    size_t n_pending = 0;
     LIST_FOR_EACH (const struct key, k, &s->keys.unowned, link) {
         bool is_expired_block = k->until_ms != 0 && k->until_ms + SWEEP_MS <= s->ctx->wall_ms;
-        if (!is_expired_block || write_find(s, k->path) != NULL)
+        if (!is_expired_block)
             continue;
-        if (delete_key(s, k) != 0)
-            return;
-        n_deleted++;
-        if (n_deleted == SWEEP_MAX)
-            return;
+        if (write_find(s, k->path) == NULL && delete_key(s, k) != 0)
+            break;
+        n_pending++;
+        if (n_pending == SWEEP_MAX)
+            return SWEEP_AGAIN_MS;
     }
+    return SWEEP_MS;
 }
 
 void cleanup_begin(struct cluster_store *s)
@@ -110,7 +113,7 @@ void cleanup_begin(struct cluster_store *s)
         compact_if_due(s);
     retry_compaction_if_due(s);
     if (context_due_or_schedule(s->ctx, s->cleanup.sweep_ms)) {
-        s->cleanup.sweep_ms = context_schedule_in(s->ctx, SWEEP_MS);
-        delete_expired_blocks(s);
+        uint64_t interval_ms = delete_expired_blocks(s);
+        s->cleanup.sweep_ms = context_schedule_in(s->ctx, interval_ms);
     }
 }
