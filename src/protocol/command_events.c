@@ -5,6 +5,7 @@
 #include "protocol/listing.h"
 #include "protocol/resp_backend.h"
 #include "querylog/querylog.h"
+#include "registry/quota/quota.h"
 
 #define DEFAULT_COUNT  100 /* number of events returned if COUNT is omitted */
 #define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
@@ -74,6 +75,23 @@ static enum command_outcome list_silences(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
+/* Sets or ends a silence, within the write rate quota of the client's token. */
+static int write_silence(const struct command_call *call, const struct notify_silence *silence, struct err *e)
+{
+    const struct command_server *s = call->server;
+    const char *actor = call->client->access.actor;
+    int rc;
+    if (silence->until_us == 0)
+        rc = quota_admit_recovery(s->registry, actor, s->time->now_ms, e);
+    else
+        rc = quota_admit_change(s->registry, actor, s->time->now_ms, e);
+    if (rc == 0)
+        rc = notify_silence(s->notify, silence, s->time, e);
+    if (rc == 0)
+        quota_count_value(s->registry, actor, strlen(silence->note), s->time->now_ms);
+    return rc;
+}
+
 /* SILENCE [<service>|<pattern> <duration> [note]]: suppresses the notifications of matching services, ends that with a
  * duration of 0, or lists the silences. Returns COMMAND_SILENCED after a change, so that the caller logs it. */
 enum command_outcome command_silence(struct command_call *call)
@@ -100,7 +118,7 @@ enum command_outcome command_silence(struct command_call *call)
         silence.note = call->argv[3].text;
     if (!access_allows(context.client, RIGHT_ADMIN, NULL))
         silence.token = access_name(context.client);
-    if (notify_silence(s->notify, &silence, s->time, &e) != 0)
+    if (write_silence(call, &silence, &e) != 0)
         return command_fail_err(call, &e);
     (void)command_ok(call);
     return COMMAND_SILENCED;

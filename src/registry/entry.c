@@ -212,6 +212,12 @@ void entry_set_block(struct entry *e, uint64_t end_ms)
     charge_block(e, end_ms != 0);
 }
 
+void entry_release_expired_block(struct entry *e, uint64_t now_ms)
+{
+    if (e->pub.deadline_ms <= now_ms)
+        charge_block(e, false);
+}
+
 void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec)
 {
     const char *service = e->pub.service->folded;

@@ -117,6 +117,8 @@ void entry_free(struct entry *e);
 void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec);
 /* Blocks the ID of an unregistered entry until `end_ms`, or ends the block if that is 0. */
 void entry_set_block(struct entry *e, uint64_t end_ms);
+/* Stops charging for a block that has expired. In a cluster, the entry outlasts it (entry_has_tombstone). */
+void entry_release_expired_block(struct entry *e, uint64_t now_ms);
 /* Sets the state, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
  * drained host, the instance shows STATE_MAINTENANCE instead and `overlaid` keeps `state`, unless that is none,
  * draining or lost. A service that becomes visible moves to the end of the iteration order. */

@@ -173,17 +173,22 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
     entry_set_block(e, block_end_ms);
 }
 
-/* Counts another node's write towards the rate of the client that requested it, unless it only renews the lease. */
+/* Counts another node's write towards the rate of the client that requested it, or else of the author whose
+ * checks have caused it. A write that only renews the lease does not count. */
 static void count_write(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     const struct instance *i = &c->entry->pub;
     const struct store_record *rec = c->rec;
-    if (rec->actor == NULL || rec->spec == NULL)
+    if (rec->spec == NULL)
         return;
     enum instance_state stored = instance_stored_state(i);
     bool has_new_state = stored != STATE_LOST && rec->state != stored;
-    if (c->kind != CHANGE_STATE || has_new_state || rec->is_draining != i->is_draining)
+    if (c->kind == CHANGE_STATE && !has_new_state && rec->is_draining == i->is_draining)
+        return;
+    if (rec->actor != NULL)
         quota_count_write(r, rec->actor, rec->spec, now_ms);
+    else if (c->kind == CHANGE_STATE || c->kind == CHANGE_TAGS)
+        quota_count_health(r, rec->spec, now_ms);
 }
 
 /* Applies another node's write, which update_prepare has prepared: updates or removes the instance, adopts the record's

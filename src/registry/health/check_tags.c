@@ -20,15 +20,32 @@ char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
     return out;
 }
 
-bool check_tags_are_outdated(const struct entry *e)
+/* Returns the check tags to write if the passing checks grant `granted`. While the quota postpones recoveries, the
+ * instance gains no tag. It then also loses all tags together, because each loss would be another write. */
+static const char *tags_to_write(const struct entry *e, const char *granted, uint64_t now_ms,
+                                 char buffer[CHECK_TAGS_SIZE])
 {
-    char tags[CHECK_TAGS_SIZE];
-    return !spec_check_tags_are(e->pub.spec, instance_checked_tags(&e->pub, tags));
+    const struct instance_spec *spec = e->pub.spec;
+    if (!quota_postpones_recovery(e, now_ms))
+        return granted;
+    for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
+        if (!check_tags_contain(granted, spec->more->tags[k]))
+            return "";
+    return spec_check_tags(spec, buffer);
 }
 
-int check_tags_prepare(struct registry *r, struct op *op, const char *tags)
+bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms)
+{
+    char granted[CHECK_TAGS_SIZE], buffer[CHECK_TAGS_SIZE];
+    const char *tags = tags_to_write(e, instance_checked_tags(&e->pub, granted), now_ms, buffer);
+    return !spec_check_tags_are(e->pub.spec, tags);
+}
+
+int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms)
 {
     const struct entry *e = op->entry;
+    char buffer[CHECK_TAGS_SIZE];
+    const char *tags = tags_to_write(e, granted, now_ms, buffer);
     /* A static instance changes within this step, which can release only one spec. The timer retries immediately. */
     bool must_wait = e->is_static && r->dead_spec != NULL;
     if (must_wait || spec_check_tags_are(e->pub.spec, tags))

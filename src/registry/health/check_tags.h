@@ -5,12 +5,12 @@
 #include "registry/write/op.h"
 
 /* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
- * spec. */
-bool check_tags_are_outdated(const struct entry *e);
-/* Prepares a state write that gives the instance the check tags `tags`, by setting op->spec to a copy of its spec with
- * them. Does nothing if it has them already, or if it is static and this step has already replaced a spec. Returns 0 or
- * ERR_NOMEM. */
-int check_tags_prepare(struct registry *r, struct op *op, const char *tags) MUST_CHECK;
+ * spec, apart from gains that the quota postpones. */
+bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);
+/* Prepares a state write that gives the instance the check tags `granted`, as far as the quota allows, by setting
+ * op->spec to a copy of its spec with them. Does nothing if it has them already, or if it is static and this step has
+ * already replaced a spec. Returns 0 or ERR_NOMEM. */
+int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms) MUST_CHECK;
 /* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the
  * current step must not have replaced another. */
 void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec);

@@ -10,6 +10,7 @@
 #include "registry/health/flap.h"
 #include "registry/lease/overdue.h"
 #include "registry/private.h"
+#include "registry/quota/enforce.h"
 
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
@@ -136,6 +137,15 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
     return state;
 }
 
+/* Returns whether the transition undoes a failure or a warning. */
+static bool is_recovery(enum instance_state from, enum instance_state to)
+{
+    if (from == STATE_WARNING)
+        return to == STATE_PASSING;
+    bool has_failed = from == STATE_CRITICAL || from == STATE_HELD;
+    return has_failed && instance_state_is_served(to);
+}
+
 enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
 {
     if (e->pub.state == STATE_LOST)
@@ -145,7 +155,11 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
         return STATE_LOST;
     if (e->pub.is_draining)
         return STATE_DRAINING;
-    return entry_health(e, now_ms);
+    enum instance_state stored = instance_stored_state(&e->pub);
+    enum instance_state health = entry_health(e, now_ms);
+    if (is_recovery(stored, health) && quota_postpones_recovery(e, now_ms))
+        return stored;
+    return health;
 }
 
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)

@@ -33,7 +33,8 @@ enum instance_state health_state(const struct instance_checks *checks);
  * health check. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
 /* Returns the state that the instance should have now: lost if it already is, or if its lease has expired and
- * protection mode retains it; else draining if it is drained; else the result of entry_health. */
+ * protection mode retains it; else draining if it is drained; else the result of entry_health, unless that is a
+ * recovery that the quota postpones. */
 enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms);
 /* Revokes a fast failure, one that has lasted only seconds, if the service can no longer spare the instance: its
  * critical health checks pass again, and an overdue renewal is postponed. In a cluster, other nodes can remove

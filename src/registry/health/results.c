@@ -248,7 +248,7 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
         if (status == CHECK_PASSING)
             check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }
-    int rc = check_tags_prepare(r, op, tags);
+    int rc = check_tags_prepare(r, op, tags, now_ms);
     if (rc == 0)
         rc = report_apply(op, now_ms);
     if (rc != 0) {

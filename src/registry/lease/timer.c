@@ -10,11 +10,17 @@
 #include "registry/health/checks.h"
 #include "registry/lease/overdue.h"
 #include "registry/private.h"
+#include "registry/quota/enforce.h"
 
-/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends. */
-static uint64_t timeout_ms(const struct entry *e)
+#define PACE_MS 100 /* Delay of a health change that waits for others of its author (quota_paces_health). */
+
+/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends. While
+ * the quota postpones its recovery, that is tried again regularly. */
+static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
     uint64_t end_ms = instance_state_end_ms(&e->pub);
+    if (e->pub.state != STATE_LOST && quota_postpones_recovery(e, now_ms))
+        end_ms = now_ms + RETRY_MS;
     if (e->pub.state == STATE_LOST) /* The lease has already expired, and a failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
     else
@@ -45,10 +51,10 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
         return block_end_ms;
     }
     bool has_outdated_state = entry_desired_state(e, now_ms) != instance_stored_state(&e->pub);
-    if (has_outdated_state || check_tags_are_outdated(e))
+    if (has_outdated_state || check_tags_are_outdated(e, now_ms))
         /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
         return clock_earlier(now_ms, e->pub.deadline_ms);
-    uint64_t due = clock_earlier(timeout_ms(e), next_write_ms(e));
+    uint64_t due = clock_earlier(timeout_ms(e, now_ms), next_write_ms(e));
     return clock_earlier(due, checks_due_ms(e));
 }
 
@@ -57,6 +63,8 @@ uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
     if (e->pending != NULL || e->pub.owner != NULL)
         return UINT64_MAX;
     uint64_t due = due_ms(e, now_ms);
+    if (due <= now_ms && entry_is_registered(e) && quota_paces_health(e))
+        due = MAX(due, clock_earlier(now_ms + PACE_MS, e->pub.deadline_ms));
     if (!service_of(e)->registry->options.is_shared)
         return due;
     if (due <= now_ms && entry_has_tombstone(e)) /* The block has ended, but the entry must stay with its record. */

@@ -26,22 +26,30 @@ void accounts_fini(struct accounts *all)
     map_fini(&all->by_token);
 }
 
-struct account *account_get(struct accounts *all, const char *token)
+struct account *account_find(const struct accounts *all, const char *token)
 {
     if (token == NULL)
         return NULL;
-    size_t len = strlen(token);
-    uint64_t hash = hash_bytes(token, len, all->key);
+    uint64_t hash = hash_bytes(token, strlen(token), all->key);
     MAP_FOR_EACH_HASH (struct account, known, &all->by_token, node, hash)
         if (strcmp(known->token, token) == 0)
             return known;
-    struct account *a = calloc(1, sizeof(*a) + len + 1);
+    return NULL;
+}
+
+struct account *account_get(struct accounts *all, const char *token)
+{
+    struct account *a = account_find(all, token);
+    if (a != NULL || token == NULL)
+        return a;
+    size_t len = strlen(token);
+    a = calloc(1, sizeof(*a) + len + 1);
     if (a == NULL)
         return NULL;
     memcpy(a->token, token, len + 1);
     list_init(&a->link);
     list_push(&all->order, &a->link);
-    map_insert(&all->by_token, &a->node, hash);
+    map_insert(&all->by_token, &a->node, hash_bytes(token, len, all->key));
     return a;
 }
 

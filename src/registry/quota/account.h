@@ -11,16 +11,22 @@
 
 enum quota_kind { QUOTA_STORAGE, QUOTA_RATE, N_QUOTA_KINDS };
 
+/* A leaky bucket. With this unit, it drains by quota.bytes_per_s in each millisecond. */
+struct write_bucket {
+    uint64_t level_millibytes;
+    uint64_t level_ms; /* Lease clock time at which it had that level. */
+};
+
 struct account {
     struct map_node node;
     struct list link;
     uint64_t stored_bytes;   /* Includes the registrations in flight, */
     uint64_t replaced_bytes; /* and the instances that they will replace, whose size this is. */
     uint32_t n_services;     /* Services in which this token was the first to register. */
-    /* The write rate is a leaky bucket. With this unit, it drains by quota.bytes_per_s in each millisecond. */
-    uint64_t level_millibytes;
-    uint64_t level_ms;                               /* Lease clock time at which the bucket had that level. */
-    uint64_t writing_bytes;                          /* Pending writes, which enter the bucket only if they commit. */
+    /* Health changes have their own bucket, so that an outage cannot block the registrations that repair it. */
+    struct write_bucket requests, health;
+    uint64_t writing_bytes;        /* Pending writes, which enter `requests` only if they commit. */
+    uint64_t health_writing_bytes; /* What the health changes in flight write beyond an ordinary record. */
     uint64_t written_bytes, refusals[N_QUOTA_KINDS]; /* Counters since startup. */
     char token[];
 };
@@ -32,10 +38,13 @@ struct accounts {
     quota_lookup_fn *lookup; /* May be NULL. */
     void *lookup_arg;
     uint64_t key;
+    uint64_t postponing_until_ms; /* From this lease clock time on, no account's recoveries are postponed. */
 };
 
 int accounts_init(struct accounts *all, uint64_t key) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 void accounts_fini(struct accounts *all);                         /* Also accepts a zeroed struct. */
+/* Returns the account of a token name, or NULL if it has none or `token` is NULL. */
+struct account *account_find(const struct accounts *all, const char *token);
 /* Finds or creates the account of a token name. Returns NULL if `token` is NULL or memory is short. */
 struct account *account_get(struct accounts *all, const char *token);
 /* Gets the quota of a token name. Returns false if it has none. */
@@ -61,6 +70,8 @@ void storage_charge(struct accounts *all, const char *service, const struct inst
 void storage_release(struct accounts *all, const char *service, const struct instance_spec *spec);
 /* Returns the estimated bytes that a write of the instance adds to the store. */
 uint64_t storage_of_record(const struct instance_spec *spec);
+/* Returns whether storage_of_record exceeds `limit`, without reading much more of the spec than that. */
+bool storage_record_exceeds(const struct instance_spec *spec, uint64_t limit);
 /* Frees the entries of all->names. */
 void storage_free_names(struct accounts *all);
 

@@ -10,11 +10,13 @@
 /* Levels of the bucket, in bursts. */
 enum {
     CHANGE_BURSTS = 1,   /* From here on, registrations and overrides are refused. */
-    RECOVERY_BURSTS = 2, /* From here on, recoveries are refused too. */
+    RECOVERY_BURSTS = 2, /* From here on, recoveries are refused too, or postponed. */
     BURSTS_MAX = 3,      /* Writes that are never refused fill it no further, which bounds the wait afterwards. */
 };
 
-#define HEADROOM_DIVISOR 16 /* A health update may exceed the storage quota by this fraction. */
+#define HEADROOM_DIVISOR      16            /* A health update may exceed the storage quota by this fraction. */
+#define ORDINARY_RECORD_BYTES 4096          /* A health change counts only with what it writes beyond this size. */
+#define HEALTH_WRITING_MAX    (1024 * 1024) /* Further health changes of large instances wait for those in flight. */
 
 /* The client of a request, if its token has a quota. */
 struct quota_holder {
@@ -50,24 +52,34 @@ static uint64_t burst_millibytes(const struct quota *q)
     return q->bytes_per_s * QUOTA_BURST_S * 1000;
 }
 
-/* Brings the level of the bucket up to date. */
-static void leak(const struct quota_holder *w, uint64_t now_ms)
+/* Returns the current level of the bucket, in millibytes. */
+static uint64_t bucket_level(const struct write_bucket *b, const struct quota *q, uint64_t now_ms)
 {
-    struct account *a = w->account;
-    uint64_t elapsed_ms = now_ms - a->level_ms;
-    a->level_ms = now_ms;
-    if (elapsed_ms > a->level_millibytes / w->quota.bytes_per_s)
-        a->level_millibytes = 0;
-    else
-        a->level_millibytes -= elapsed_ms * w->quota.bytes_per_s;
+    uint64_t elapsed_ms = now_ms - b->level_ms;
+    if (elapsed_ms > b->level_millibytes / q->bytes_per_s)
+        return 0;
+    return b->level_millibytes - elapsed_ms * q->bytes_per_s;
+}
+
+/* Brings the level of the bucket up to date. */
+static void leak(struct write_bucket *b, const struct quota *q, uint64_t now_ms)
+{
+    b->level_millibytes = bucket_level(b, q, now_ms);
+    b->level_ms = now_ms;
+}
+
+static void bucket_add(struct write_bucket *b, const struct quota *q, uint64_t bytes, uint64_t now_ms)
+{
+    leak(b, q, now_ms);
+    b->level_millibytes = MIN(b->level_millibytes + bytes * 1000, BURSTS_MAX * burst_millibytes(q));
 }
 
 /* Returns ERR_QUOTA if the bucket and the writes in flight amount to `n_bursts`. */
 static int check_rate(const struct quota_holder *w, unsigned n_bursts, uint64_t now_ms, struct err *x)
 {
     struct account *a = w->account;
-    leak(w, now_ms);
-    uint64_t level = a->level_millibytes + a->writing_bytes * 1000;
+    leak(&a->requests, &w->quota, now_ms);
+    uint64_t level = a->requests.level_millibytes + a->writing_bytes * 1000;
     uint64_t limit = n_bursts * burst_millibytes(&w->quota);
     if (level < limit)
         return 0;
@@ -82,10 +94,8 @@ static int check_rate(const struct quota_holder *w, unsigned n_bursts, uint64_t 
 /* Adds a committed write to the bucket. */
 static void fill(const struct quota_holder *w, uint64_t bytes, uint64_t now_ms)
 {
-    struct account *a = w->account;
-    leak(w, now_ms);
-    a->level_millibytes = MIN(a->level_millibytes + bytes * 1000, BURSTS_MAX * burst_millibytes(&w->quota));
-    a->written_bytes += bytes;
+    bucket_add(&w->account->requests, &w->quota, bytes, now_ms);
+    w->account->written_bytes += bytes;
 }
 
 void quota_count_write(struct registry *r, const char *actor, const struct instance_spec *spec, uint64_t now_ms)
@@ -95,11 +105,11 @@ void quota_count_write(struct registry *r, const char *actor, const struct insta
         fill(&w, storage_of_record(spec), now_ms);
 }
 
-void quota_count_setting(struct registry *r, const char *actor, const struct registry_setting *s, uint64_t now_ms)
+void quota_count_value(struct registry *r, const char *actor, size_t len, uint64_t now_ms)
 {
     struct quota_holder w;
     if (find_writer(r, actor, &w))
-        fill(&w, RECORD_BYTES + s->len, now_ms);
+        fill(&w, RECORD_BYTES + len, now_ms);
 }
 
 int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x)
@@ -116,6 +126,80 @@ int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms,
     if (!find_writer(r, actor, &w))
         return 0;
     return check_rate(&w, RECOVERY_BURSTS, now_ms, x);
+}
+
+/* ── health changes ── */
+
+/* Returns false unless the author of the instance has a quota. */
+static bool find_author(const struct accounts *all, const struct instance_spec *spec, struct quota_holder *out)
+{
+    if (spec->is_by_admin)
+        return false;
+    out->account = account_find(all, spec_token(spec));
+    return out->account != NULL && accounts_quota(all, out->account->token, &out->quota);
+}
+
+/* Returns what a health change of the instance counts. That is 0 for most instances. */
+static uint64_t health_bytes(const struct instance_spec *spec)
+{
+    if (spec_token(spec) == NULL)
+        return 0;
+    uint64_t bytes = storage_of_record(spec);
+    return bytes - MIN(bytes, ORDINARY_RECORD_BYTES);
+}
+
+static bool is_postponing(const struct quota_holder *author, uint64_t now_ms)
+{
+    uint64_t level = bucket_level(&author->account->health, &author->quota, now_ms);
+    return level >= RECOVERY_BURSTS * burst_millibytes(&author->quota);
+}
+
+void quota_count_health(struct registry *r, const struct instance_spec *spec, uint64_t now_ms)
+{
+    struct quota_holder author;
+    uint64_t bytes = health_bytes(spec);
+    if (bytes == 0 || !find_author(&r->accounts, spec, &author))
+        return;
+    bool was_postponing = is_postponing(&author, now_ms);
+    bucket_add(&author.account->health, &author.quota, bytes, now_ms);
+    if (!is_postponing(&author, now_ms))
+        return;
+    r->accounts.postponing_until_ms = now_ms + (uint64_t)(BURSTS_MAX - RECOVERY_BURSTS) * QUOTA_BURST_S * 1000;
+    if (!was_postponing)
+        author.account->refusals[QUOTA_RATE]++;
+}
+
+bool quota_postpones_recovery(const struct entry *e, uint64_t now_ms)
+{
+    const struct accounts *all = &service_of(e)->registry->accounts;
+    struct quota_holder author;
+    if (now_ms >= all->postponing_until_ms) /* the usual case, which needs no lookup */
+        return false;
+    if (!find_author(all, e->pub.spec, &author) || !is_postponing(&author, now_ms))
+        return false;
+    return storage_record_exceeds(e->pub.spec, ORDINARY_RECORD_BYTES);
+}
+
+bool quota_paces_health(const struct entry *e)
+{
+    const struct account *author = account_find(&service_of(e)->registry->accounts, spec_token(e->pub.spec));
+    if (author == NULL || author->health_writing_bytes < HEALTH_WRITING_MAX)
+        return false;
+    return storage_record_exceeds(e->pub.spec, ORDINARY_RECORD_BYTES);
+}
+
+/* Counts a health change that is being sent among those that its author has in flight. */
+static void reserve_health(struct registry *r, struct op *op)
+{
+    const struct instance_spec *spec = op->entry->pub.spec;
+    struct quota_holder author;
+    uint64_t bytes = health_bytes(spec);
+    if (bytes == 0 || !find_author(&r->accounts, spec, &author))
+        return;
+    op->reservation.writer = author.account;
+    op->reservation.write_bytes = (uint32_t)bytes;
+    op->reservation.is_health = true;
+    author.account->health_writing_bytes += bytes;
 }
 
 /* ── registrations ── */
@@ -222,6 +306,8 @@ void quota_reserve(struct registry *r, struct op *op)
     struct quota_reservation *held = &op->reservation;
     const struct entry *e = op->entry;
     struct quota_holder w;
+    if (op->cause == OP_STATE)
+        reserve_health(r, op);
     if (!find_writer(r, op->actor, &w) || !is_requested_change(op))
         return;
     const struct instance_spec *spec = op->spec != NULL ? op->spec : e->pub.spec;
@@ -241,7 +327,8 @@ void quota_reserve(struct registry *r, struct op *op)
 void quota_commit(struct registry *r, const struct op *op, uint64_t now_ms)
 {
     struct quota_holder w = {.account = op->reservation.writer};
-    if (w.account != NULL && accounts_quota(&r->accounts, w.account->token, &w.quota))
+    bool is_request = w.account != NULL && !op->reservation.is_health;
+    if (is_request && accounts_quota(&r->accounts, w.account->token, &w.quota))
         fill(&w, op->reservation.write_bytes, now_ms);
 }
 
@@ -250,7 +337,10 @@ void quota_unreserve(struct registry *r, struct op *op)
     struct quota_reservation *held = &op->reservation;
     if (held->writer == NULL)
         return;
-    held->writer->writing_bytes -= held->write_bytes;
+    if (held->is_health)
+        held->writer->health_writing_bytes -= held->write_bytes;
+    else
+        held->writer->writing_bytes -= held->write_bytes;
     if (held->author != NULL) {
         storage_release(&r->accounts, op->entry->pub.service->folded, op->spec);
         held->author->replaced_bytes -= held->replaced_bytes;

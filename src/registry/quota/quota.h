@@ -4,7 +4,10 @@
 #define REGISTRY_QUOTA_QUOTA_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
+
+#include "base/err.h"
 
 #define QUOTA_STORAGE_DEFAULT (UINT64_C(96) * 1024 * 1024)
 #define QUOTA_RATE_DEFAULT    (UINT64_C(100) * 1024)
@@ -22,5 +25,14 @@ struct registry;
 typedef bool quota_lookup_fn(void *arg, const char *token, struct quota *out);
 /* Sets the source of the quotas, which is asked for every write. Without one, usage is counted but not limited. */
 void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg);
+
+/* These functions return 0, or count a refusal and return ERR_QUOTA. `actor` may be NULL. */
+/* For a change that can wait, such as an override or a silence. */
+int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+/* For the end of a drain, override or silence, or a better check status. These may use a second burst. */
+int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+
+/* Counts the write of a setting or a silence of `len` bytes towards the rate of its actor, which may be NULL. */
+void quota_count_value(struct registry *r, const char *actor, size_t len, uint64_t now_ms);
 
 #endif

@@ -5,6 +5,7 @@
  * charged for a name as long as any of its instances has it. */
 #include "registry/quota/account.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,6 +33,20 @@ struct charged_name {
 
 /* ── instances ── */
 
+/* Returns the charge for the metadata that holds the status and the output of check `k`, if that is external. These
+ * take the place of the output in CHECK_BYTES, so that a new result never needs more storage. */
+static uint64_t external_result_bytes(const struct instance_spec *spec, size_t k)
+{
+    const char *status = spec_check_meta(spec, META_RESULT, k);
+    if (check_status_parse(status) == CHECK_NONE)
+        return 0;
+    const char *output = spec_check_meta(spec, META_OUTPUT, k);
+    if (output == NULL)
+        return strlen(status);
+    size_t key_len = (size_t)snprintf(NULL, 0, META_OUTPUT "%zu", k + 1);
+    return strlen(status) + ITEM_BYTES + key_len + strnlen(output, CHECK_OUTPUT_MAX);
+}
+
 uint64_t storage_of_instance(const struct instance_spec *spec)
 {
     uint64_t bytes = INSTANCE_BYTES;
@@ -50,6 +65,8 @@ uint64_t storage_of_instance(const struct instance_spec *spec)
                 bytes += ITEM_BYTES + strlen(item.value);
         }
     }
+    for (size_t k = 0; k < spec->n_checks; k++)
+        bytes -= external_result_bytes(spec, k);
     return bytes;
 }
 
@@ -62,7 +79,8 @@ static size_t escaped_len(const char *text)
     return len;
 }
 
-uint64_t storage_of_record(const struct instance_spec *spec)
+/* Returns the size of the instance's record, but stops counting beyond `limit`. */
+static uint64_t measure_record(const struct instance_spec *spec, uint64_t limit)
 {
     uint64_t bytes = RECORD_BYTES;
     ATTRIBUTE_FOREACH (id) {
@@ -73,9 +91,21 @@ uint64_t storage_of_record(const struct instance_spec *spec)
             if (item.key != NULL)
                 bytes += escaped_len(item.key);
             bytes += LINE_BYTES + escaped_len(item.value);
+            if (bytes > limit)
+                return bytes;
         }
     }
     return bytes;
+}
+
+uint64_t storage_of_record(const struct instance_spec *spec)
+{
+    return measure_record(spec, UINT64_MAX);
+}
+
+bool storage_record_exceeds(const struct instance_spec *spec, uint64_t limit)
+{
+    return measure_record(spec, limit) > limit;
 }
 
 /* ── DNS names ── */

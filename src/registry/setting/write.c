@@ -316,7 +316,7 @@ static int complete_write(struct registry *r, const struct store_update *update,
         bool is_deletion = committed->value == NULL;
         map_remove(&r->settings.in_flight, &w->node);
         w->sent = NULL;
-        quota_count_setting(r, w->actor, committed, now_ms);
+        quota_count_value(r, w->actor, committed->len, now_ms);
         apply_commit(r, e, committed, update->revision, w->actor, out);
         acknowledge(r, w, now_ms, out)->u.reply.removed = is_deletion;
     } else {
@@ -372,7 +372,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
         return ERR_NOMEM;
     }
     handle_conflict(r, e);
-    quota_count_setting(r, rec->actor, s, now_ms);
+    quota_count_value(r, rec->actor, s->len, now_ms);
     apply_commit(r, e, copy, rec->revision, rec->actor != NULL ? rec->actor : "", out);
     start_queued(r, e, now_ms, out);
     return 0;

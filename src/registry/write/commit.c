@@ -275,6 +275,9 @@ void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct e
 {
     static const struct store_update done = {.kind = UPDATE_DONE};
     if (!op->entry->is_static) {
+        bool is_retry = op->entry->retry_ms != 0;
+        if (op->cause != OP_DRAIN && !is_retry)
+            quota_count_health(r, op->entry->pub.spec, now_ms);
         op_persist(r, op, STORE_STATE, out);
         return;
     }

@@ -150,7 +150,7 @@ static bool needs_state_write(const struct entry *e, uint64_t now_ms)
         return true;
     if (e->is_unsaved && e->retry_ms <= now_ms)
         return true;
-    return check_tags_are_outdated(e);
+    return check_tags_are_outdated(e, now_ms);
 }
 
 /* Returns whether an expiry, removal or state change is due for a registered entry, and sets *cause accordingly. */
@@ -194,7 +194,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     struct op *op = *spare;
     if (cause == OP_STATE) {
         char tags[CHECK_TAGS_SIZE];
-        rc = check_tags_prepare(r, op, instance_checked_tags(&e->pub, tags));
+        rc = check_tags_prepare(r, op, instance_checked_tags(&e->pub, tags), now_ms);
         if (rc != 0 && has_expired_check)
             return 0; /* The expiry was a change. The timer retries the write in either case. */
         if (rc != 0)
@@ -248,6 +248,7 @@ int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint6
     if (e->pending == NULL)
         rc = start_next_change(r, e, &spare, now_ms, out);
     op_free(r, spare);
+    entry_release_expired_block(e, now_ms);
     if (is_unused(e, now_ms))
         entry_discard(r, e);
     else

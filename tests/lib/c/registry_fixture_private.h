@@ -7,7 +7,7 @@
 #define WORDS_MAX 32
 
 struct words {
-    char text[1024];
+    char text[8192];
     char *at[WORDS_MAX];
     size_t n;
 };

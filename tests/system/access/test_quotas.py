@@ -95,6 +95,29 @@ def test_every_interface_names_the_quota(server, tmp_path):
     assert counts['rollcall_token_stored_bytes{token="writer"}'] == 0
 
 
+def test_silences_count_towards_the_rate(server, tmp_path):
+    s = server(options={"access.tokens": token_file(tmp_path, writer="write=payroll rate_quota=10")})
+    with connect(s, "writer") as c:
+        _, error = until_refused(lambda i: c.call("SILENCE", "payroll", f"{i + 100}s"), 1000)
+        assert "write rate quota" in error
+        assert not isinstance(c.call("SILENCE", "payroll", "0"), Error)
+        assert "write rate quota" in until_refused(lambda i: c.call("SILENCE", "payroll", "0"), 1000)[1]
+
+
+def test_catalog_failures_take_effect_at_the_storage_quota(server, tmp_path):
+    s = server(options={"access.tokens": token_file(tmp_path, writer="write=payroll storage_quota=20k")})
+
+    def register(i, status, output, **members):
+        check = {"CheckID": "k", "ServiceID": "a", "Status": status, "Output": output}
+        return put(s, "/v1/catalog/register", {"Node": f"n{i}", "Address": "10.0.0.2", "Check": check, **members})[0]
+
+    n = 0
+    while register(n, "passing", "", Service={"Service": "payroll", "ID": "a"}) == 200:
+        n += 1
+    assert n > 5
+    assert [register(i, "critical", "e" * 1000) for i in range(n)] == [200] * n
+
+
 def test_usage_survives_a_restart_and_a_reload_raises_the_quota(server, tmp_path):
     tokens = token_file(tmp_path, writer="write=payroll storage_quota=300k")
     s = server(options={"access.tokens": tokens}, dev=False)

@@ -146,6 +146,19 @@ static void external_health_may_exceed_the_storage_slightly(void **state)
                  "storage quota");
 }
 
+static void external_results_need_no_storage(void **state)
+{
+    char line[1024];
+    assert_ok("register web a 10.0.0.1 80 check=\"ttl 1h\" meta=consul-result-1=passing" SHOP);
+    uint64_t before = stored();
+    quota.storage_bytes = 1;
+    snprintf(line, sizeof(line),
+             "register web a 10.0.0.1 80 check=\"ttl 1h\" meta=consul-result-1=critical meta=consul-output-1=%0*d" SHOP,
+             CHECK_OUTPUT_MAX - 1, 0);
+    assert_reply(line, "passing -> critical");
+    assert_int_equal(stored(), before);
+}
+
 static void registrations_in_flight_are_charged_until_they_fail(void **state)
 {
     assert_ok("register web a 10.0.0.1 80" SHOP);
@@ -167,6 +180,19 @@ static void blocked_ids_are_charged_until_the_block_ends(void **state)
     assert_ok("deregister web a hold=10s by=shop");
     assert_int_equal(stored(), BLOCK_BYTES);
     run("at 11s");
+    assert_int_equal(stored(), 0);
+}
+
+static void expired_blocks_are_free_before_the_cluster_deletes_them(void **state)
+{
+    join_cluster();
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    assert_ok("deregister web a hold=10s by=shop");
+    run("replicate web b held hold=20s revision=200");
+    assert_int_equal(stored(), 2 * BLOCK_BYTES);
+    run("at 11s");
+    assert_int_equal(stored(), BLOCK_BYTES);
+    run("at 21s");
     assert_int_equal(stored(), 0);
 }
 
@@ -296,6 +322,120 @@ static void writes_at_other_nodes_count_unless_they_are_renewals(void **state)
     assert_true(shop()->written_bytes > 2 * 549);
 }
 
+/* ── health changes ── */
+
+#define PROBE(options) " check=\"tcp://:1 rise=1 fall=1" options "\""
+
+/* Runs a command that has a spec, with metadata that takes the record a little more than 600 bytes beyond 4 KiB. At
+ * LOW_RATE, two of its health changes then use up both bursts. */
+static void run_large(const char *line)
+{
+    char large[8192];
+    snprintf(large, sizeof(large), "%s ttl=1h author=remote:shop meta=a=%02060d meta=b=%02060d", line, 0, 0);
+    run(large);
+    assert_non_null(registry_find(f.registry, "web", "a"));
+}
+
+static enum instance_state state_of(const char *id)
+{
+    return registry_find(f.registry, "web", id)->state;
+}
+
+static const char *check_tags_of(const char *id)
+{
+    static char tags[CHECK_TAGS_SIZE];
+    return spec_check_tags(registry_find(f.registry, "web", id)->spec, tags);
+}
+
+static void flapping_postpones_only_the_recoveries_of_large_instances(void **state)
+{
+    quota.bytes_per_s = LOW_RATE;
+    run_large("register web a 10.0.0.1 80" PROBE(""));
+    run("register web small 10.0.0.1 80 ttl=1h author=remote:shop" PROBE(""));
+    run("probe web a 0 passing");
+    run("probe web a 0 warning");
+    run("probe web a 0 passing");
+    assert_int_equal(state_of("a"), STATE_WARNING);
+    run("probe web a 0 critical");
+    run("probe web a 0 passing");
+    assert_int_equal(state_of("a"), STATE_CRITICAL);
+    assert_int_equal(shop()->refusals[QUOTA_RATE], 1);
+
+    run("probe web small 0 critical");
+    assert_reply("probe web small 0 passing", "critical -> passing");
+    assert_ok("register web new 10.0.0.1 80" SHOP);
+    run("at 599s");
+    assert_int_equal(state_of("a"), STATE_CRITICAL);
+    run("at 602s");
+    assert_int_equal(state_of("a"), STATE_PASSING);
+}
+
+static void postponed_recovery_outlasts_flap_suppression(void **state)
+{
+    run("options flaps=1 window=60s hold=10s");
+    quota.bytes_per_s = LOW_RATE;
+    run_large("register web a 10.0.0.1 80" PROBE(""));
+    run("probe web a 0 critical");
+    quota.bytes_per_s = 2 * LOW_RATE;
+    run("probe web a 0 passing");
+    run("probe web a 0 critical");
+    quota.bytes_per_s = LOW_RATE;
+    run("probe web a 0 passing");
+    run_large("register web b 10.0.0.1 80" PROBE(""));
+    run("probe web b 0 passing");
+    run("at 30s");
+    assert_int_equal(state_of("a"), STATE_HELD);
+    quota.bytes_per_s = QUOTA_MAX;
+    run("at 32s");
+    assert_int_equal(state_of("a"), STATE_PASSING);
+}
+
+static void flapping_tags_are_lost_together_and_not_regained(void **state)
+{
+    quota.bytes_per_s = LOW_RATE;
+    run_large("register web a 10.0.0.1 80" PROBE(" tag=x") PROBE(" tag=y") " check=\"ttl 1h tag=z\"");
+    run("probe web a 0 passing");
+    run("probe web a 1 passing");
+    assert_ok("report web a passing");
+    assert_string_equal(check_tags_of("a"), "x,y");
+    run("probe web a 0 critical");
+    assert_string_equal(check_tags_of("a"), "");
+    run("probe web a 0 passing");
+    assert_string_equal(check_tags_of("a"), "");
+    run("at 602s");
+    assert_string_equal(check_tags_of("a"), "x,y,z");
+}
+
+static void large_failures_wait_for_those_in_flight(void **state)
+{
+    run_large("register web a 10.0.0.1 80" PROBE(""));
+    run_large("register web b 10.0.0.1 80" PROBE(""));
+    run("register web small 10.0.0.1 80 author=remote:shop" PROBE(""));
+    const uint64_t others = 1024 * 1024 - 1;
+    shop()->health_writing_bytes = others;
+    run("store holding");
+    assert_reply("probe web a 0 critical", "store: state web/a critical");
+    assert_string_equal(run("probe web b 0 critical"), "");
+    assert_reply("probe web small 0 critical", "store: state web/small critical");
+    assert_string_equal(run("at 1s"), "");
+    run("commit 2");
+    assert_reply("at 1200ms", "store: state web/b critical");
+    run("refuse 1");
+    assert_int_equal(shop()->health_writing_bytes, others);
+}
+
+static void health_changes_at_other_nodes_count(void **state)
+{
+    join_cluster();
+    quota.bytes_per_s = LOW_RATE;
+    run_large("replicate web a 10.0.0.1 80 owner=north revision=200" PROBE(""));
+    run_large("replicate web a 10.0.0.1 80 owner=north revision=201" PROBE(""));
+    run_large("replicate web a 10.0.0.1 80 owner=north revision=202 state=critical" PROBE(""));
+    assert_int_equal(shop()->refusals[QUOTA_RATE], 0);
+    run_large("replicate web a 10.0.0.1 80 owner=north revision=203" PROBE(""));
+    assert_int_equal(shop()->refusals[QUOTA_RATE], 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -316,6 +456,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(failed_writes_do_not_count, setup, teardown),
         cmocka_unit_test_setup_teardown(waiting_registrations_count_unless_they_are_renewals, setup, teardown),
         cmocka_unit_test_setup_teardown(writes_at_other_nodes_count_unless_they_are_renewals, setup, teardown),
+        cmocka_unit_test_setup_teardown(external_results_need_no_storage, setup, teardown),
+        cmocka_unit_test_setup_teardown(expired_blocks_are_free_before_the_cluster_deletes_them, setup, teardown),
+        cmocka_unit_test_setup_teardown(flapping_postpones_only_the_recoveries_of_large_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(postponed_recovery_outlasts_flap_suppression, setup, teardown),
+        cmocka_unit_test_setup_teardown(flapping_tags_are_lost_together_and_not_regained, setup, teardown),
+        cmocka_unit_test_setup_teardown(health_changes_at_other_nodes_count, setup, teardown),
+        cmocka_unit_test_setup_teardown(large_failures_wait_for_those_in_flight, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
