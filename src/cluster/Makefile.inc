@@ -17,6 +17,7 @@ libcluster_a_SOURCES = \
 	src/cluster/health/overlay.h \
 	src/cluster/health/stand_in.c \
 	src/cluster/health/stand_in.h \
+	src/cluster/membership/copies.c \
 	src/cluster/membership/heartbeat.c \
 	src/cluster/membership/leader.c \
 	src/cluster/membership/liveness.c \

@@ -240,7 +240,7 @@ bool cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
     if (q->kind == PEER_PING)
         return accepts_ping(c, q->from);
-    const struct node *from = node_find(c->membership, q->from);
+    const struct node *from = node_find_or_recall(c->membership, q->from);
     if (from == NULL || c->health == NULL)
         return true;
     if (cluster_store_receive(c->store, from, q))
@@ -350,9 +350,9 @@ bool cluster_verify_token(const struct cluster *c, const char *token)
 const char *cluster_token_of(const struct cluster *c, const char *node)
 {
     const struct node *n = node_find(c->membership, node);
-    if (n == NULL)
-        return NULL;
-    if (node_is_self(n)) /* The replica may not have this process's node key yet. */
+    if (n != NULL && node_is_self(n)) /* The replica may not have this process's node key yet. */
         return session_status(c->membership)->token;
+    if (n == NULL || n->token == NULL)
+        return copy_token(c->membership, node);
     return n->token;
 }

@@ -14,6 +14,7 @@
 #include "answer/db/db.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "cluster/store/relay.h"
 #include "registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
@@ -745,9 +746,22 @@ static uint64_t fingerprint(struct names names, const char *check)
     return hash;
 }
 
+/* Returns a response without events, in hexadecimal. */
+static const char *empty_relay_response(void)
+{
+    static char hex[256];
+    struct buf encoded = {0};
+    relay_encode(&(struct relay_response){.epoch = lone_node_parse_revision(&node, "0.0")}, &encoded);
+    must(!encoded.failed && 2 * encoded.len < sizeof(hex));
+    relay_to_hex(encoded.data, encoded.len, hex);
+    buf_fini(&encoded);
+    return hex;
+}
+
 static void run_from(void)
 {
-    static const char *const kinds[PEER_KINDS] = {"", "probe", "takeover", "verdict", "state", "ping", "failed"};
+    static const char *const kinds[PEER_KINDS] = {"",       "probe",      "takeover", "verdict", "state",  "ping",
+                                                  "failed", "find-relay", "watch",    "range",   "relayed"};
     struct proxy_request q = {.from = words[1], .service = "", .id = "", .serial = number_option("serial", 0)};
     while (!is_word(2, kinds[q.kind]))
         q.kind++;
@@ -759,6 +773,8 @@ static void run_from(void)
     } else if (q.kind == PEER_FAILED) {
         q.id = words[3];
         q.value = is_word(4, "silent");
+    } else if (q.kind == PEER_RELAYED) {
+        q.id = empty_relay_response();
     } else if (q.kind == PEER_PROBE || q.kind == PEER_TAKEOVER) {
         q.value = fingerprint(names, words[4]);
     } else {
@@ -906,7 +922,7 @@ static const struct script_command {
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
      *           state PATH STATUS REVISION [error|refused|timeout [fast]] |
-     *           failed NODE [silent] | ping; all with [serial= times=] */
+     *           failed NODE [silent] | ping | relayed; all with [serial= times=] */
     {"from", run_from, true},
 
     {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */

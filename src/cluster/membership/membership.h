@@ -1,8 +1,9 @@
 /* Membership: which nodes exist, whether they work, and which of them leads. It knows nothing of the store or of shared
- * health. The store passes it the events for the keys nodes/NODE and `leader`.
+ * health. The store passes it the events for the keys nodes/NODE, holders/NODE and `leader`.
  *
  *     session.c     this node's etcd lease and node key, whose revision is the fence that every write compares
  *     nodes.c       the table of nodes
+ *     copies.c      the addresses and tokens of nodes whose sessions ended before this process started
  *     leader.c      leader election
  *     liveness.c    decides when a node without a session is down, and maintains the public node list
  *     heartbeat.c   detects failed nodes before their sessions end
@@ -88,6 +89,15 @@ void node_add_instance(struct node *n);
 void node_remove_instance(struct node *n);
 /* Sets the IP address of the node's host, unless one is already known. */
 void node_assume_host(struct node *n, const char *host);
+
+/* ── copies of node keys ── */
+
+/* Applies an event for the key holders/`name`. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
+int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+const char *copy_token(const struct membership *m, const char *name); /* Returns NULL if there is no copy. */
+/* Finds the sender of an authenticated message. If its node key was never seen, adds it without a session, with the
+ * address and the token of the copy. Returns NULL if it is unknown or memory runs out. */
+const struct node *node_find_or_recall(struct membership *m, const char *name);
 
 /* ── this node's session ── */
 

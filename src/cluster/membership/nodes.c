@@ -36,7 +36,7 @@ struct membership *membership_new(struct cluster_context *ctx, membership_reache
         return NULL;
     *m = (struct membership){.ctx = ctx, .on_reached = on_reached, .reached_arg = arg};
     list_init(&m->nodes);
-    if (map_init(&m->nodes_by_name) == 0)
+    if (map_init(&m->nodes_by_name) == 0 && map_init(&m->copies) == 0)
         m->self = node_find_or_add(m, ctx->options.node);
     if (m->self == NULL) {
         membership_free(m);
@@ -57,6 +57,9 @@ void membership_free(struct membership *m)
         free(n);
     }
     map_fini(&m->nodes_by_name);
+    MAP_FOR_EACH_SAFE (struct key_copy, copy, &m->copies, by_name)
+        free(copy);
+    map_fini(&m->copies);
     free(m);
 }
 
@@ -192,8 +195,7 @@ static void node_left(struct node *n)
     n->grace_from_ms = ctx->now_ms;
 }
 
-/* Stores the address, the token and the revision of a node key. Returns 0 or ERR_NOMEM. */
-static int set_key(struct node *n, const struct node_value *value, int64_t revision)
+int node_set_key(struct node *n, const struct node_value *value, int64_t revision)
 {
     char *address = strdup(value->address);
     char *token = strdup(value->token);
@@ -219,7 +221,8 @@ static int set_key(struct node *n, const struct node_value *value, int64_t revis
 
 int node_assume_key(struct node *n, const char *address, const char *token)
 {
-    return set_key(n, &(struct node_value){.address = address, .token = token}, 1); /* etcd's lowest revision. */
+    const struct node_value value = {.address = address, .token = token};
+    return node_set_key(n, &value, 1); /* etcd's lowest revision. */
 }
 
 /* Applies a new or rewritten node key, and logs the join if the node had no session. Returns 0 or ERR_NOMEM. */
@@ -227,7 +230,7 @@ static int node_joined(struct node *n, const struct node_value *value, int64_t r
 {
     struct cluster_context *ctx = n->membership->ctx;
     bool had_session = node_has_session(n);
-    int rc = set_key(n, value, revision);
+    int rc = node_set_key(n, value, revision);
     if (rc != 0 || had_session)
         return rc;
     context_log(ctx, LOG_LEVEL_INFO, "node_joined", n->name, n->address);

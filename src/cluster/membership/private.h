@@ -14,6 +14,13 @@ struct node_value {
     uint64_t incarnation;
 };
 
+/* The key holders/NODE of another node. */
+struct key_copy {
+    struct map_node by_name;
+    char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
+    char name[];
+};
+
 /* Another process that has written the node key under this node's name. */
 struct name_holder {
     int64_t revision;   /* Of its key or the copy, until it has been pinged. Otherwise 0. */
@@ -68,6 +75,7 @@ struct membership {
     struct node *self;
     struct list nodes;
     struct map nodes_by_name;
+    struct map copies;    /* Of struct key_copy. */
     uint64_t n_processes; /* See membership_process_count. */
     struct node_list node_list;
     bool is_list_dirty; /* The version or revision of node_list must be raised. */
@@ -82,6 +90,9 @@ struct membership {
 void node_format_own_key(const struct membership *m, struct buf *out);
 /* Parses a node key. If it is invalid, returns false and fills `out` with zeros. The strings point into `scratch`. */
 bool node_parse_key(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out);
+/* Stores the address, the token and the revision of a node key, which is 0 without a session. Returns 0 or
+ * ERR_NOMEM. */
+int node_set_key(struct node *n, const struct node_value *value, int64_t revision) MUST_CHECK;
 /* Handles an event for this node's own key. Sets the fence that writes compare if this is the process's latest write of
  * the key, and clears it otherwise. A delete ends the session, and a key from a newer process supersedes this one. */
 void session_event(struct membership *m, const struct etcd_kv *kv, const struct node_value *value, bool is_delete);

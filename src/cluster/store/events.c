@@ -2,7 +2,7 @@
  *
  * The events of one revision belong to one transaction. The event for the key `last` identifies the writer, and thus
  * which of this node's writes have committed. All other instance events reach the registry as remote changes. Events
- * for the node keys and the leader key go to the membership.
+ * for the node keys, their copies and the leader key go to the membership.
  *
  * Repeated revisions are skipped. An invalid value is logged and treated as an absent instance. Running out of memory
  * triggers a resync, and the outcome of in-flight writes is then unknown. */
@@ -278,6 +278,13 @@ int event_for_node(struct cluster_store *s, const char *name, const struct etcd_
     return 0;
 }
 
+static int event_for_copy(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
+{
+    if (!node_name_is_valid(name))
+        return 0;
+    return copy_event(s->membership, name, kv, is_delete);
+}
+
 /* Applies a change of the key `leader`. Restarts the compaction interval, and drops unsaved leader-only values if
  * another node leads. Returns 0 or ERR_NOMEM. */
 static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
@@ -371,6 +378,8 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
         return event_for_path(s, path, kv, is_delete, txn);
     if (has_prefix(name, KEY_NODES))
         return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
+    if (has_prefix(name, KEY_HOLDERS))
+        return event_for_copy(s, name + strlen(KEY_HOLDERS), kv, is_delete);
     if (has_prefix(name, KEY_STATE KV_REACHED)) {
         event_for_reached(s, name + strlen(KEY_STATE KV_REACHED));
         return 0;

@@ -75,7 +75,9 @@ void relay_begin(struct cluster_store *s)
         send_request(s);
         return;
     }
-    if (!context_due_or_schedule(s->ctx, relay->due_ms))
+    /* In a rolling restart, the peer's new token must be read before the other peers have new ones too. */
+    bool has_peer_failed = relay->peer != NULL && relay->peer->heartbeat.has_failed;
+    if (!has_peer_failed && !context_due_or_schedule(s->ctx, relay->due_ms))
         return;
     stop(s, "it has stopped responding, or cannot use etcd either");
     relay->due_ms = context_schedule_in(s->ctx, SEARCH_MS);

@@ -109,6 +109,28 @@ def test_node_catches_up_after_a_compaction_and_outlives_its_relays(outage):
     assert lone.query_records(lone.name("web"), "A") == ["10.0.0.2"]
 
 
+def token_of(c, name):
+    return re.search(r"token (\w+)", c.etcd.ctl("get", f"/rollcall/holders/{name}"))[1]
+
+
+def test_node_follows_a_rolling_restart_of_its_peers(outage):
+    c, lone, _ = outage
+    old_token = token_of(c, "n0")
+    c.etcd.ctl("put", "/rollcall/holders/removed", "address 127.0.0.1:9\ntoken secret\nincarnation 1\n")
+    for n, peer in enumerate(c.nodes[:2]):
+        peer.stop()
+        peer.restart()
+        write(peer, "REGISTER", f"api{n}", "10.0.2.1", 80, "TTL", 0)
+        c.wait_answer(f"api{n}", ["10.0.2.1"])
+    write(c[0], "DRAIN", "web", "old")
+    c.wait_answer("web", [])
+
+    assert "removed" not in c[0].cli("status", check=False).stdout
+    for name, token in (("removed", "secret"), ("lone", token_of(c, "lone")), ("lone", old_token)):
+        with pytest.raises(redis.RedisError, match="invalid node authentication token"):
+            c[0].call("NODE", 1, name, token)
+
+
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 def test_restarted_node_follows_a_deployment(cluster, tmp_path, ending):
     c = cluster(nodes=1)
@@ -122,7 +144,7 @@ def test_restarted_node_follows_a_deployment(cluster, tmp_path, ending):
         write(lone, "REGISTER", "web", "10.0.0.1", 80, "ID", "old", "TTL", 0)
         c[0].kill()
         c[0].restart()  # The snapshot must have the token of the new process.
-        token = re.search(r"token (\w+)", c.etcd.ctl("get", "/rollcall/nodes/n0"))[1].encode()
+        token = token_of(c, "n0").encode()
         wait_until(lambda: any(token in path.read_bytes() for path in tmp_path.glob("snapshot-lone-*.db")))
         getattr(lone, ending)()
         proxy.block()

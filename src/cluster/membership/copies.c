@@ -1,0 +1,67 @@
+/* The copies of node keys, below KEY_HOLDERS. They identify a node whose session ended before this process started,
+ * which may only have lost etcd ("Relays" in docs/design/cluster.md).
+ *
+ * A copy is not a credential: its node must still present this process's token. etcd has one for every name that was
+ * ever used, so a node enters the table of nodes only when it sends a message. */
+#include "cluster/membership/private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static struct key_copy *find_copy(const struct membership *m, const char *name)
+{
+    MAP_FOR_EACH_HASH (struct key_copy, copy, &m->copies, by_name, context_hash(m->ctx, name))
+        if (strcmp(copy->name, name) == 0)
+            return copy;
+    return NULL;
+}
+
+static int add_copy(struct membership *m, const char *name, const struct node_value *value)
+{
+    size_t name_size = strlen(name) + 1;
+    struct key_copy *copy = malloc(sizeof(*copy) + name_size);
+    if (copy == NULL)
+        return ERR_NOMEM;
+    (void)snprintf(copy->address, sizeof(copy->address), "%s", value->address);
+    (void)snprintf(copy->token, sizeof(copy->token), "%s", value->token);
+    memcpy(copy->name, name, name_size);
+    map_insert(&m->copies, &copy->by_name, context_hash(m->ctx, name));
+    return 0;
+}
+
+int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete)
+{
+    char scratch[FIELDS_SHORT_MAX];
+    struct node_value value;
+    struct key_copy *previous = find_copy(m, name);
+    if (previous != NULL) {
+        map_remove(&m->copies, &previous->by_name);
+        free(previous);
+    }
+    if (is_delete || strcmp(name, m->self->name) == 0 || !node_parse_key(kv, scratch, &value))
+        return 0;
+    return add_copy(m, name, &value);
+}
+
+const char *copy_token(const struct membership *m, const char *name)
+{
+    const struct key_copy *copy = find_copy(m, name);
+    if (copy == NULL)
+        return NULL;
+    return copy->token;
+}
+
+const struct node *node_find_or_recall(struct membership *m, const char *name)
+{
+    struct node *n = node_find(m, name);
+    if (n != NULL && n->token != NULL)
+        return n;
+    const struct key_copy *copy = find_copy(m, name);
+    if (copy == NULL)
+        return n;
+    n = node_find_or_add(m, name);
+    if (n == NULL || node_set_key(n, &(struct node_value){.address = copy->address, .token = copy->token}, 0) != 0)
+        return NULL;
+    return n;
+}
