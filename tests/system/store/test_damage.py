@@ -25,6 +25,11 @@ def register(s, number, *words):
     s.call("REGISTER", "web", f"10.0.0.{number}", 80, "ID", f"i{number}", *words)
 
 
+def stored_states(s):
+    with contextlib.closing(sqlite3.connect(f"file:{database(s)}?mode=ro", uri=True)) as db:
+        return dict(db.execute("SELECT id, state FROM instance"))
+
+
 def addresses(s):
     return sorted(s.query_records(NAME, "A"))
 
@@ -292,7 +297,8 @@ def test_read_only_directory_after_a_crash(server, method):
         wait_notified(s, "the store is read-only")
     wait_writable(s)
     register(s, 4)
-    wait_until(lambda: len(s.call("LIST", "web")) == 3, what="the expiry is written")
+    wanted = {"i1": "passing", "i2": "critical", "i4": "passing"}
+    wait_until(lambda: stored_states(s) == wanted, what="the expiry and the failure are written")
     s.kill()
     s.restart()
     assert addresses(s) == ["10.0.0.1", "10.0.0.4"]
