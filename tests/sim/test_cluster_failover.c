@@ -459,6 +459,22 @@ static void isolated_node_keeps_what_is_all_elsewhere(struct fixture *f)
     must(serves_after(f, 60000, ALL) && served(f, 0) == ALL);
 }
 
+/* Node 0 reaches a peer again before its probes have succeeded. Their timeouts must not cause a failover. */
+static void isolated_node_returns_with_old_timeouts(struct fixture *f)
+{
+    begin(f, CHECKED, remote);
+    registry_service(node(f, 0)->registry, "web")->policy.failover[0] = 1;
+    cut(f, 0, true);
+    run(f, 40000);
+    must(served(f, 0) == ALL);
+    cut(f, 0, false);
+    etcd_model_partition(node(f, 0)->etcd, true, true);
+    must(longest_shortage(f, 40000, 1) == 0);
+    f->hanging = ALL; /* New timeouts do. */
+    run(f, 40000);
+    must(served(f, 0) == 0);
+}
+
 static void one_link_fails(struct fixture *f)
 {
     begin(f, BOUND, spread);
@@ -490,15 +506,33 @@ static void renew_in_turn(struct fixture *f, unsigned seconds)
     }
 }
 
+static void block_all_links(struct fixture *f)
+{
+    for (unsigned a = 0; a < f->t.nodes.n; a++)
+        for (unsigned b = 0; b < f->t.nodes.n; b++)
+            f->t.nodes.is_blocked[a][b] = a != b;
+}
+
+/* The first nodes that meet again agree that the others were silent, but only because both were isolated. */
+static void links_return_one_by_one(struct fixture *f)
+{
+    begin(f, BOUND, spread);
+    f->required = ALL;
+    block_all_links(f);
+    run(f, 10000);
+    f->t.nodes.is_blocked[0][1] = f->t.nodes.is_blocked[1][0] = false;
+    run(f, 1500);
+    cut(f, 2, false);
+    must(serves_after(f, 10000, ALL));
+}
+
 static void part_all_nodes(struct fixture *f, const char *check)
 {
     f->check = check;
     for (unsigned k = 0; k < N_BACKENDS; k++)
         f->host[k] = OTHER_HOST;
     renew_in_turn(f, 5);
-    for (unsigned a = 0; a < f->t.nodes.n; a++)
-        for (unsigned b = 0; b < f->t.nodes.n; b++)
-            f->t.nodes.is_blocked[a][b] = a != b;
+    block_all_links(f);
     f->required = ALL;
     renew_in_turn(f, 30);
     f->required = ALL - 3;
@@ -610,8 +644,10 @@ static const struct scenario {
     SCENARIO(most_bound_hosts_die),
     SCENARIO(isolated_node_keeps_what_it_reaches),
     SCENARIO(isolated_node_keeps_what_is_all_elsewhere),
+    SCENARIO(isolated_node_returns_with_old_timeouts),
     SCENARIO(one_link_fails),
     SCENARIO(cut_host_returns),
+    SCENARIO(links_return_one_by_one),
     SCENARIO(renewals_are_spread_over_parted_nodes),
     SCENARIO(slow_checks_outlast_spread_renewals),
     SCENARIO(client_falls_silent),

@@ -56,7 +56,7 @@ struct overlay {
     struct registry_cursor cursor;
     bool is_scanning;
     bool is_refresh;
-    bool is_isolated;         /* No peer replies to this node. */
+    bool is_isolated;         /* No peer replies to this node, or none did until recently. */
     bool has_survivor;        /* The cursor's service has a healthy instance. */
     bool has_reached_service; /* This node has reached an instance of the cursor's service over the network. */
     bool has_effects_to_undo; /* A later scan must undo an overlaid state or the checks of a stand-in. */
@@ -419,7 +419,7 @@ static void start_scan(struct overlay *o)
     registry_walk(o->registry, NULL, &o->cursor);
     o->is_scanning = true;
     o->has_effects_to_undo = false;
-    o->is_isolated = !heartbeat_hears_peer(o->deps.membership);
+    o->is_isolated = heartbeat_is_isolated(o->deps.membership);
     stand_ins_begin_scan(&o->stand_ins, lacks_etcd(o), now_ms < o->settled_ms);
     o->is_refresh = now_ms >= o->refresh_ms;
     if (!o->is_refresh)

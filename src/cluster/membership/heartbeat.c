@@ -5,6 +5,8 @@
  * an outdated report has no effect. The conclusions are never written to etcd. */
 #include "cluster/membership/private.h"
 
+#include "base/minmax.h"
+
 #define WATCHERS    2    /* Responsive successors that each node pings. */
 #define INTERVAL_MS 500  /* Between the starts of two pings of one node. */
 #define LATE_MS     300  /* A timeout that is noticed this much too late shows that this node is overloaded. */
@@ -101,7 +103,9 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
         beat->unreachable_since_ms = 0;
     else if (beat->unreachable_since_ms == 0)
         beat->unreachable_since_ms = beat->sent_ms;
-    beat->is_silent_to_self = is_host_unreachable && ctx->now_ms - beat->unreachable_since_ms >= SILENT_MS;
+    /* Every host is silent to an isolated node, so that time says nothing about this one. */
+    uint64_t silent_since_ms = MAX(beat->unreachable_since_ms, n->membership->contact.isolated_ms);
+    beat->is_silent_to_self = is_host_unreachable && ctx->now_ms - silent_since_ms >= SILENT_MS;
     if (beat->has_failed)
         context_wake(ctx);
 }
@@ -173,7 +177,8 @@ static void monitor(struct membership *m, struct node *n, uint64_t watched)
     }
 }
 
-bool heartbeat_hears_peer(const struct membership *m)
+/* Returns true if some node has recently replied to a ping. */
+static bool hears_peer(const struct membership *m)
 {
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)
         if (m->ctx->now_ms < n->heartbeat.heard_until_ms)
@@ -181,12 +186,23 @@ bool heartbeat_hears_peer(const struct membership *m)
     return false;
 }
 
+bool heartbeat_is_isolated(const struct membership *m)
+{
+    if (!hears_peer(m))
+        return true;
+    uint64_t settling_ms = SETTLE_SESSIONS * (uint64_t)m->ctx->options.session_ms;
+    return m->contact.isolated_ms != 0 && m->ctx->now_ms < m->contact.isolated_ms + settling_ms;
+}
+
 bool heartbeat_begin(struct membership *m)
 {
+    bool is_alone = !hears_peer(m);
     uint64_t watched = watched_distance(m);
     bool has_changed = false;
     LIST_FOR_EACH (struct node, n, &m->nodes, link) {
         monitor(m, n, watched);
+        if (is_alone && n->heartbeat.has_failed)
+            m->contact.isolated_ms = m->ctx->now_ms;
         if (conclude(m, n))
             has_changed = true;
     }

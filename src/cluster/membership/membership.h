@@ -174,7 +174,8 @@ bool heartbeat_begin(struct membership *m);
 /* Handles PEER_FAILED, a peer's report that the node q->id does not reply to pings. Records the report for a limited
  * time, during which this node pings that node too. */
 void heartbeat_receive(struct membership *m, const struct proxy_request *q);
-bool heartbeat_hears_peer(const struct membership *m); /* Some node has recently replied to a ping. */
+/* Returns true if no node replies to pings, or if that has ended so recently that checks may still show its effects. */
+bool heartbeat_is_isolated(const struct membership *m);
 
 /* ── messages ── */
 

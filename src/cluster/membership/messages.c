@@ -1,9 +1,8 @@
 /* Sends health messages to the other nodes, and detects from their replies whether this node is isolated. */
 #include "cluster/membership/private.h"
 
-#define REPLY_MS        1000 /* Must equal the timeout of proxied requests, which share the connection's queue. */
-#define CONTACT_MS      3000 /* A reply proves for this long that the node is not isolated. */
-#define SETTLE_SESSIONS 5    /* Session durations that checks get to recover after an isolation. */
+#define REPLY_MS   1000 /* Must equal the timeout of proxied requests, which share the connection's queue. */
+#define CONTACT_MS 3000 /* A reply proves for this long that the node is not isolated. */
 
 /* Sends a request to another node, with this node as the sender. `done` later receives the reply or the failure. */
 static void request(const struct node *to, struct proxy_request q, uint32_t timeout_ms, peer_done_fn *done, void *arg)

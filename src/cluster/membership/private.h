@@ -6,7 +6,8 @@
 #include "cluster/fields.h"
 #include "cluster/membership/membership.h"
 
-#define PING_MS 1000 /* Timeout of a ping to another node. */
+#define PING_MS         1000 /* Timeout of a ping to another node. */
+#define SETTLE_SESSIONS 5    /* Session durations that checks get to recover after an isolation. */
 
 /* The value of the key nodes/NODE. */
 struct node_value {
@@ -61,10 +62,11 @@ struct leader {
 
 /* The recent exchanges with peers. */
 struct peer_contact {
-    size_t n_unanswered; /* Messages that await their acknowledgement. */
-    uint64_t reached_ms; /* The latest reply. */
-    uint64_t pinged_ms;  /* The latest attempt to get one. */
-    uint64_t settled_ms; /* The end of the delay after an isolation. */
+    size_t n_unanswered;  /* Messages that await their acknowledgement. */
+    uint64_t reached_ms;  /* The latest reply. */
+    uint64_t pinged_ms;   /* The latest attempt to get one. */
+    uint64_t settled_ms;  /* The end of the delay after an isolation. */
+    uint64_t isolated_ms; /* When heartbeats were last failing without a recent reply from any peer, or 0. */
 };
 
 struct membership {
