@@ -154,7 +154,10 @@ static bool admit(struct stand_ins *s, const struct instance *i)
 {
     const struct node *owner = node_of_owner(s->deps->membership, i->owner);
     bool continues = s->is_settling && instance_n_checks(i) > 0;
-    bool is_needed = s->lacks_etcd || continues || stand_in_is_needed_for(owner);
+    /* An owner without a session may be a new process, which replies to pings but leaves its instances to adopters. */
+    bool awaits_adoption = s->is_settling && !node_has_session(owner);
+    bool lacks_owner = awaits_adoption || stand_in_is_needed_for(owner);
+    bool is_needed = s->lacks_etcd || continues || lacks_owner;
     bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL; /* Not draining, held or lost. */
     if (!is_needed || !follows_checks)
         return false;

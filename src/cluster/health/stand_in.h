@@ -22,7 +22,8 @@ void stand_ins_fini(struct stand_ins *s);
 /* Returns true if the instances of this node need a stand-in even while etcd works. */
 bool stand_in_is_needed_for(const struct node *owner);
 /* Starts a scan. With `lacks_etcd`, the replica is out of date, so all instances need a stand-in. With `is_settling`,
- * etcd is unwritable or has only just returned, so running checks continue until their instance is written. */
+ * etcd is unwritable or has only just returned, so running checks continue until their instance is written, and the
+ * instances of all owners without a session need a stand-in. */
 void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling);
 /* Starts or stops the local checks of an instance that this node does not own. */
 void stand_ins_update(struct stand_ins *s, struct instance *i);
