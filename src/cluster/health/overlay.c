@@ -233,7 +233,9 @@ static void expire_reports(struct overlay *o)
 }
 
 /* Reports the result of an instance that this node judges, to itself and to all peers. It starts when the result
- * differs from etcd and cannot be written. It then sends every change and every refresh, until the report ends. */
+ * differs from etcd and cannot be written. It also starts if the overlay has the result from this node's time as a
+ * stand-in, because the stored state would otherwise return until the write commits. It then sends every change and
+ * every refresh, until the report ends. */
 static void announce(struct overlay *o, struct instance *i)
 {
     const struct finding f = local_finding(o, i);
@@ -241,8 +243,9 @@ static void announce(struct overlay *o, struct instance *i)
         return;
     const struct report *previous = find_report(o, i);
     bool differs_from_etcd = state_with(i, f.status) != instance_stored_state(i);
-    bool can_write = cluster_store_can_write(o->deps.store);
-    if (previous == NULL && (!differs_from_etcd || can_write))
+    bool is_in_effect = state_with(i, f.status) == i->state;
+    bool can_await_write = cluster_store_can_write(o->deps.store) && !is_in_effect;
+    if (previous == NULL && (!differs_from_etcd || can_await_write))
         return;
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
