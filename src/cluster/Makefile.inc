@@ -58,6 +58,8 @@ libcluster_a_SOURCES = \
 	src/cluster/store/settings.h \
 	src/cluster/store/store.c \
 	src/cluster/store/store.h \
+	src/cluster/store/transaction.c \
+	src/cluster/store/transaction.h \
 	src/cluster/store/updates.c \
 	src/cluster/store/updates.h \
 	src/cluster/store/writes.c \

@@ -1,4 +1,4 @@
-/* Names the barrier keys, and tracks their revisions. writes.c writes and compares them. */
+/* Names the barrier keys, and tracks their revisions. transaction.c writes and compares them. */
 #include "cluster/store/barrier.h"
 
 #include <stdio.h>

@@ -11,6 +11,7 @@
  *     record.c      the value of an instance key
  *     settings.c    the paths of settings, and their recovery after an etcd restore
  *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
+ *     transaction.c builds the etcd transaction of a batch
  *     barrier.c     the keys that order creates and deregistrations across nodes
  *     pace.c        the rate at which etcd commits them
  *     updates.c     delivers updates to the registry in order
@@ -46,6 +47,7 @@
 #include "cluster/store/settings.h"
 #include "cluster/store/store.h"
 #include "cluster/store/updates.h"
+#include "cluster/store/transaction.h"
 #include "cluster/store/writes.h"
 #include "registry/registry.h"
 

@@ -54,15 +54,6 @@ struct write_queue {
     uint64_t last_batch; /* The latest batch number. */
 };
 
-/* Value of the etcd key `last`, which identifies the writer of the latest instance transaction. */
-struct last_writer {
-    const char *node;
-    uint64_t incarnation;
-    uint64_t batch;  /* Batch number, or 0 if another process wrote the transaction. */
-    uint64_t reason; /* Reason for the transaction's deletes (enum change_kind), or 0. */
-    uint64_t epoch;  /* The writer's offset of public revisions. */
-};
-
 int writes_init(struct write_queue *q) MUST_CHECK; /* After ERR_NOMEM, only writes_free may be called. */
 void writes_free(struct write_queue *q);
 
@@ -92,9 +83,6 @@ void write_abandon(struct cluster_store *s, struct write *w);
  * the registry in order with the other events. */
 void write_committed(struct cluster_store *s, struct write *w, int64_t revision, size_t position);
 
-/* Parses the value of the key `last`, which identifies the writer of a transaction. In the result, `node` is always
- * NULL, and `batch` is 0 unless this process was the writer. An invalid value gives all zeros. */
-struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv);
 /* Resolves this node's batch `number` after its watch events were applied; does nothing if it is not in flight. Writes
  * of an instance that are still in the batch had no event, so they failed a comparison. Each is requeued if a revision
  * to compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. Also refuses the
