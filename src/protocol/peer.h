@@ -26,7 +26,7 @@ enum peer_kind {
     PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
     PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
     PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
-    PEER_STATE,    /* the owner's `status` of an instance at revision `value`; `serial` is 1 for a fast failure */
+    PEER_STATE,    /* the owner's `status` of an instance at revision `value` */
     PEER_PING,     /* has no effect */
     PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
     /* Reading etcd through a peer (cluster/store/relay.h). Bytes in `id` are in hexadecimal. */
@@ -43,8 +43,11 @@ struct proxy_request {
     const char *note;  /* the REPORT's note, or NULL */
     const char *check; /* the check that the REPORT selects, or NULL */
     enum peer_kind kind;
-    const char *from;          /* the node that sends a health message */
-    uint64_t serial;           /* identifies the confirmation that a probe or a verdict belongs to */
+    const char *from; /* the node that sends a health message */
+    union {
+        uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
+        uint64_t is_fast; /* PEER_STATE: 1 for a fast failure */
+    };
     uint64_t value;            /* see enum peer_kind */
     enum failure_kind failure; /* the kind of a critical PEER_STATE */
     const char *actor;         /* the client that sent the request (ACTOR_MAX), or NULL */

@@ -196,7 +196,7 @@ static void record_report(struct overlay *o, const struct proxy_request *q, bool
     if (cluster_revision_is_newer(r->revision, q->value))
         return;
     r->revision = q->value;
-    r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->serial != 0};
+    r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->is_fast != 0};
     r->received_ms = o->ctx->now_ms;
     r->is_from_snapshot = is_from_snapshot;
     (void)context_schedule_in(o->ctx, SCAN_MS);
@@ -255,7 +255,7 @@ static void announce(struct overlay *o, struct instance *i)
                                     .value = i->revision,
                                     .status = (uint8_t)f.status,
                                     .failure = f.kind,
-                                    .serial = f.is_fast};
+                                    .is_fast = f.is_fast};
     bool has_changed = previous == NULL || previous->finding.status != f.status;
     if (has_changed || differs_from_etcd)
         record_report(o, &q, false);
