@@ -37,6 +37,8 @@ struct cli_command {
     const char *summary;           /* one line of help, starting in lower case, without a period */
     const char *details;           /* newline-terminated text for `help COMMAND`, or NULL */
     const struct arg_row *options; /* terminated by a row with key 0; may be NULL */
+    /* NULL for an external command: the program rollcall-NAME, beside `rollcall`, gets all other arguments and prints
+     * its own help. Libraries that only such a command needs then do not slow down the others. */
     int (*run)(struct cli *cli, struct args *a);
 };
 

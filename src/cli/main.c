@@ -1,11 +1,29 @@
 /* rollcall, the command line client. Looks up the command and passes it the remaining arguments. */
 #include "config.h"
 
+#include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/cli.h"
+
+/* Replaces the process with the program of an external command, and stores its path in argv[0]. The search path is not
+ * used, so that the program has the same version as this one. Returns only after an error, which is printed. */
+static int exec_external(const struct cli_command *cmd, char **argv)
+{
+    char self[PATH_MAX], path[PATH_MAX + NAME_MAX];
+    if (realpath("/proc/self/exe", self) == NULL)
+        return cli_fail(CLI_REFUSED, "cannot find rollcall-%s: /proc/self/exe: %s", cmd->name, strerror(errno));
+    *strrchr(self, '/') = '\0';
+    snprintf(path, sizeof(path), "%s/rollcall-%s", self, cmd->name);
+    argv[0] = path;
+    execv(path, argv);
+    return cli_fail(CLI_REFUSED, "cannot run %s: %s; `rollcall %s` needs this program in the directory of rollcall",
+                    path, strerror(errno), cmd->name);
+}
 
 /* Implements `rollcall help [COMMAND]`; a->at is the index of "help". Returns CLI_USAGE for an unknown command. */
 static int help(struct args *a)
@@ -18,6 +36,9 @@ static int help(struct args *a)
     const struct cli_command *cmd = cli_find_command(name);
     if (cmd == NULL)
         return CLI_USAGE;
+    char option[] = "--help";
+    if (cmd->run == NULL)
+        return exec_external(cmd, (char *[]){NULL, option, NULL});
     cli_print_command(cmd);
     return CLI_OK;
 }
@@ -40,6 +61,11 @@ static int run(struct cli *cli, int argc, char **argv)
     cli->command = cli_find_command(a.argv[a.at]);
     if (cli->command == NULL)
         return CLI_USAGE;
+    if (cli->command->run == NULL) {
+        /* The global options move up over the command's name, which leaves argv[1] free for the program's. */
+        memmove(argv + 2, argv + 1, (size_t)a.at * sizeof(*argv));
+        return exec_external(cli->command, argv + 1);
+    }
     struct args rest;
     args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->command->options);
     return cli->command->run(cli, &rest);

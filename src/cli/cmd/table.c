@@ -96,5 +96,7 @@ const struct cli_command cli_commands[] = {
      "(default: a registered service). If NAME is given, also compares the results of many lookups with the weights.\n"
      "Nothing is modified. The exit status is 1 if a check reports an error.\n",
      doctor_options, cli_cmd_doctor},
+    {"agent", "[OPTIONS]", "keep this host's service files and containers registered", NULL, NULL, NULL},
+    {"cluster", "COMMAND ...", "set up a cluster, and add or remove its hosts", NULL, NULL, NULL},
     {NULL, NULL, NULL, NULL, NULL, NULL},
 };

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import socket
 import subprocess
 
@@ -11,6 +12,7 @@ from cli_process import CliProcess
 from waiting import TIMEOUT_S
 
 REFUSED, USAGE, UNREACHABLE = 1, 2, 3
+EXTERNAL_COMMANDS = ("agent", "cluster")
 
 
 def plain(*args, env=None):
@@ -161,12 +163,33 @@ def test_help_covers_every_command(server):
     assert overview.returncode == 0 and "usage: rollcall" in overview.stdout
     commands = [line.split()[0] for line in overview.stdout.splitlines() if line.startswith("  ") and line[2].isalpha()]
     assert "register" in commands and len(commands) > 15
-    for command in commands:
+    assert set(EXTERNAL_COMMANDS) < set(commands)
+    for command in set(commands) - set(EXTERNAL_COMMANDS):
         page = plain("help", command)
         assert page.returncode == 0 and page.stdout.startswith(f"usage: rollcall {command}")
         assert plain(command, "--help").stdout == page.stdout
     assert plain("help", "lss").returncode == USAGE
     assert plain("--version").stdout.startswith("rollcall ")
+
+
+@pytest.mark.parametrize("command", EXTERNAL_COMMANDS)
+def test_external_command_runs_the_program_beside_the_client(tmp_path, command):
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "link").symlink_to(shutil.copy(os.environ["ROLLCALL"], tmp_path / "bin/rollcall"))
+    program = tmp_path / f"bin/rollcall-{command}"
+
+    def run(*args):
+        return subprocess.run([tmp_path / "link", *args], capture_output=True, text=True, timeout=TIMEOUT_S)
+
+    done = run(command)
+    assert done.returncode == REFUSED and f"cannot run {program}: No such file or directory" in done.stderr
+    program.write_text('#!/bin/sh\nfor word; do echo "$word"; done\nexit 7\n')
+    program.chmod(0o755)
+    done = run("-s", command, "--json", command, "two words", "--unknown", "--", "-h")
+    assert done.returncode == 7
+    assert done.stdout.splitlines() == ["-s", command, "--json", "two words", "--unknown", "--", "-h"]
+    assert run(command).stdout == ""
+    assert run("help", command).stdout == run(command, "--help").stdout == "--help\n"
 
 
 @pytest.mark.parametrize("address,text", [

@@ -74,7 +74,7 @@ static void every_command_has_help(void **state)
     for (const struct cli_command *v = cli_commands; v->name != NULL; v++) {
         assert_true(strlen(v->summary) > 10 && v->summary[strlen(v->summary) - 1] != '.');
         assert_true(v->details == NULL || v->details[strlen(v->details) - 1] == '\n');
-        assert_non_null(v->run);
+        assert_true(v->run != NULL || (v->details == NULL && v->options == NULL));
         for (const struct arg_row *row = v->options; row != NULL && row->key != 0; row++) {
             assert_true(strlen(row->help) > 5);
             for (const struct arg_row *other = args_global; other->key != 0; other++) {
