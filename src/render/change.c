@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "registry/override/override.h"
+#include "registry/setting/value.h"
 #include "render/render.h"
 
 /* Writes a list of tags that are separated by commas as an array. */
@@ -68,7 +68,7 @@ static void write_override_fields(struct writer *w, const char *key, const struc
     must(setting->kind == SETTING_OVERRIDE);
     int rc = override_decode(setting, &o, NULL);
     must(rc == 0);
-    writer_text(w, key, override_event_name(&o, setting->value == NULL));
+    writer_text(w, key, setting_event_name(setting));
     override_write_fields(w, &o);
 }
 
@@ -92,12 +92,22 @@ static void write_audited_instance_fields(struct writer *w, const struct change 
     writer_text(w, "state", instance_state_name(c->new_state));
 }
 
+static void write_audited_setting_fields(struct writer *w, const struct registry_setting *setting)
+{
+    if (!setting_is_private(setting)) {
+        write_override_fields(w, "event", setting);
+        return;
+    }
+    writer_text(w, "event", setting_event_name(setting));
+    writer_text(w, "name", setting->key);
+}
+
 void render_audit(struct writer *w, const struct change *c, uint64_t number)
 {
     writer_open_map(w, NULL);
     writer_text(w, "severity", "audit");
     if (c->setting != NULL)
-        write_override_fields(w, "event", c->setting);
+        write_audited_setting_fields(w, c->setting);
     else
         write_audited_instance_fields(w, c);
     writer_number(w, "number", number);

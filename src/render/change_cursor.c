@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "registry/setting/value.h"
+
 #define STEPS_MAX 4096 /* services, instances, changes and filters examined per slice */
 
 /* What is left of the current slice. */
@@ -101,12 +103,13 @@ static void step_snapshot(struct change_cursor *c, const struct render_context *
         end_snapshot(c);
 }
 
-/* Passes a change of an instance or, if it has a setting, of an override to the sink, which may ignore the latter. */
+/* Passes a change of an instance or, if it has a setting, of an override to the sink, which may ignore the latter.
+ * Skips the other kinds of settings. */
 static void send_change(const struct change_sink *sink, const struct change *change)
 {
     if (change->setting == NULL)
         sink->change(sink->arg, change);
-    else if (sink->override != NULL)
+    else if (sink->override != NULL && !setting_is_private(change->setting))
         sink->override(sink->arg, change);
 }
 

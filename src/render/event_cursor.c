@@ -6,6 +6,7 @@
 
 #include "base/minmax.h"
 #include "notify/alert_json.h"
+#include "registry/setting/value.h"
 
 /* Covers the whole change log of the default size, and bounds the time of one request if that is larger. */
 #define AUDIT_CHANGES_MAX    (10000 + CHANGELOG_OLDER_MAX)
@@ -44,13 +45,20 @@ void event_cursor_resume(struct event_cursor *c, const struct render_context *co
     c->revision = MIN(number / NUMBERS_PER_REVISION, newest_change);
 }
 
+static bool may_see(const struct access_client *client, const struct change *change)
+{
+    if (change->setting != NULL && setting_is_private(change->setting))
+        return access_allows(client, RIGHT_ADMIN, NULL);
+    return access_allows(client, RIGHT_READ, change->service);
+}
+
 /* Returns true if a client made the current change, and its service is selected and readable. */
 static bool shows_change(const struct event_cursor *c, const struct render_context *context)
 {
     char folded[SERVICE_NAME_MAX + 1];
     bool is_by_client = c->change->actor != NULL;
 
-    if (!is_by_client || !access_allows(context->client, RIGHT_READ, c->change->service))
+    if (!is_by_client || !may_see(context->client, c->change))
         return false;
     return c->service[0] == '\0' || strcmp(label_fold(c->change->service, folded), c->service) == 0;
 }

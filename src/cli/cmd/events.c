@@ -19,8 +19,8 @@ const struct arg_row events_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Writes the service, the instance and the reason, as far as the event has them. Then adds the audit fields of a
- * client's change, up to the first missing one, and the duration of a resolved alert. */
+/* Writes the service, the instance or the setting's name, and the reason, as far as the event has them. Then adds the
+ * audit fields of a client's change, and the duration of a resolved alert. */
 static void write_details(const struct reply *event, struct buf *out)
 {
     static const char *const audit_fields[] = {"address", "state", "token", "client", "interface"};
@@ -33,14 +33,16 @@ static void write_details(const struct reply *event, struct buf *out)
     if (service[0] != '\0' && id[0] != '\0')
         buf_putc(out, ' ');
     screen_text(out, id);
+    screen_text(out, reply_field_text(event, "name", ""));
     if (reason[0] != '\0') {
         buf_puts(out, "  ");
         screen_text(out, reason);
     }
-    for (size_t i = 0; i < sizeof(audit_fields) / sizeof(audit_fields[0]); i++) {
+    bool is_audit = strcmp(reply_field_text(event, "severity", ""), "audit") == 0;
+    for (size_t i = 0; is_audit && i < sizeof(audit_fields) / sizeof(audit_fields[0]); i++) {
         const char *value = reply_field_text(event, audit_fields[i], NULL);
         if (value == NULL)
-            break;
+            continue;
         buf_printf(out, "  %s=", audit_fields[i]);
         screen_text(out, value);
     }

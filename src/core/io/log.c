@@ -8,7 +8,7 @@
 
 #include "access/access.h"
 #include "base/log.h"
-#include "registry/override/override.h"
+#include "registry/setting/value.h"
 
 /* Writes the reason for a flap suppression to `out`, with its count and the check's message, and returns `out`. */
 static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
@@ -118,7 +118,7 @@ static void log_override(const struct setting_change *change)
     const struct actor_fields by = actor_split(change->actor);
     if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
         return;
-    const char *event = override_event_name(&o, change->setting->value == NULL);
+    const char *event = setting_event_name(change->setting);
     switch (o.target) {
     case OVERRIDE_INSTANCE:
         log_event(LOG_LEVEL_INFO, event, "service", o.service, "id", o.id, "weight",
@@ -135,6 +135,16 @@ static void log_override(const struct setting_change *change)
     }
 }
 
+static void log_setting(const struct setting_change *change)
+{
+    if (!setting_is_private(change->setting)) {
+        log_override(change);
+        return;
+    }
+    const struct actor_fields by = actor_split(change->actor);
+    log_event(LOG_LEVEL_INFO, setting_event_name(change->setting), "name", change->setting->key, ACTOR_LOG(by), NULL);
+}
+
 /* Returns true if the change of a service or an instance is logged above debug level. */
 static bool has_log_line(const struct effect *x)
 {
@@ -146,8 +156,7 @@ static bool has_log_line(const struct effect *x)
 void core_log_change(void *arg, const struct effect *x)
 {
     if (x->type == EFFECT_SETTING) {
-        if (x->u.setting.setting->kind == SETTING_OVERRIDE)
-            log_override(&x->u.setting);
+        log_setting(&x->u.setting);
         return;
     }
     const struct service *s = x->u.change.service;

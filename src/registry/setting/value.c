@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/must.h"
+
 int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
 {
     switch (s->kind) {
@@ -23,4 +25,19 @@ char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MA
     if (override_decode(s, &override, NULL) == 0)
         strcpy(out, override.service);
     return out;
+}
+
+const char *setting_event_name(const struct registry_setting *s)
+{
+    union setting_value value;
+    int rc = setting_decode(s, &value, NULL);
+    must(rc == 0);
+    bool is_deletion = s->value == NULL;
+    switch (s->kind) {
+    case SETTING_OVERRIDE:
+        return override_event_name(&value.override, is_deletion);
+    case N_SETTING_KINDS:
+        break;
+    }
+    return "";
 }

@@ -15,5 +15,14 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
 /* Finds the folded name of the service that a valid setting concerns, or "" if it concerns no single service. A client
  * may see changes of the setting only if it may read that service, or all services. Returns `out`. */
 char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1]);
+/* Returns the name of the event that a valid setting or its deletion is, for the log and the audit trail. */
+const char *setting_event_name(const struct registry_setting *s);
+
+/* Returns whether the setting's value may hold secrets. Watchers do not see its changes. The log and the audit trail
+ * show only the event and the key, and the audit trail only to admins. */
+static inline bool setting_is_private(const struct registry_setting *s)
+{
+    return s->kind != SETTING_OVERRIDE;
+}
 
 #endif
