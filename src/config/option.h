@@ -30,6 +30,14 @@ struct option_type {
     void (*clear)(const struct option *row, void *base); /* frees the field's memory; may be NULL */
 };
 
+/* Whether an option should agree on all nodes of a cluster, so that the shared settings may set it. */
+enum option_sharing {
+    OPTION_LOCAL,
+    OPTION_SHARED,
+    OPTION_SHARED_SECRET,  /* The value is never shown. */
+    OPTION_SHARED_CONTENT, /* The local value names a file with a secret. The shared value is that secret. */
+};
+
 struct option {
     const char *section, *key;
     const struct option_type *type;
@@ -42,7 +50,8 @@ struct option {
     const char *const *words; /* valid keywords in enum order, NULL-terminated */
     const char *sample;       /* example for the sample configuration, used if the default is empty */
     bool is_fixed;            /* Changing the option requires a restart. */
-    const char *help;         /* documentation: one paragraph of complete sentences, without markup */
+    enum option_sharing sharing;
+    const char *help; /* documentation: one paragraph of complete sentences, without markup */
 };
 
 /* Describes a configuration section. The callbacks are optional and return 0 or ERR_BADARG. */

@@ -118,6 +118,7 @@ static const struct option access_options[] = {
              "changes to open connections too. Without tokens, a password or anonymous rights, every client has full "
              "access."},
     {"access", "anonymous", &option_text, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
+     .sharing = OPTION_SHARED,
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
              "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "
              "storage_quota=SIZE and one rate_quota=SIZE, which can be added as for a token."},
@@ -202,17 +203,19 @@ static const struct option registry_options[] = {
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},
     {"registry", "lease_default", &option_duration, AT(registry.options.lease_default_ms), .value = "30s",
-     .min = SECOND, .max = DAY,
+     .min = SECOND, .max = DAY, .sharing = OPTION_SHARED,
      .help = "Lease duration for registrations that do not specify one. An instance is removed if its lease is not "
              "renewed within this time."},
     {"registry", "lease_min", &option_duration, AT(registry.options.lease_min_ms), .value = "1s", .min = SECOND,
-     .max = DAY, .help = "Minimum lease duration that a registration may request."},
+     .max = DAY, .sharing = OPTION_SHARED, .help = "Minimum lease duration that a registration may request."},
     {"registry", "lease_max", &option_duration, AT(registry.options.lease_max_ms), .value = "24h", .min = SECOND,
-     .max = DAY, .help = "Maximum lease duration that a registration may request."},
+     .max = DAY, .sharing = OPTION_SHARED, .help = "Maximum lease duration that a registration may request."},
     {"registry", "allow_permanent", &option_yesno, AT(registry.options.allow_permanent), .value = "yes",
+     .sharing = OPTION_SHARED,
      .help = "Whether clients may register permanent instances (TTL 0), "
              "which never expire and must be deregistered explicitly."},
     {"registry", "session_grace", &option_duration, AT(registry.options.session_grace_ms), .value = "5s", .max = HOUR,
+     .sharing = OPTION_SHARED,
      .help = "Grace period after which an instance registered with the SESSION option expires once its client's "
              "connection has closed."},
     {"registry", "history", &option_count, AT(registry.history), .value = "10000", .min = 16, .max = 1000000,
@@ -225,9 +228,9 @@ static const struct option registry_options[] = {
      .help = "Maximum number of rollcall protocol connections, plus one eighth for new clients. At the limit, the "
              "server closes unauthenticated connections first, then those of the token that has the most."},
     {"registry", "max_services", &option_count, AT(registry.options.max_services), .value = "100000", .min = 1,
-     .max = 10000000, .help = "Maximum number of services in the registry."},
+     .max = 10000000, .sharing = OPTION_SHARED, .help = "Maximum number of services in the registry."},
     {"registry", "max_instances", &option_count, AT(registry.options.max_instances), .value = "10000", .min = 1,
-     .max = 1000000, .help = "Maximum number of instances per service."},
+     .max = 1000000, .sharing = OPTION_SHARED, .help = "Maximum number of instances per service."},
 };
 
 const struct config_section registry_section = {"registry", OPTIONS(registry_options), .finish = registry_finish,

@@ -94,6 +94,7 @@ static const struct option dns_options[] = {
              "0.0.0.0:53 and [::]:53 to listen on all interfaces. An address that this host does not have, here or in "
              "another listen option, causes a warning and is served as soon as it appears."},
     {"dns", "domain", &option_domains, LIST_AT(dns.domains, dns.n_domains), .value = "service.local",
+     .sharing = OPTION_SHARED,
      .help = "Domains for which the server is authoritative. Every registered service appears in each of them. The "
              "domains must not be nested, and each is limited to 120 bytes."},
     {"dns", "zone_file", &option_files, AT(dns.zone_files), .value = "", .sample = "/etc/rollcall/service.local.zone",
@@ -105,17 +106,22 @@ static const struct option dns_options[] = {
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
              "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},
     {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "1s", .min = SECOND, .max = DAY,
+     .sharing = OPTION_SHARED,
      .help = "TTL of the DNS records of services. A cache can return a failed instance for this long. "
              "The server lowers the TTL in a response if an instance's lease could expire sooner."},
     {"dns", "ttl_min", &option_seconds, AT(dns.ttl_min_s), .value = "1s", .min = SECOND, .max = HOUR,
+     .sharing = OPTION_SHARED,
      .help = "Minimum TTL of the DNS records of services. It applies even if an instance's lease is about to expire."},
     {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "1s", .max = DAY,
+     .sharing = OPTION_SHARED,
      .help = "Time for which clients may cache NXDOMAIN and NODATA responses. "
              "If a zone file has an SOA record, its TTL and its minimum field also limit this time."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "0", .max = 4096,
+     .sharing = OPTION_SHARED,
      .help = "Maximum number of addresses in an A or AAAA response for a service. With 0, a balanced response has up "
              "to 8, and the others have no limit."},
     {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "auto", .words = answer_mode_names,
+     .sharing = OPTION_SHARED,
      .help = "Which of a service's addresses an A or AAAA response contains. With balanced, it has only addresses of "
              "the lowest priority value that keep connections in line with the weights, even if the client sorts them "
              "or a cache shuffles them; proxies and gRPC then need the name all.NAME. With auto, it has every address "
@@ -123,21 +129,24 @@ static const struct option dns_options[] = {
              "unequal weights. Weights in Consul's format do not cause that. The values all and one ignore priorities, "
              "and all sets TC if the addresses do not fit. The command rollcall set overrides this option."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
+     .sharing = OPTION_SHARED,
      .help = "Order of the instances in a response, for load balancing: rotate (weighted round robin), random "
              "(weighted random), or fixed (the same order every time)."},
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
+     .sharing = OPTION_SHARED,
      .help = "Response for a service that has no healthy instance: nodata (NOERROR without records), nxdomain, or all "
              "(every registered instance, regardless of its state). "
              "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
              "its peers name exists below it. "
              "Clusters listed in the failover option are tried first."},
-    {"dns", "failover", &option_clusters, AT(dns.failover), .value = "",
+    {"dns", "failover", &option_clusters, AT(dns.failover), .value = "", .sharing = OPTION_SHARED,
      .help = "Domains of other clusters to query, in order, when a service has no healthy instance in any region of "
              "this cluster, for example dc2.service.local, dc3.service.local. Each domain needs a [forward DOMAIN] "
              "section. The client receives the first response that contains an instance, with its TTL capped at the "
              "ttl option. When set in [dns], failover also covers services that are unknown to this cluster. It "
              "applies only to DNS, not to the PICK command or the HTTP API. If empty, failover is disabled."},
     {"dns", "protect_threshold", &option_count16, AT(dns.policy.protect_threshold), .value = "0", .max = 100,
+     .sharing = OPTION_SHARED,
      .help =
          "Percentage of healthy instances below which a service enters protection mode. In this mode, DNS responses "
          "also include the failed instances, because a mass failure is more likely to be a network problem. An "
@@ -145,6 +154,7 @@ static const struct option dns_options[] = {
          "draining and never healthy instances are neither counted nor served. If this option is set, an instance "
          "whose lease expires is retained in the state lost for protect_time. 0 disables protection mode."},
     {"dns", "protect_time", &option_duration, AT(dns.policy.protect_time_ms), .value = "10m", .min = SECOND, .max = DAY,
+     .sharing = OPTION_SHARED,
      .help = "Maximum time for which a service stays in protection mode (see protect_threshold), and the time for "
              "which an instance with an expired lease is retained in the state lost. The time limit is reset once the "
              "service has been above protect_threshold for this long."},
@@ -192,6 +202,7 @@ static const struct option dns_options[] = {
              "outside all configured subnets, and for instances outside them that register with this server without a "
              "region. If empty, such clients receive instances from all regions."},
     {"dns", "region_threshold", &option_count16, AT(dns.region_threshold), .value = "70", .min = 1, .max = 100,
+     .sharing = OPTION_SHARED,
      .help = "Percentage of a service's instances in a region, by weight, that must be healthy for the region to serve "
              "all of its own clients. Below this threshold, a growing share of the clients receives instances from "
              "other regions (spillover), so that the remaining instances are not overloaded."},
@@ -239,27 +250,31 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
 
 static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .sample = "10s", .min = SECOND, .max = DAY,
-     .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
+     .sharing = OPTION_SHARED, .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .max = 4096,
+     .sharing = OPTION_SHARED,
      .help = "Maximum number of addresses in a response for this service. Overrides [dns] max_answers."},
     {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "balanced", .words = answer_mode_names,
+     .sharing = OPTION_SHARED,
      .help = "Which of this service's addresses an A or AAAA response contains. "
              "Overrides [dns] answer."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .sample = "random", .words = order_words,
+     .sharing = OPTION_SHARED,
      .help = "Order of this service's instances in a response, for load balancing. Overrides [dns] order."},
     {"service", "on_empty", &option_choice, SERVICE_AT(policy.on_empty), .sample = "all", .words = on_empty_words,
-     .help = "Response when this service has no healthy instance. Overrides [dns] on_empty."},
-    {"service", "failover", &option_clusters, SERVICE_AT(failover),
+     .sharing = OPTION_SHARED, .help = "Response when this service has no healthy instance. Overrides [dns] on_empty."},
+    {"service", "failover", &option_clusters, SERVICE_AT(failover), .sharing = OPTION_SHARED,
      .help = "Domains of other clusters to query when this service has no healthy instance. An empty value disables "
              "failover for this service. Overrides [dns] failover."},
     {"service", "protect_threshold", &option_count16, SERVICE_AT(policy.protect_threshold), .sample = "50", .max = 100,
+     .sharing = OPTION_SHARED,
      .help = "Percentage of healthy instances below which this service's failed instances are also served (protection "
              "mode). 0 disables protection mode. Overrides [dns] protect_threshold."},
     {"service", "protect_time", &option_duration, SERVICE_AT(policy.protect_time_ms), .sample = "10m", .min = SECOND,
-     .max = DAY,
+     .max = DAY, .sharing = OPTION_SHARED,
      .help = "Maximum time for which this service's failed instances are served in protection mode. "
              "Overrides [dns] protect_time."},
-    {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz",
+    {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz", .sharing = OPTION_SHARED,
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
              "the REGISTER command in rollcall-protocol(7)."},
 };
@@ -313,11 +328,11 @@ static int region_finish(const struct ini_section *s, struct config *c, struct e
 
 static const struct option region_options[] = {
     {"region", "subnets", &option_networks, REGION_AT(subnets, n_subnets), .value = "", .len_max = CONFIG_SUBNETS_MAX,
-     .sample = "10.1.0.0/16, 2001:db8:1::/48",
+     .sample = "10.1.0.0/16, 2001:db8:1::/48", .sharing = OPTION_SHARED,
      .help = "Networks of the clients and instances in this region. If the networks of several regions contain an "
              "address, the longest prefix wins. The limit is 256 networks. If you have more, list a covering prefix "
              "and assign the exceptions to their own regions."},
-    {"region", "fallback", &option_regions, REGION_AT(fallback, n_fallback), .value = "",
+    {"region", "fallback", &option_regions, REGION_AT(fallback, n_fallback), .value = "", .sharing = OPTION_SHARED,
      .help = "Regions that serve this region's clients when too few local instances are healthy, in order of "
              "preference, for example eu-central, us-east. They are used before any other region."},
 };

@@ -23,15 +23,17 @@ static const struct option options[] = {
      .help = "Networks that health checks may probe, after name resolution and redirects. If empty, all are allowed. "
              "Link-local, multicast and cloud metadata addresses always need an entry within their own range, such as "
              "169.254.7.0/24."},
-    {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100,
+    {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100, .sharing = OPTION_SHARED,
      .help = "Threshold for flap suppression. Each change between healthy and unhealthy increments a counter, which "
              "decays by flap_changes per flap_window. If the counter exceeds the threshold, the instance enters the "
              "state held and is excluded from DNS responses, initially for flap_hold. 0 disables flap suppression."},
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
+     .sharing = OPTION_SHARED,
      .help =
          "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "
          "by flap_changes per period. A period without suppression also halves the duration of the next suppression."},
     {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = FLAP_HOLD_MAX_MS,
+     .sharing = OPTION_SHARED,
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
              "suppression, up to 10 minutes. Afterwards, the health checks determine the instance's state again."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,

@@ -256,31 +256,35 @@ static const char *const notify_format_words[] = {"json", "slack", "matrix", "al
 
 static const struct option options[] = {
     {"notify", "type", &option_choice, AT(type), .sample = "webhook", .words = notify_type_words,
+     .sharing = OPTION_SHARED,
      .help = "Delivery method for notifications: mail, webhook (an HTTP request), exec (a local program) or syslog."},
     {"notify", "url", &option_url, AT(url), .max = 2000, .sample = "https://hooks.example.com/rollcall",
-     .help = "HTTP or HTTPS URL to which a webhook notifier sends its notifications."},
+     .sharing = OPTION_SHARED_SECRET, .help = "HTTP or HTTPS URL to which a webhook notifier sends its notifications."},
     {"notify", "format", &option_choice, AT(format), .value = "json", .words = notify_format_words,
+     .sharing = OPTION_SHARED,
      .help = "Payload format of a webhook: json (the native format, with all details), slack (also for Mattermost and "
              "compatible services), matrix (a Matrix room message), or alertmanager (Alertmanager API v2)."},
     {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sample = "smtp.example.com:587",
+     .sharing = OPTION_SHARED,
      .help = "For type = mail, the SMTP server as host:port, or smtps://host for implicit TLS (usually port 465). If "
              "empty, the mail server on this host is used. For type = syslog, "
              "the path of the syslog socket, by default /dev/log."},
-    {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes",
+    {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes", .sharing = OPTION_SHARED,
      .help = "Whether mail delivery requires STARTTLS and a valid server certificate. A mail server on this host is "
              "exempt. With no, the mail and any password are sent unencrypted."},
     {"notify", "to", &option_mails, LIST_AT(to), .value = "", .max = 254, .sample = "ops@example.com",
-     .help = "Recipient addresses of notification mail."},
+     .sharing = OPTION_SHARED, .help = "Recipient addresses of notification mail."},
     {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sample = "rollcall@example.com",
+     .sharing = OPTION_SHARED,
      .help = "Sender address of notification mail. If empty, the sender is rollcall at the recipient's domain."},
-    {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall",
+    {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall", .sharing = OPTION_SHARED,
      .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
              "the password is sent as a bearer token."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/mail-password",
+     .sample = "/etc/rollcall/mail-password", .sharing = OPTION_SHARED_CONTENT,
      .help = "File whose first line is the password for the mail server or webhook."},
     {"notify", "secret_file", &option_path, AT(secret_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/hook-secret",
+     .sample = "/etc/rollcall/hook-secret", .sharing = OPTION_SHARED_CONTENT,
      .help = "File whose first line is the key used to sign webhook requests with HMAC-SHA256, so that the receiver "
              "can verify the sender."},
     {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
@@ -293,14 +297,15 @@ static const struct option options[] = {
              "/usr/bin/msmtp, that is used instead of an SMTP server. Most sendmail programs need setuid or setgid "
              "privileges, which [server] sandbox prevents."},
     {"notify", "services", &option_texts, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
-     .sample = "web, db-*",
+     .sample = "web, db-*", .sharing = OPTION_SHARED,
      .help = "Services whose alerts this notifier receives. In a name, * matches any sequence of characters. If empty, "
              "the notifier receives alerts for all services and for the server itself."},
     {"notify", "tags", &option_texts, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
+     .sharing = OPTION_SHARED,
      .help = "Restricts this notifier to instances that have one of these tags, and to services that have such an "
              "instance. If empty, alerts are not filtered by tag."},
     {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
-     .sample = "critical, service_down, service_up",
+     .sample = "critical, service_down, service_up", .sharing = OPTION_SHARED,
      .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
              "expired), flapping (it is suppressed because its health changes too often), passing (it recovered), "
              "removed (a failed instance or service was removed), service_down (a service has no healthy instance), "
@@ -308,16 +313,18 @@ static const struct option options[] = {
              "certificate) and restored (that problem is resolved). If empty, all events are sent. A recovery is sent "
              "only to notifiers that received the original alert."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
+     .sharing = OPTION_SHARED,
      .help =
          "Minimum severity of the alerts that this notifier receives. An alert is critical if a service has no healthy "
          "instance or registrations fail. It is a warning if other instances or nodes compensate for the failure. A "
          "recovery is sent to the notifiers that received the original alert, regardless of this option."},
-    {"notify", "group_wait", &option_duration, AT(group_ms), .value = "30s", .max = HOUR,
+    {"notify", "group_wait", &option_duration, AT(group_ms), .value = "30s", .max = HOUR, .sharing = OPTION_SHARED,
      .help = "Time for which events are collected before they are sent as one notification. An alert that resolves "
              "within this time is not sent. 0 sends alerts immediately."},
     {"notify", "repeat_interval", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
+     .sharing = OPTION_SHARED,
      .help = "Interval at which notifications for unresolved alerts are repeated. 0 disables these reminders."},
-    {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00",
+    {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00", .sharing = OPTION_SHARED,
      .help = "Daily period, as HH:MM-HH:MM in the host's time zone, during which only critical alerts and their "
              "recoveries are sent. Other alerts are sent when the period ends, if they are still active. If empty, "
              "there are no quiet hours."},
