@@ -21,7 +21,8 @@
 #define CONFIG_HOST_MAX     255     /* maximum length of a host name, in bytes */
 #define CONFIG_DOMAIN_MAX   120     /* maximum wire length of a domain; leaves room for ID.SERVICE labels */
 #define CONFIG_LINE_MAX     4096    /* maximum line length in bytes; a longer line is an error */
-#define CONFIG_FILE_MAX     1048576 /* maximum size of the configuration file, in bytes */
+#define CONFIG_FILE_MAX     1048576 /* maximum size of a configuration file, in bytes */
+#define CONFIG_DROP_INS_MAX 256     /* maximum number of files in conf.d */
 #define CONFIG_SECTIONS_MAX 4096    /* maximum number of sections */
 #define CONFIG_REGIONS_MAX  64
 
@@ -76,6 +77,7 @@ struct config_script { /* a [script NAME] section; health checks can run only th
     uint32_t timeout_ms;
 };
 
+struct ini_file;
 struct ini_section;
 
 /* The values of a section: an array of its struct. The unnamed section comes first, then named ones in file order. */
@@ -146,6 +148,7 @@ struct config {
     size_t n_scripts;
     bool is_dev;
     const struct config_schema *schema;
+    struct ini_file *ini;          /* the values as written, with their origins; owned */
     struct config_values values[]; /* one for each section of the schema */
 };
 
@@ -165,21 +168,38 @@ static inline bool config_has_credentials(const struct config *c)
 struct config_source {
     const struct config_schema *schema; /* must outlive the configuration */
     const char *path;                   /* configuration file, or NULL to use only the defaults */
+    bool is_optional;                   /* `path` need not exist; the conf.d beside it is still read */
     bool is_dev;                        /* --dev: use the development defaults, and no default file */
     const struct config_override *overrides;
     size_t n_overrides;
+};
+
+/* One INI text. Its keys replace those of earlier layers, and the command line replaces the keys of all layers. */
+struct config_layer {
+    const char *label; /* the name in messages, such as the path of the file */
+    const char *text;
+    size_t len;
 };
 
 /* Parses and validates `text`, which messages call `label`. Returns 0, ERR_NOMEM, or ERR_BADARG with a message such as
  * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". The caller frees the result. */
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e) MUST_CHECK;
+/* Like config_parse(), for several layers. Only the merged result is validated. The layers are not referenced later. */
+int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
+                        struct config **out, struct err *e) MUST_CHECK;
 void config_free(struct config *c); /* accepts NULL */
 /* Returns the parsed values of a section, which must be in the schema of `c`. */
 const struct config_values *config_values(const struct config *c, const struct config_section *section);
 
 /* Appends a comma-separated list ("section.key") of the options that differ and need a restart to take effect. */
 void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out);
+
+/* Returns a line for each key that a later layer sets to another value, such as
+ * "a.conf:2: [dns] ttl is overridden by b.conf:7\n". The text lives as long as `c`. */
+const char *config_overridden(const struct config *c);
+/* Appends the merged configuration as INI text, with the origin of each value in a comment. Omits the defaults. */
+void config_write_settings(const struct config *c, struct buf *out);
 
 /* Appends the sample configuration, in which every option is documented and commented out. */
 void config_write_sample(const struct config_schema *schema, struct buf *out);

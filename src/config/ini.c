@@ -26,7 +26,7 @@ struct ini_input {
     struct ini_file *ini;
     struct err *e;
     const char *at, *end;        /* the text not yet read */
-    unsigned line;               /* number of the current line, starting at 1 */
+    struct ini_origin origin;    /* the current line; the first is 1 */
     struct ini_section *section; /* current section, or NULL before the first heading */
     int rc;
 };
@@ -41,6 +41,10 @@ void ini_fini(struct ini_file *file)
         free(s->name);
         free(s);
     }
+    for (size_t i = 0; i < file->n_labels; i++)
+        free(file->labels[i]);
+    free(file->labels);
+    buf_fini(&file->overridden);
 }
 
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section)
@@ -86,17 +90,48 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
     va_end(args);
     char heading[ERR_TEXT_MAX];
     heading_text(s, heading);
-    unsigned line = s->line;
+    struct ini_origin origin = s->origin;
     if (key != NULL && ini_value(s, key) != NULL) {
-        line = s->settings[row_index(s->section, key)].line;
-        if (line == 0) /* The value comes from the command line. */
+        origin = s->settings[row_index(s->section, key)].origin;
+        if (origin.label == NULL) /* The value comes from the command line. */
             return err_set(e, ERR_BADARG, "-o %s.%s: %s", heading, key, reason);
     }
-    if (line == 0) /* The section is not in the file. */
+    if (origin.label == NULL) /* The section is in no layer. */
         return err_set(e, ERR_BADARG, "[%s] %s: %s", heading, key != NULL ? key : "", reason);
     if (key == NULL)
-        return err_set(e, ERR_BADARG, "%s:%u: %s", s->ini->label, line, reason);
-    return err_set(e, ERR_BADARG, "%s:%u: [%s] %s: %s", s->ini->label, line, heading, key, reason);
+        return err_set(e, ERR_BADARG, "%s:%u: %s", origin.label, origin.line, reason);
+    return err_set(e, ERR_BADARG, "%s:%u: [%s] %s: %s", origin.label, origin.line, heading, key, reason);
+}
+
+const char *config_overridden(const struct config *c)
+{
+    return buf_cstr(&c->ini->overridden);
+}
+
+/* Appends the heading of `s` and the keys that are set, each with its origin. Appends nothing if there are none. */
+static void section_write(const struct ini_section *s, struct buf *out)
+{
+    char heading[ERR_TEXT_MAX];
+    bool has_heading = false;
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        const struct setting *at = &s->settings[i];
+        if (at->value == NULL)
+            continue;
+        if (!has_heading)
+            buf_printf(out, "[%s]\n", heading_text(s, heading));
+        has_heading = true;
+        buf_printf(out, "%s = %s", s->section->rows[i].key, at->value);
+        if (at->origin.label != NULL)
+            buf_printf(out, "  # %s:%u\n", at->origin.label, at->origin.line);
+        else
+            buf_puts(out, "  # command line or environment\n");
+    }
+}
+
+void config_write_settings(const struct config *c, struct buf *out)
+{
+    for (const struct ini_section *s = c->ini->first; s != NULL; s = s->next)
+        section_write(s, out);
 }
 
 /* ── sections ── */
@@ -141,8 +176,8 @@ static bool is_same_name(const struct config_section *s, const char *a, const ch
 }
 
 /* Finds the section or appends it. `name` is "" for an unnamed one. Returns its index in the list, or ERR_NOMEM. */
-static int section_get(struct ini_file *file, const struct config_section *section, const char *name, unsigned line,
-                       struct ini_section **out)
+static int section_get(struct ini_file *file, const struct config_section *section, const char *name,
+                       struct ini_origin origin, struct ini_section **out)
 {
     struct ini_section **link = &file->first;
     int position = 0;
@@ -159,7 +194,7 @@ static int section_get(struct ini_file *file, const struct config_section *secti
     struct ini_section *s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     if (s == NULL)
         return ERR_NOMEM;
-    *s = (struct ini_section){.section = section, .ini = file, .line = line};
+    *s = (struct ini_section){.section = section, .ini = file, .origin = origin};
     *link = s;
     *out = s;
     if (name[0] != '\0') {
@@ -172,7 +207,7 @@ static int section_get(struct ini_file *file, const struct config_section *secti
 
 /* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". Returns 0,
  * ERR_NOMEM, or ERR_BADARG for an invalid heading or too many sections. */
-static int section_open(struct ini_file *file, const char *heading, unsigned line, struct ini_section **out,
+static int section_open(struct ini_file *file, const char *heading, struct ini_origin origin, struct ini_section **out,
                         struct err *e)
 {
     char word[64];
@@ -185,7 +220,7 @@ static int section_open(struct ini_file *file, const char *heading, unsigned lin
     int rc = section_name_check(section, name, e);
     if (rc != 0)
         return rc;
-    int position = section_get(file, section, name, line, out);
+    int position = section_get(file, section, name, origin, out);
     if (position == CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
     if (position < 0)
@@ -214,23 +249,27 @@ static int unknown_key(const struct ini_section *s, const char *key, struct err 
     return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; see rollcalld.conf(5)", key, s->section->name);
 }
 
-/* Stores a value. A duplicate key is an error, except for a command-line override (`line` 0), which replaces it. */
-static int setting_put(struct ini_section *s, const char *key, const char *value, unsigned line, struct err *e)
+/* Stores a value, which replaces that of an earlier layer. A duplicate key within one layer is an error. */
+static int setting_put(struct ini_file *file, struct ini_section *s, const char *key, const char *value,
+                       struct ini_origin origin, struct err *e)
 {
+    char heading[ERR_TEXT_MAX];
     int i = row_index(s->section, key);
     if (i < 0)
         return unknown_key(s, key, e);
     struct setting *at = &s->settings[i];
-    if (line != 0 && at->value != NULL) {
-        char heading[ERR_TEXT_MAX];
+    bool is_repeated = origin.label != NULL && at->value != NULL;
+    if (is_repeated && at->origin.label == origin.label)
         return err_set(e, ERR_BADARG, "duplicate key \"%s\" in [%s], first set on line %u", key,
-                       heading_text(s, heading), at->line);
-    }
+                       heading_text(s, heading), at->origin.line);
+    if (is_repeated && strcmp(at->value, value) != 0)
+        buf_printf(&file->overridden, "%s:%u: [%s] %s is overridden by %s:%u\n", at->origin.label, at->origin.line,
+                   heading_text(s, heading), key, origin.label, origin.line);
     char *copy = strdup(value);
     if (copy == NULL)
         return ERR_NOMEM;
     free(at->value);
-    *at = (struct setting){.value = copy, .line = line};
+    *at = (struct setting){.value = copy, .origin = origin};
     return 0;
 }
 
@@ -240,7 +279,7 @@ static int setting_put(struct ini_section *s, const char *key, const char *value
 static void reader_fail(struct ini_input *r, int rc, const struct err *reason)
 {
     if (rc != 0 && r->rc == 0)
-        r->rc = err_set(r->e, rc, "%s:%u: %s", r->ini->label, r->line, reason->text);
+        r->rc = err_set(r->e, rc, "%s:%u: %s", r->origin.label, r->origin.line, reason->text);
 }
 
 static bool is_space(char c)
@@ -267,7 +306,7 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
         close--;
     char heading[CONFIG_LINE_MAX];
     snprintf(heading, sizeof(heading), "%.*s", (int)(close - begin), begin);
-    return section_open(r->ini, heading, r->line, &r->section, e);
+    return section_open(r->ini, heading, r->origin, &r->section, e);
 }
 
 /* Returns ERR_BADARG if the line is too long or has a control character other than a tab. */
@@ -292,7 +331,7 @@ static const char *next_line(struct ini_input *r, size_t *len)
         end = r->end;
         r->at = r->end;
     }
-    r->line++;
+    r->origin.line++;
     if (end > line && end[-1] == '\r')
         end--;
     while (line < end && is_space(*line))
@@ -338,34 +377,41 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     else if (r->section == NULL)
         rc = err_set(&reason, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [dns]", key);
     else
-        rc = setting_put(r->section, key, value, r->line, &reason);
+        rc = setting_put(r->ini, r->section, key, value, r->origin, &reason);
     reader_fail(r, rc, &reason);
     return rc == 0;
 }
 
-/* Adds the sections and keys of INI text to `file`, and stops at the first invalid one. Returns 0, ERR_BADARG or
+/* Adds the sections and keys of a layer to `file`, and stops at the first invalid one. Returns 0, ERR_BADARG or
  * ERR_NOMEM. */
-static int text_read(struct ini_file *file, const char *text, size_t len, struct err *e)
+static int layer_read(struct ini_file *file, const struct config_layer *layer, struct err *e)
 {
+    char *label = strdup(layer->label);
+    if (label == NULL)
+        return ERR_NOMEM;
+    file->labels[file->n_labels++] = label;
+
     /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
     static char comments[] = ";#";
     ini_use_stack = false;
     ini_initial_alloc = ini_max_line = CONFIG_LINE_MAX + INIH_LINE_EXTRA;
     ini_inline_comment_prefixes = comments;
 
+    const char *text = layer->text;
+    size_t len = layer->len;
     if (len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0) { /* skip a UTF-8 byte order mark */
         text += 3;
         len -= 3;
     }
-    struct ini_input r = {.ini = file, .e = e, .at = text, .end = text + len};
+    struct ini_input r = {.ini = file, .e = e, .at = text, .end = text + len, .origin.label = label};
     int line = ini_parse_stream(reader_line, &r, reader_key, &r);
     if (r.rc != 0)
         return r.rc;
     if (line < 0)
         return ERR_NOMEM;
     if (line > 0)
-        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment",
-                       file->label, line);
+        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment", label,
+                       line);
     return 0;
 }
 
@@ -374,9 +420,10 @@ static int override_read(struct ini_file *file, const struct config_override *o,
 {
     struct ini_section *s;
     struct err reason = {.code = 0};
-    int rc = section_open(file, o->section, 0, &s, &reason);
+    const struct ini_origin command_line = {.label = NULL};
+    int rc = section_open(file, o->section, command_line, &s, &reason);
     if (rc == 0)
-        rc = setting_put(s, o->key, o->value, 0, &reason);
+        rc = setting_put(file, s, o->key, o->value, command_line, &reason);
     if (rc != 0)
         return err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, reason.text);
     return 0;
@@ -391,18 +438,28 @@ static int add_missing_sections(struct ini_file *file)
         if (requires_name)
             continue;
         struct ini_section *s;
-        if (section_get(file, section, "", 0, &s) < 0)
+        if (section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) < 0)
             return ERR_NOMEM;
     }
     return 0;
 }
 
-int ini_read(struct ini_file *file, const char *text, size_t len, const struct config_source *src, struct err *e)
+int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_layers, const struct config_source *src,
+             struct err *e)
 {
-    int rc = text_read(file, text, len, e);
+    *file = (struct ini_file){.schema = src->schema};
+    buf_init(&file->overridden, 0);
+    file->labels = calloc(MAX(n_layers, 1), sizeof(*file->labels));
+    if (file->labels == NULL)
+        return ERR_NOMEM;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < n_layers; i++)
+        rc = layer_read(file, &layers[i], e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)
         rc = override_read(file, &src->overrides[i], e);
     if (rc != 0)
         return rc;
+    if (file->overridden.failed)
+        return ERR_NOMEM;
     return add_missing_sections(file);
 }

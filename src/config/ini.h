@@ -5,9 +5,15 @@
 
 #include "config/config.h"
 
+/* The place where a key or a heading is written. */
+struct ini_origin {
+    const char *label; /* name of the layer; points into ini_file.labels; NULL for the command line */
+    unsigned line;     /* 0 for the command line */
+};
+
 struct setting {
-    char *value;   /* owned; NULL if the key is not set */
-    unsigned line; /* line number, or 0 if the value comes from the command line */
+    char *value; /* owned; NULL if the key is not set */
+    struct ini_origin origin;
 };
 
 struct ini_section {
@@ -15,20 +21,22 @@ struct ini_section {
     const struct ini_file *ini;
     struct ini_section *next;
     char *name;                /* NAME in [section NAME], as written, or NULL; owned */
-    unsigned line;             /* line number of the first heading, or 0 if the section is not in the file */
+    struct ini_origin origin;  /* of the first heading; zero if the section is in no layer */
     void *values;              /* struct that receives the parsed values; owned by the config */
     struct setting settings[]; /* one for each option of the section */
 };
 
 struct ini_file {
     const struct config_schema *schema;
-    const char *label;         /* the name of the file in messages; borrowed */
+    char **labels; /* owned copies of the names of the layers */
+    size_t n_labels;
+    struct buf overridden;     /* see config_overridden() */
     struct ini_section *first; /* an owned list, in file order */
 };
 
-/* Reads INI text into `file`, whose schema and label must be set, applies the overrides, and adds the unnamed sections
- * that neither mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call ini_fini() in every case. */
-int ini_read(struct ini_file *file, const char *text, size_t len, const struct config_source *src,
+/* Initializes `file`, reads the layers into it, applies the overrides, and adds the unnamed sections that none of them
+ * mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call ini_fini() in every case. */
+int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_layers, const struct config_source *src,
              struct err *e) MUST_CHECK;
 void ini_fini(struct ini_file *file);
 /* Returns the unnamed section, or NULL if the section requires a name. */

@@ -137,16 +137,24 @@ static int sections_load(const struct ini_file *file, struct config *c, struct e
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e)
 {
-    struct ini_file file = {.schema = src->schema, .label = label};
+    const struct config_layer layer = {.label = label, .text = text, .len = len};
+    return config_parse_layers(&layer, 1, src, out, e);
+}
+
+int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
+                        struct config **out, struct err *e)
+{
     struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
     if (c == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     c->schema = src->schema;
     c->is_dev = src->is_dev;
-    int rc = ini_read(&file, text, len, src, e);
+    c->ini = malloc(sizeof(*c->ini));
+    int rc = ERR_NOMEM;
+    if (c->ini != NULL)
+        rc = ini_read(c->ini, layers, n_layers, src, e);
     if (rc == 0)
-        rc = sections_load(&file, c, e);
-    ini_fini(&file);
+        rc = sections_load(c->ini, c, e);
     if (rc == 0) {
         *out = c;
         return 0;
@@ -178,6 +186,9 @@ void config_free(struct config *c)
         if (section->size > 0)
             free(c->values[i].items);
     }
+    if (c->ini != NULL)
+        ini_fini(c->ini);
+    free(c->ini);
     free(c);
 }
 

@@ -25,6 +25,7 @@ struct row {
 enum {
     ROW_CONFIG,
     ROW_TEST,
+    ROW_SHOW,
     ROW_REPAIR,
     ROW_DEV,
     ROW_DNS,
@@ -42,8 +43,9 @@ enum {
 
 static const struct row rows[ROWS] = {
     [ROW_CONFIG] = {"config", 'c', "FILE", NULL,
-                    "read this configuration file (default: " ROLLCALL_CONFIG ", if it exists)"},
+                    "read this file and the conf.d beside it (default: " ROLLCALL_CONFIG ", if it exists)"},
     [ROW_TEST] = {"test", 't', NULL, NULL, "validate the configuration and the files it refers to, then exit"},
+    [ROW_SHOW] = {"show-config", 0, NULL, NULL, "print each configured value with its file and line, then exit"},
     [ROW_REPAIR] = {"repair", 0, NULL, NULL, "rebuild a damaged SQLite store from its intact rows, then exit"},
     [ROW_DEV] = {"dev", 0, NULL, NULL,
                  "development mode: in-memory store, verbose log, DNS 127.0.0.1:5300, "
@@ -150,6 +152,9 @@ static int apply_option(struct options *o, size_t row, const char *arg, struct e
         return 0;
     case ROW_TEST:
         o->action = OPTIONS_TEST;
+        return 0;
+    case ROW_SHOW:
+        o->action = OPTIONS_SHOW;
         return 0;
     case ROW_REPAIR:
         o->action = OPTIONS_REPAIR;

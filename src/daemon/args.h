@@ -11,7 +11,15 @@
 #define OPTIONS_OVERRIDES_MAX 128
 #define OPTIONS_ENV_PREFIX    "ROLLCALLD_OPT_" /* Kubernetes sets ROLLCALLD_* for a service named rollcalld. */
 
-enum options_action { OPTIONS_RUN, OPTIONS_TEST, OPTIONS_REPAIR, OPTIONS_RELOAD, OPTIONS_VERSION, OPTIONS_HELP };
+enum options_action {
+    OPTIONS_RUN,
+    OPTIONS_TEST,
+    OPTIONS_SHOW,
+    OPTIONS_REPAIR,
+    OPTIONS_RELOAD,
+    OPTIONS_VERSION,
+    OPTIONS_HELP
+};
 
 struct options {
     enum options_action action;

@@ -194,6 +194,28 @@ int inputs_test(const struct config_source *src, struct inputs **out, struct err
     return rc;
 }
 
+void inputs_each_overridden(const struct inputs *in, void (*report)(const char *text))
+{
+    const char *at = config_overridden(in->config);
+    while (*at != '\0') {
+        char line[ERR_TEXT_MAX];
+        int len = (int)strcspn(at, "\n");
+        snprintf(line, sizeof(line), "%.*s", len, at);
+        report(line);
+        at += len + 1;
+    }
+}
+
+static void log_overridden(const char *text)
+{
+    log_event(LOG_LEVEL_INFO, "option_overridden", "reason", text, NULL);
+}
+
+void inputs_log_overridden(const struct inputs *in)
+{
+    inputs_each_overridden(in, log_overridden);
+}
+
 void inputs_free(struct inputs *in)
 {
     if (in == NULL)

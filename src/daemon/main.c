@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "config/io/file.h"
 #include "daemon/args.h"
 #include "daemon/inputs.h"
 #include "daemon/server.h"
@@ -28,6 +29,11 @@ static int report_failure(const struct err *e)
 static void print_error(const char *text)
 {
     fprintf(stderr, "rollcalld: %s\n", text);
+}
+
+static void print_note(const char *text)
+{
+    fprintf(stderr, "rollcalld: note: %s\n", text);
 }
 
 /* Reports readiness, and serves until the server shuts down. *background_fd is -1 without --background. Accepts
@@ -113,6 +119,7 @@ static void open_log(const struct config *c)
 static int finish_test(const struct options *o, struct inputs *in)
 {
     int rc = services_check(in->config, &in->names, print_error);
+    inputs_each_overridden(in, print_note);
     listen_watch_test(in->config, stderr);
     inputs_free(in);
     if (rc != 0)
@@ -132,6 +139,32 @@ static int repair_store(struct inputs *in)
     return EXIT_SUCCESS;
 }
 
+static void use_default_file(struct options *o)
+{
+    if (o->has_config_path || o->source.is_dev || !config_exists(ROLLCALL_CONFIG))
+        return;
+    o->source.path = ROLLCALL_CONFIG;
+    o->source.is_optional = access(ROLLCALL_CONFIG, F_OK) != 0; /* A file that vanishes later fails the reload. */
+}
+
+/* Performs --show-config, and returns the exit status. */
+static int show_config(struct options *o)
+{
+    struct config *c;
+    struct err e;
+    struct buf text;
+    use_default_file(o);
+    if (config_load(&o->source, &c, &e) != 0)
+        return report_failure(&e);
+    buf_init(&text, 0);
+    config_write_settings(c, &text);
+    fputs(buf_cstr(&text), stdout);
+    int status = text.failed ? EXIT_FAILURE : EXIT_SUCCESS;
+    buf_fini(&text);
+    config_free(c);
+    return status;
+}
+
 /* Loads the files, and then tests them, repairs the store or runs the server. Returns the exit status. As PID 1, it
  * first forks, and continues in the child. */
 static int test_or_run(struct options *o)
@@ -147,8 +180,7 @@ static int test_or_run(struct options *o)
         if (daemonize_under_init(&e) != 0)
             return report_failure(&e);
     }
-    if (!o->has_config_path && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
-        o->source.path = ROLLCALL_CONFIG;
+    use_default_file(o);
     int rc;
     if (is_test)
         rc = inputs_test(&o->source, &in, &e);
@@ -164,6 +196,7 @@ static int test_or_run(struct options *o)
     if (o->action == OPTIONS_REPAIR)
         return repair_store(in);
     open_log(in->config);
+    inputs_log_overridden(in);
     return run(o, in, is_init);
 }
 
@@ -188,6 +221,9 @@ int main(int argc, char **argv)
     case OPTIONS_RELOAD:
         if (server_reload_request(o.reload_pid, &e) != 0)
             status = report_failure(&e);
+        break;
+    case OPTIONS_SHOW:
+        status = show_config(&o);
         break;
     case OPTIONS_TEST:
     case OPTIONS_REPAIR:

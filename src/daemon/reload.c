@@ -61,6 +61,7 @@ static int read_and_apply(struct server *s, struct err *e)
     rc = apply_or_roll_back(s, next, e);
     if (rc != 0)
         return rc;
+    inputs_log_overridden(next);
     warn_if_restart_needed(s->initial->config, next->config);
     modules_reloaded(&s->modules, next, &s->limits);
     modules_emit(&s->modules, MODULE_CERTIFICATE_CHECK);

@@ -1,8 +1,22 @@
 #include "config/io/file.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#define DROP_IN_SUFFIX ".conf"
+
+/* The files that have been read. Each layer points to the path and the text with the same index. */
+struct files {
+    struct config_layer layers[1 + CONFIG_DROP_INS_MAX];
+    char *paths[1 + CONFIG_DROP_INS_MAX];
+    struct buf texts[1 + CONFIG_DROP_INS_MAX];
+    size_t n;
+};
 
 /* Appends the file to `text`. Returns 0, ERR_IO, or ERR_LIMIT if the buffer cannot hold it. */
 static int file_read(const char *path, struct buf *text, struct err *e)
@@ -27,18 +41,104 @@ static int file_read(const char *path, struct buf *text, struct err *e)
     return rc;
 }
 
+/* Reads the file `path` as the next layer. */
+static int files_add(struct files *f, const char *path, struct err *e)
+{
+    char *label = strdup(path);
+    if (label == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    f->paths[f->n] = label;
+    struct buf *text = &f->texts[f->n];
+    buf_init(text, CONFIG_FILE_MAX);
+    int rc = file_read(path, text, e);
+    f->layers[f->n++] = (struct config_layer){.label = label, .text = buf_cstr(text), .len = text->len};
+    return rc;
+}
+
+static void files_fini(struct files *f)
+{
+    for (size_t i = 0; i < f->n; i++) {
+        free(f->paths[i]);
+        buf_fini(&f->texts[i]);
+    }
+}
+
+/* Writes the path of the conf.d beside the file `path`. */
+static void drop_in_directory(const char *path, char out[PATH_MAX])
+{
+    const char *slash = strrchr(path, '/');
+    int len = slash != NULL ? (int)(slash + 1 - path) : 0;
+    snprintf(out, PATH_MAX, "%.*sconf.d", len, path);
+}
+
+/* Hidden files are skipped, because editors and atomic writers keep their temporary files under such names. */
+static int is_drop_in(const struct dirent *entry)
+{
+    const char *suffix = strrchr(entry->d_name, '.');
+    return entry->d_name[0] != '.' && suffix != NULL && strcmp(suffix, DROP_IN_SUFFIX) == 0;
+}
+
+/* Unlike alphasort(), this order does not depend on the locale. */
+static int compare_names(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+/* Reads the conf.d beside `main_path`. A directory that exists but cannot be read is an error, because the server
+ * would otherwise start without the access control that it may contain. */
+static int files_add_drop_ins(struct files *f, const char *main_path, struct err *e)
+{
+    char directory[PATH_MAX], path[PATH_MAX + NAME_MAX + 1];
+    struct dirent **entries;
+    drop_in_directory(main_path, directory);
+    int n = scandir(directory, &entries, is_drop_in, compare_names);
+    if (n < 0 && errno == ENOENT)
+        return 0;
+    if (n < 0)
+        return err_set(e, ERR_IO, "cannot read %s: %s", directory, strerror(errno));
+    int rc = 0;
+    if (n > CONFIG_DROP_INS_MAX)
+        rc = err_set(e, ERR_LIMIT, "%s has too many files: at most %d", directory, CONFIG_DROP_INS_MAX);
+    for (int i = 0; i < n; i++) {
+        snprintf(path, sizeof(path), "%s/%s", directory, entries[i]->d_name);
+        if (rc == 0)
+            rc = files_add(f, path, e);
+        free(entries[i]);
+    }
+    free(entries);
+    return rc;
+}
+
+static bool is_missing(const char *path)
+{
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+static int files_read(struct files *f, const struct config_source *src, struct err *e)
+{
+    if (src->path == NULL)
+        return 0;
+    int rc = 0;
+    if (!src->is_optional || !is_missing(src->path))
+        rc = files_add(f, src->path, e);
+    if (rc != 0)
+        return rc;
+    return files_add_drop_ins(f, src->path, e);
+}
+
 int config_load(const struct config_source *src, struct config **out, struct err *e)
 {
-    struct buf text;
-    buf_init(&text, CONFIG_FILE_MAX);
-    int rc = 0;
-    const char *label = "-o"; /* Without a file, all settings come from the command line. */
-    if (src->path != NULL) {
-        rc = file_read(src->path, &text, e);
-        label = src->path;
-    }
+    struct files f = {.n = 0};
+    int rc = files_read(&f, src, e);
     if (rc == 0)
-        rc = config_parse(buf_cstr(&text), text.len, label, src, out, e);
-    buf_fini(&text);
+        rc = config_parse_layers(f.layers, f.n, src, out, e);
+    files_fini(&f);
     return rc;
+}
+
+bool config_exists(const char *path)
+{
+    char directory[PATH_MAX];
+    drop_in_directory(path, directory);
+    return access(path, F_OK) == 0 || access(directory, F_OK) == 0;
 }
