@@ -31,6 +31,7 @@ struct explanation {
 struct explain_row {
     const char *id, *state;
     const char *reason; /* may be "" */
+    const char *source; /* NULL if unknown */
     bool is_served;
     uint64_t since_us;
     bool is_exact; /* false if the state may have begun before since_us */
@@ -119,17 +120,23 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     uint64_t age_ms = 0;
     if (x->rq->time->wall_us > row->since_us)
         age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
-    char age[DURATION_TEXT_MAX], text[INSTANCE_ID_MAX + 2 * CHECKS_REASON_MAX];
+    char subject[INSTANCE_ID_MAX + SOURCE_MAX + sizeof(" ()")];
+    if (row->source != NULL)
+        snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
+    else
+        snprintf(subject, sizeof(subject), "%s", row->id);
+    char age[DURATION_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
     const char *verdict = row->is_served ? "served" : "excluded";
     const char *at_least = row->is_exact ? "" : "at least ";
     const char *colon = row->reason[0] != '\0' ? ": " : "";
-    snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", row->id, verdict, row->state, at_least,
+    snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", subject, verdict, row->state, at_least,
              duration_format_approx(age_ms, age), colon, row->reason);
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
     writer_bool(x->w, "served", row->is_served);
     writer_number(x->w, "since_us", row->since_us);
+    writer_text(x->w, "source", row->source);
     writer_text(x->w, "text", text);
     writer_close_map(x->w);
 }
@@ -161,11 +168,12 @@ static void write_instance(struct explanation *x, const struct instance *i)
     const struct loop_time *time = x->rq->time;
     const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
     const struct change *change = changelog_after(x->rq->changelog, i->revision - 1);
-    char reason[TEXT_MAX];
+    char reason[TEXT_MAX], source[SOURCE_MAX + 1];
     struct explain_row row = {
         .id = i->spec->id,
         .state = instance_state_name(i->state),
         .reason = reason_of(x, i, alert, reason),
+        .source = registry_source(x->rq->registry, i, source),
         .is_served = is_in_responses(x, i),
         .is_exact = is_about(change, i) && change->old_state != i->state,
     };

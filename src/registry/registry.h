@@ -223,6 +223,9 @@ void registry_set_changing_static(struct registry *r, bool is_changing);
 struct address_set *registry_addresses(const struct registry *r, const struct instance *i);
 /* Returns the file that defines a static instance, or NULL if a client registered the instance. */
 const char *registry_file(const struct registry *r, const struct instance *i);
+/* Says what defines an instance: "file web.json" or "etcd:/svc/web/a" for a static one, and otherwise its attribute
+ * SOURCE, or NULL if it has none. The result may point into `buffer`, and is valid until the registry changes. */
+const char *registry_source(const struct registry *r, const struct instance *i, char buffer[SOURCE_MAX + 1]);
 
 /* An instance imported from etcd has this prefix and its key in place of a file name: "etcd:/svc/web/a". */
 #define IMPORT_ORIGIN "etcd:"

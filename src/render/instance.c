@@ -92,11 +92,16 @@ static void write_check_tags(struct writer *w, const struct instance_spec *spec)
 }
 
 /* Writes the attributes except the checks, which are listed with their state. */
-static void write_attributes(struct writer *w, const struct instance_spec *spec)
+static void write_attributes(struct writer *w, const struct render_context *context, const struct instance *i)
 {
+    const struct instance_spec *spec = i->spec;
+    char source[SOURCE_MAX + 1];
+
     ATTRIBUTE_FOREACH (id)
         if (id == ATTRIBUTE_PORT)
             write_ports(w, spec);
+        else if (id == ATTRIBUTE_SOURCE)
+            writer_text(w, "source", registry_source(context->registry, i, source));
         else if (id != ATTRIBUTE_CHECK)
             attribute_write(w, spec, id);
     if (spec->n_check_tags > 0)
@@ -172,7 +177,7 @@ static void write_instance_fields(struct writer *w, const struct render_context 
     writer_text(w, "file", registry_file(context->registry, i));
     writer_text(w, "in_region", publish_region_of(context->publisher, i));
     write_rare_fields(w, context, i);
-    write_attributes(w, i->spec);
+    write_attributes(w, context, i);
     write_checks(w, context, i);
 }
 

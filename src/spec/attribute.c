@@ -278,26 +278,26 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
         return false;
 #pragma GCC unroll 32
     ATTRIBUTE_FOREACH (id) {
-        bool describes_client = id == ATTRIBUTE_AUTHOR || id == ATTRIBUTE_RENEW_TIMEOUT;
+        bool describes_client = id == ATTRIBUTE_AUTHOR || id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE;
         if (!describes_client && !is_same_attribute(a, b, id))
             return false;
     }
     return true;
 }
 
-/* Compares the lease duration and RENEW_TIMEOUT. */
-static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)
+/* Compares the lease duration, RENEW_TIMEOUT and SOURCE. */
+static bool is_same_lease_and_source(const struct instance_spec *a, const struct instance_spec *b)
 {
     if (a->lease_ms != b->lease_ms)
         return false;
     if (!a->has_extra && !b->has_extra)
         return true;
-    return is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT);
+    return is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT) && is_same_attribute(a, b, ATTRIBUTE_SOURCE);
 }
 
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return is_same_lease(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
+    return is_same_lease_and_source(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
 }
 
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)

@@ -11,6 +11,8 @@
 #include "base/err.h"
 #include "spec/address.h"
 
+#define SOURCE_MAX 200 /* bytes */
+
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *
  *     the keyword of REGISTER, which also names the constant ATTRIBUTE_<keyword>
@@ -51,7 +53,9 @@
         "without checks, leave DNS after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
         .type = ATTR_NUMBER, .max = 86400) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
-        "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG)
+        "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
+    ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance; it is only shown to operators", \
+        .type = ATTR_STRING, .max = SOURCE_MAX)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \

@@ -129,17 +129,11 @@ static void write_weight(const struct reply *i, struct buf *out)
         buf_printf(out, " (overrides %lld; priority %lld)", weight, priority);
 }
 
-/* Writes the remaining lease, or the source of a static instance: a file, or an etcd key such as etcd:/svc/web/a. */
 static void write_lease(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
     int64_t remaining_ms = reply_field_number(i, "remaining_ms", -1);
-    const char *file = reply_field_text(i, "file", "");
-    if (strncmp(file, "etcd:", strlen("etcd:")) == 0)
-        buf_puts(out, file);
-    else if (file[0] != '\0')
-        buf_printf(out, "file %s", file);
-    else if (remaining_ms >= 0)
+    if (remaining_ms >= 0)
         buf_puts(out, duration_format(screen_whole_seconds_ms(remaining_ms), text));
     else if (reply_field_number(i, "lease_ms", 0) == 0)
         buf_puts(out, "permanent");
@@ -233,17 +227,16 @@ static void write_checks(const struct reply *instances, struct buf *out)
     screen_table_end(&t, out);
 }
 
-/* ── regions ── */
-
-/* Returns true if any instance declares a region or is assigned to one. */
-static bool has_region(const struct reply *list)
+/* Returns true if any instance of the list has a string in this field. */
+static bool has_field(const struct reply *list, const char *name)
 {
     for (size_t i = 0; i < list->n; i++)
-        if (reply_field_text(&list->items[i], "region", NULL) != NULL ||
-            reply_field_text(&list->items[i], "in_region", NULL) != NULL)
+        if (reply_field_text(&list->items[i], name, NULL) != NULL)
             return true;
     return false;
 }
+
+/* ── regions ── */
 
 /* Adds a cell with the region that the server has assigned to the instance, or else the one that it declares. The
  * latter is marked "(unknown)" if the server has regions, because it is not one of them. */
@@ -309,8 +302,8 @@ static void write_answer_override(const struct cli *cli, const char *service, st
 }
 
 /* Writes the table of a service's instances, followed by any override of its answer mode, the check results and the
- * regions; two further requests fetch these details. Adds a REGION column if any instance has a region, and a NODE
- * column with the lease owner in a cluster. */
+ * regions; two further requests fetch these details. Adds the columns REGION and SOURCE if any instance has one, and a
+ * NODE column with the lease owner in a cluster. */
 static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
                             struct buf *out)
 {
@@ -318,11 +311,14 @@ static void write_instances(const struct cli *cli, const char *service, const st
     struct screen_table t;
     const char *headers[SCREEN_COLUMNS_MAX] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
     size_t n_headers = 7;
-    bool is_regional = has_region(list);
+    bool is_regional = has_field(list, "region") || has_field(list, "in_region");
+    bool has_source = has_field(list, "source");
     if (is_regional)
         headers[n_headers++] = "REGION";
     if (is_cluster)
         headers[n_headers++] = "NODE";
+    if (has_source)
+        headers[n_headers++] = "SOURCE";
     cli_fetch_optional(cli, "REGIONS", service, &regions);
     screen_table_begin(&t, headers, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
@@ -338,6 +334,8 @@ static void write_instances(const struct cli *cli, const char *service, const st
             cell_region(&t, instance, regions.n > 0);
         if (is_cluster)
             screen_cell(&t, reply_field_text(instance, "owner", "?"));
+        if (has_source)
+            screen_cell(&t, reply_field_text(instance, "source", ""));
     }
     screen_table_end(&t, out);
     write_answer_override(cli, service, out);

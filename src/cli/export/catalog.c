@@ -173,6 +173,8 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
         p->in.lease_ms = (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+    if (reply_field_text(map, "file", NULL) != NULL)
+        p->in.source = NULL; /* The server derived it from the file, which does not define a copy of the instance. */
     collect_check_tags(p, reply_field(map, "check_tags"));
     if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
         collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));

@@ -58,10 +58,11 @@ function new_row() {
   row.drain = h("button", {type: "button", onclick: () => drain(row.instance)})
   row.deregister = h("button", {type: "button", onclick: () => deregister(row.instance)}, "Deregister")
   row.share = h("span", {class: "share"})
+  row.source = h("span", {class: "source"})
   row.meta = h("code", {class: "meta"})
   row.checks = h("div", {class: "checks"})
   row.element = h("li", {}, row.state, h("span", {class: "identity"}, row.id, row.address, row.region), row.tags, row.lease,
-                  h("span", {class: "actions"}, row.drain, row.deregister), h("div", {class: "details"}, row.share, row.meta), row.checks)
+                  h("span", {class: "actions"}, row.drain, row.deregister), h("div", {class: "details"}, row.share, row.source, row.meta), row.checks)
   return row
 }
 
@@ -138,6 +139,7 @@ function fill(row, i) {
   setText(row.id, i.id)
   setText(row.address, i.address.split(",").map((a) => `${a.includes(":") ? `[${a}]` : a}:${i.port}`).join(", "))
   setText(row.share, share_text(i))
+  setText(row.source, i.source ?? "")
   setText(row.meta, meta_text(i))
   setText(row.region, region_of(i))
   setText(row.drain, i.draining ? "Undrain" : "Drain")
@@ -156,7 +158,7 @@ const order = {critical: 0, lost: 0, held: 0, warning: 1, starting: 2, draining:
 function draw() {
   if (!service) return
   const text = search.value.trim().toLowerCase()
-  const found = service.instances.filter((i) => !text || `${i.id} ${i.address}:${i.port} ${region_of(i)} ${i.state} ${i.tags.join(" ")} ${meta_text(i)}`.toLowerCase().includes(text))
+  const found = service.instances.filter((i) => !text || `${i.id} ${i.address}:${i.port} ${region_of(i)} ${i.state} ${i.tags.join(" ")} ${i.source ?? ""} ${meta_text(i)}`.toLowerCase().includes(text))
   found.sort((a, b) => order[a.state] - order[b.state]) // the stable sort keeps registration order within a state
   const next = new Map()
   found.slice(0, SHOWN_MAX).forEach((i, at) => {

@@ -8,6 +8,7 @@
  * retry every second, and only then does the instance become static. A restart therefore never finds both. */
 #include "registry/write/static.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -73,6 +74,16 @@ const char *registry_file(const struct registry *r, const struct instance *i)
     if (def == NULL)
         return NULL;
     return def->file;
+}
+
+const char *registry_source(const struct registry *r, const struct instance *i, char buffer[SOURCE_MAX + 1])
+{
+    const char *file = registry_file(r, i);
+    if (file == NULL)
+        return attribute_text(i->spec, ATTRIBUTE_SOURCE);
+    bool is_imported = strncmp(file, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    snprintf(buffer, SOURCE_MAX + 1, "%s%s", is_imported ? "" : "file ", file);
+    return buffer;
 }
 
 int static_check_write(const struct registry *r, const struct entry *e, struct err *x)

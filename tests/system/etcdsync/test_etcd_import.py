@@ -48,7 +48,7 @@ def test_each_format_is_imported(importer, etcd, store):
         wait_until(lambda n=name, a=address: s.query_records(f"{n}.service.local", "A") == [a], what=f"{name} resolves")
         assert found(s, f"{name}.service.local")[0][0] == port
     assert s.call("INFO", "import")["import_instances"] == 4
-    assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1",
+    assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1", "permanent",
                                                                 "etcd:/svc/db/main"]
 
 

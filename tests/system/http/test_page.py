@@ -116,7 +116,7 @@ def test_instance_appears_turns_red_and_leaves(page):
 
 def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b = page.page
-    for line in ("a WEIGHT 99 META rack r1", "b", "c PRIORITY 1", "d"):
+    for line in ("a WEIGHT 99 META rack r1", "b SOURCE <i>shop</i>", "c PRIORITY 1", "d"):
         page.call("REGISTER", "web", "10.0.0.5", 80, "TTL", "1h", "ID", *line.split())
     page.call("DRAIN", "web", "d")
     for i in range(60):
@@ -127,7 +127,7 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.open(f"http://{page.http}/#/web")
     b.wait(lambda: b.texts(".share") == ["weight 1, not served", "weight 99, 99 % of traffic",
                                          "weight 1, 1 % of traffic", "weight 1, priority 1, standby"])
-    assert "rack=r1" in b.texts(".meta")
+    assert "rack=r1" in b.texts(".meta") and "<i>shop</i>" in b.texts(".source")
     assert [text.split(": ")[1] for text in b.texts("#silences li")] == ["<upgrade>"]
     b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
     page.cli("set", "web", "b", "--weight", "99")

@@ -13,7 +13,8 @@ from waiting import wait_until
 SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
            "PORT": ["stats", "9/udp"],
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
-           "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"], "OWN_ADDRESS": []}
+           "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"], "OWN_ADDRESS": [],
+           "SOURCE": ['container "a\\b" <é> on app1']}
 VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served", "address_lost")
 
 
@@ -84,7 +85,32 @@ def test_service_file(server):
     static = server(files={"web.json": text}, options={"registry.services_dir": "{directory}"})
     imported.cli("import", static.path("web.json"))
     assert listed(imported) == listed(s)
-    assert {**listed(static), "file": None} == {**listed(s), "file": None, "lease_ms": 0}
+    assert listed(static) == {**listed(s), "file": "web.json", "source": "file web.json", "lease_ms": 0}
+    assert "source" not in static.cli("export", "--format", "services").stdout
+
+
+def test_source_is_shown_and_changes_nothing_else(server):
+    s = server(files={"web.json": '{"service": {"name": "web", "id": "f", "address": "10.0.0.1", "port": 80}}'},
+               options={"registry.services_dir": "{directory}"})
+    checked = ("REGISTER", "web", "10.0.0.2", 80, "ID", "c", "CHECK", "ttl 1h", "SOURCE")
+    s.call(*checked, "container old")
+    s.call("REPORT", "web", "c", "PASSING", "fine")
+    s.call(*checked, "container new")
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "f", "SOURCE", "a renewal of what the file defines")
+    s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "n")
+    rows = s.cli("ls", "web").stdout.splitlines()
+    column = rows[0].index("SOURCE")
+    assert {row[0]: row[column:] for row in rows[1:4]} == {"f": "file web.json", "c": "container new", "n": ""}
+    assert rows[-1].split() == ["c", "passing", "ttl", "1h", "fine"]
+    explained = s.cli("explain", "web").stdout
+    assert all(f"  {who} is served" in explained for who in ("f (file web.json)", "c (container new)", "n"))
+    s.call(*checked, "x" * 200)
+    for invalid in ("", "x" * 201, "two\nlines", "\x1b[31m"):
+        with pytest.raises(redis.ResponseError, match="expected 1 to 200 printable bytes"):
+            s.call(*checked, invalid)
+    s.call(*checked, b"\xc2\x9b31m \xff")
+    for command in ("ls", "explain"):
+        assert "\x9b" not in s.cli(command, "web").stdout and json.loads(s.cli(command, "web", "--json").stdout)
 
 
 def test_cluster(server, cluster):
