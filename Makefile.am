@@ -24,17 +24,17 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first eight.
+# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first nine.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/spec/Makefile.inc
 include src/registry/Makefile.inc
 include src/access/Makefile.inc
+include src/config/Makefile.inc
 include src/net/Makefile.inc
 include src/servicefile/Makefile.inc
 include src/cli/Makefile.inc
 if WITH_SERVER
-include src/config/Makefile.inc
 include src/sys/Makefile.inc
 include src/etcd/Makefile.inc
 include src/store/Makefile.inc

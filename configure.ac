@@ -45,11 +45,11 @@ AC_DEFUN([RC_LIB], [
   AC_SUBST([$1_LIBS])
 ])
 RC_PKG([LDNS], [ldns], [libldns-dev])
+RC_PKG([INIH], [inih], [libinih-dev])
 RC_PKG([JANSSON], [jansson >= 2.11], [libjansson-dev])
 RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
 AS_IF([test $enable_server = yes], [
   RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
-  RC_PKG([INIH], [inih], [libinih-dev])
   RC_PKG([CURL], [libcurl], [libcurl4-openssl-dev])
   RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
   RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])

@@ -92,6 +92,7 @@ trap 'exit 130' INT TERM
 # shellcheck disable=SC2154 # The sourcing script sets $top and loads packages.sh.
 build() {
     bin=$work/bin
+    export ROLLCALL_CONFIG=/dev/null # This host's client.conf is for other servers.
     mkdir "$bin"
     if [ -n "${ROLLCALL_BUILD:-}" ]; then
         packages_need "$packages_try"

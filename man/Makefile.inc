@@ -1,4 +1,4 @@
-dist_man_MANS += man/rollcall.1 man/rollcall-protocol.7 man/rollcall-services.5
+dist_man_MANS += man/rollcall.1 man/rollcall-client.conf.5 man/rollcall-protocol.7 man/rollcall-services.5
 if WITH_SERVER
 dist_man_MANS += man/rollcalld.8 man/rollcalld.conf.5
 endif

@@ -36,6 +36,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.h \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
+	src/cli/configure.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/containers.c \
 	src/cli/doctor/dns_query.c \
@@ -114,6 +115,6 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-CLI_LIBS = libcli.a libnet_tls.a $(OPENSSL_LIBS)
+CLI_LIBS = libcli.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
 rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
 	$(LDNS_LIBS) $(JANSSON_LIBS)

@@ -12,13 +12,13 @@
 const struct arg_row args_global[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",
      "server address: host:port, [v6]:port or unix:/path; separate cluster nodes with commas (default: "
-     "$ROLLCALL_SERVER or 127.0.0.1:5380)"},
+     "$ROLLCALL_SERVER, client.conf or 127.0.0.1:5380)"},
     {ARGS_JSON, 0, "json", NULL, "print JSON"},
     {ARGS_TLS, 0, "tls", NULL, "use TLS, and verify the server with the system trust store"},
     {ARGS_TLS_CA, 0, "tls-ca", "FILE",
-     "use TLS, and verify the server with the CAs in FILE (default: $ROLLCALL_TLS_CA)"},
+     "use TLS, and verify the server with the CAs in FILE (default: $ROLLCALL_TLS_CA or client.conf)"},
     {ARGS_PASSWORD_FILE, 0, "token-file", "FILE",
-     "read the access token from the first line of FILE (default: $ROLLCALL_TOKEN_FILE)"},
+     "read the access token from the first line of FILE (default: $ROLLCALL_TOKEN_FILE or client.conf)"},
     {ARGS_PASSWORD_FILE, 0, "password-file", "FILE", "same as --token-file (default: $ROLLCALL_PASSWORD_FILE)"},
     {ARGS_TIMEOUT, 0, "timeout", "DURATION", "timeout for connecting and for each reply (default: 5s)"},
     {ARGS_HELP, 'h', "help", NULL, "show this help"},

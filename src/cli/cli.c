@@ -143,19 +143,20 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
     while ((row = args_next(a)) != NULL) {
         switch (row->key) {
         case ARGS_SERVER:
-            cli->client.server = a->value;
+            cli->overrides.server = a->value;
+            cli->overrides.server_origin = "--server";
             break;
         case ARGS_JSON:
             cli->is_json = true;
             break;
         case ARGS_PASSWORD_FILE:
-            cli->client.password_file = a->value;
+            cli->overrides.token_file = a->value;
             break;
         case ARGS_TLS:
-            cli->client.has_tls = true;
+            cli->overrides.has_tls = true;
             break;
         case ARGS_TLS_CA:
-            cli->client.tls_ca = a->value;
+            cli->overrides.tls_ca = a->value;
             break;
         case ARGS_TIMEOUT:
             a->failed = !timeout_set(cli, a->value);
@@ -169,6 +170,8 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
             return row;
         }
     }
+    if (!a->failed && cli->command != NULL)
+        a->failed = cli_configure(cli) != CLI_OK;
     return NULL;
 }
 
@@ -230,7 +233,9 @@ static int check_reply(const char *request, struct reply *r)
         return CLI_OK;
     int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
     if (reply_is_error(r, "NOAUTH"))
-        fputs("rollcall: specify a credential with --token-file, --password-file or ROLLCALL_TOKEN_FILE\n", stderr);
+        fputs("rollcall: specify a credential with --token-file, --password-file, ROLLCALL_TOKEN_FILE, or "
+              "token_file in client.conf\n",
+              stderr);
     else if (reply_is_error(r, "NOLEASE no service"))
         fputs("rollcall: run `rollcall ls` to list the services\n", stderr);
     else if (reply_is_error(r, "NOLEASE"))

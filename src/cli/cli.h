@@ -10,6 +10,7 @@
 #include "cli/args.h"
 #include "cli/client.h"
 #include "cli/reply.h"
+#include "config/client.h"
 
 #define CLI_TIMEOUT_MS 5000 /* default for --timeout */
 
@@ -23,8 +24,30 @@ enum cli_status {
 
 struct cli_command;
 
+/* The connection settings of the command line and the environment, which override client.conf. NULL means unset. */
+struct cli_overrides {
+    const char *server, *token_file, *tls_ca;
+    const char *server_origin; /* the option or variable that gave `server` */
+    bool has_tls;
+};
+
+/* What cli_configure has taken from client.conf. The strings of cli.client may point here. */
+struct cli_settings {
+    char server[CONFIG_LINE_MAX], token_file[PATH_BYTES + 1], tls_ca[PATH_BYTES + 1];
+    char server_file[ERR_TEXT_MAX], tls_note[ERR_TEXT_MAX], token_note[ERR_TEXT_MAX];
+    char error[ERR_TEXT_MAX]; /* why cli_reconfigure has failed; printed once */
+    struct client_schema schema;
+    struct config *config; /* owns the strings in cli.section_values; NULL until the files have been read */
+};
+
 struct cli {
-    struct client_options client;
+    struct client_options client; /* complete once cli_next_option has reached the end of a command's options */
+    struct cli_overrides overrides;
+    struct cli_settings settings;
+    bool uses_client_conf; /* set by cli_init */
+    /* For the agent: the definition of [agent] in client.conf, and the struct that receives a copy of its values. */
+    const struct config_section *section;
+    void *section_values;
     bool is_json;
     bool retries;                      /* cli_request repeats a request for about 11 s while the server asks for that */
     const struct cli_command *command; /* the running command; NULL until its name has been parsed */
@@ -43,6 +66,18 @@ struct cli_command {
 };
 
 extern const struct cli_command cli_commands[]; /* terminated by an entry with a NULL name */
+
+/* Sets the defaults and reads the environment. `cli` must not move afterwards. */
+void cli_init(struct cli *cli);
+void cli_fini(struct cli *cli);
+/* Completes cli->client from cli->overrides and client.conf. cli_next_option calls it after a command's last option.
+ * Returns CLI_OK, or prints an error and returns CLI_USAGE. */
+int cli_configure(struct cli *cli);
+/* Reads [client] again, so that a long-running command follows a corrected file or a new list of servers. The strings
+ * of cli->client change in place, and a copy of that struct must be renewed. An invalid file changes nothing. */
+void cli_reconfigure(struct cli *cli);
+/* Returns what has selected the servers: a file, "--server", "ROLLCALL_SERVER" or "default". */
+const char *cli_server_origin(const struct cli *cli);
 
 /* Returns the command's next own option, with its value in a->value, or NULL at the end or after an error, which is
  * printed and sets a->failed. Stores global options in `cli` on the way. --help and --version print and exit. */

@@ -14,6 +14,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
@@ -200,10 +201,11 @@ static size_t count_servers(const char *list)
     return n;
 }
 
-/* Copies the list entry with the given zero-based index to `out`. An overlong entry yields "". */
+/* Copies the list entry with the given zero-based index to `out`. An overlong entry yields "". The index
+ * wraps around, because the list may have become shorter. */
 static void server_at(const char *list, size_t number, char out[SERVER_MAX])
 {
-    for (; number > 0; number--)
+    for (number %= count_servers(list); number > 0; number--)
         list = strchr(list, ',') + 1;
     size_t len = strcspn(list, ",");
     if (len >= SERVER_MAX)
@@ -239,15 +241,60 @@ static const char *split_server(const char *server, char host[NI_MAXHOST])
     return port;
 }
 
+/* Returns the path of "unix:/path" or "/path", or NULL for a TCP address. */
+static const char *unix_path_of(const char *server)
+{
+    static const char prefix[] = "unix:";
+    if (strncmp(server, prefix, strlen(prefix)) == 0)
+        return server + strlen(prefix);
+    return server[0] == '/' ? server : NULL;
+}
+
+static bool is_same_server(const char *a, const char *b)
+{
+    char host_a[NI_MAXHOST], host_b[NI_MAXHOST];
+    const char *path_a = unix_path_of(a);
+    const char *path_b = unix_path_of(b);
+    if (path_a != NULL && path_b != NULL)
+        return strcmp(path_a, path_b) == 0;
+    if (path_a != NULL || path_b != NULL)
+        return false;
+    const char *port_a = split_server(a, host_a);
+    const char *port_b = split_server(b, host_b);
+    if (port_a == NULL || port_b == NULL)
+        return false;
+    return strcasecmp(host_a, host_b) == 0 && strcmp(port_a, port_b) == 0;
+}
+
+static bool is_listed(const char *server, const char *list)
+{
+    char entry[SERVER_MAX];
+    for (size_t i = 0; i < count_servers(list); i++) {
+        server_at(list, i, entry);
+        if (is_same_server(server, entry))
+            return true;
+    }
+    return false;
+}
+
+bool client_servers_are_among(const char *servers, const char *listed)
+{
+    char server[SERVER_MAX];
+    for (size_t i = 0; i < count_servers(servers); i++) {
+        server_at(servers, i, server);
+        if (!is_listed(server, listed))
+            return false;
+    }
+    return true;
+}
+
 /* Connects to "unix:/path", "/path" or a TCP address, and returns the descriptor or a negative error code. Sets `host`
  * unless the server is a Unix socket. */
 static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
 {
-    static const char unix_prefix[] = "unix:";
-    if (strncmp(server, unix_prefix, strlen(unix_prefix)) == 0)
-        return connect_unix(server + strlen(unix_prefix), w, e);
-    if (server[0] == '/')
-        return connect_unix(server, w, e);
+    const char *path = unix_path_of(server);
+    if (path != NULL)
+        return connect_unix(path, w, e);
     const char *port = split_server(server, host);
     if (port == NULL)
         return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
@@ -339,9 +386,13 @@ static int open_one(struct client *c, const char *server, struct tls *tls, struc
     if (tls == NULL || host[0] == '\0')
         return 0;
     int rc = start_tls(c, tls, host, e);
-    if (rc != 0)
-        client_close(c);
-    return rc;
+    if (rc == 0)
+        return 0;
+    client_close(c);
+    if (c->options->tls_note == NULL)
+        return rc;
+    const struct err cause = *e;
+    return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);
 }
 
 /* Tries each server once, starting with the current one, and divides the timeout equally among them. Stops at a
@@ -419,6 +470,9 @@ int client_open_transport(struct client *c, struct err *e)
     tls_free(tls);
     if (rc == ERR_BADARG)
         return err_set(e, rc, "invalid server address \"%s\": %s", c->options->server, cause.text);
+    if (rc != 0 && c->options->server_file != NULL)
+        return err_set(e, rc, "cannot reach rollcalld at %.100s (from %s): %s", c->options->server,
+                       c->options->server_file, cause.text);
     if (rc != 0)
         return err_set(e, rc, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
     reply_source_init(&c->source, source_read, c);
@@ -489,11 +543,27 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
     return finish_io(c, rc, &cause, e);
 }
 
+/* Appends to a refusal why no token was sent. Without memory, the reply stays as it is. */
+static void add_token_note(const struct client *c, struct reply *r)
+{
+    const char *note = c->options->token_note;
+    bool is_refusal = reply_is_error(r, "NOAUTH") || reply_is_error(r, "NOPERM");
+    if (note == NULL || !is_refusal)
+        return;
+    char *text = realloc(r->text, r->len + strlen(note) + sizeof(" ()"));
+    if (text == NULL)
+        return;
+    r->text = text;
+    r->len += (size_t)sprintf(text + r->len, " (%s)", note);
+}
+
 int client_receive(struct client *c, struct reply *out, struct err *e)
 {
     struct err cause = {.code = 0};
     c->wait = new_time_limit(c->options);
     int rc = reply_read(&c->source, out, &cause);
+    if (rc == 0)
+        add_token_note(c, out);
     return finish_io(c, rc, &cause, e);
 }
 
@@ -502,6 +572,8 @@ int client_receive_head(struct client *c, struct reply *out, size_t *n, struct e
     struct err cause = {.code = 0};
     c->wait = new_time_limit(c->options);
     int rc = reply_read_head(&c->source, out, n, &cause);
+    if (rc == 0)
+        add_token_note(c, out);
     return finish_io(c, rc, &cause, e);
 }
 

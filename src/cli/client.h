@@ -23,6 +23,10 @@ struct client_options {
     bool has_tls;              /* does not apply to Unix sockets */
     uint32_t timeout_ms;       /* timeout for connecting (to all servers combined) and for each reply */
     int interrupt_fd;          /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
+    /* Additions to error messages; borrowed, or NULL. */
+    const char *server_file; /* the file that lists `server`, for a failed connection */
+    const char *tls_note;    /* for a failed TLS handshake */
+    const char *token_note;  /* why no token is sent, for the replies NOAUTH and NOPERM */
 };
 
 /* The time limit of a request. An interrupt updates both fields during the wait. */
@@ -54,6 +58,9 @@ void client_close(struct client *c); /* the client can be reopened afterwards */
 void client_failover(struct client *c);
 /* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
+/* Returns true if each address in the list `servers` is also in `listed`. Both have the form of client_options.server.
+ * Host names are not resolved. */
+bool client_servers_are_among(const char *servers, const char *listed);
 /* Sends one request and reads its reply, which may be an error reply; the caller frees it. On failure, closes the
  * connection, selects the next server, and returns ERR_IO, ERR_NOMEM or an error from reply_read. */
 int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e) MUST_CHECK;

@@ -4,7 +4,8 @@
  * After NOLEASE (a server restart or a deregistration), the client registers again. Connection failures, UNAVAILABLE
  * and LIMIT are retried with backoff. With several cluster nodes, the first two also cause a failover to the next node,
  * and the timeout is at most a third of the lease. Any other error ends the command only before the first registration.
- * Afterwards it is retried on a new connection, for which the client reads its token and CA files again. */
+ * Afterwards it is retried on a new connection, for which the client reads client.conf and its token and CA files
+ * again. */
 #include "cli/keepalive.h"
 
 #include <stdlib.h>
@@ -145,6 +146,15 @@ static void remove_predecessor(struct keepalive *k)
         reply_fini(&r);
 }
 
+/* Takes over any changes in client.conf, and keeps the timeout. */
+static void refresh_options(struct keepalive *k)
+{
+    uint32_t timeout_ms = k->options.timeout_ms;
+    cli_reconfigure(k->cli);
+    k->options = k->cli->client;
+    k->options.timeout_ms = timeout_ms;
+}
+
 /* Connects if necessary, and sends REGISTER. Returns CLI_OK after a success or when a retry is scheduled, and otherwise
  * the exit status of an error that has been printed. */
 static int call_register(struct keepalive *k)
@@ -153,6 +163,9 @@ static int call_register(struct keepalive *k)
     struct reply r;
     struct err e = {.code = 0};
     if (k->client.fd < 0) {
+        bool is_retry = k->backoff.ms > 0;
+        if (is_retry)
+            refresh_options(k);
         if (client_open(&k->client, &e) != 0)
             return handle_failure(k, &e);
     }

@@ -71,25 +71,12 @@ static int run(struct cli *cli, int argc, char **argv)
     return cli->command->run(cli, &rest);
 }
 
-/* Returns an environment variable, or `fallback` if it is unset or empty. */
-static const char *getenv_or(const char *name, const char *fallback)
-{
-    const char *value = getenv(name);
-    if (value == NULL || value[0] == '\0')
-        return fallback;
-    return value;
-}
-
 int main(int argc, char **argv)
 {
-    struct cli cli = {
-        .client.server = getenv_or("ROLLCALL_SERVER", CLIENT_DEFAULT_SERVER),
-        .client.password_file = getenv_or("ROLLCALL_TOKEN_FILE", getenv_or("ROLLCALL_PASSWORD_FILE", NULL)),
-        .client.tls_ca = getenv_or("ROLLCALL_TLS_CA", NULL),
-        .client.timeout_ms = CLI_TIMEOUT_MS,
-        .client.interrupt_fd = -1,
-    };
+    struct cli cli;
+    cli_init(&cli);
     int status = run(&cli, argc, argv);
+    cli_fini(&cli);
     bool is_flushed = fflush(stdout) == 0;
     if (!is_flushed && status == CLI_OK)
         status = cli_fail(CLI_REFUSED, "cannot write the output");

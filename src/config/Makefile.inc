@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libconfig.a
 libconfig_a_SOURCES = \
+	src/config/client.c \
+	src/config/client.h \
 	src/config/config.h \
 	src/config/docgen.c \
 	src/config/ini.c \

@@ -71,6 +71,13 @@ const char *ini_value(const struct ini_section *s, const char *key)
     return s->settings[i].value;
 }
 
+const char *ini_label(const struct ini_section *s, const char *key)
+{
+    int i = row_index(s->section, key);
+    must(i >= 0);
+    return s->settings[i].origin.label;
+}
+
 /* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
 static const char *heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX])
 {
@@ -136,6 +143,11 @@ void config_write_settings(const struct config *c, struct buf *out)
 
 /* ── sections ── */
 
+static const char *manual_of(const struct config_schema *schema)
+{
+    return schema->manual != NULL ? schema->manual : "rollcalld.conf(5)";
+}
+
 /* Returns the section of the schema that is called `word`, or NULL with a suggestion in `e`. */
 static const struct config_section *section_find(const struct config_schema *schema, const char *word, struct err *e)
 {
@@ -150,7 +162,7 @@ static const struct config_section *section_find(const struct config_schema *sch
     if (best != NULL)
         err_set(e, ERR_BADARG, "unknown section [%.40s]; did you mean [%s]?", word, best);
     else
-        err_set(e, ERR_BADARG, "unknown section [%.40s]; see rollcalld.conf(5)", word);
+        err_set(e, ERR_BADARG, "unknown section [%.40s]; see %s", word, manual_of(schema));
     return NULL;
 }
 
@@ -246,7 +258,8 @@ static int unknown_key(const struct ini_section *s, const char *key, struct err 
             return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs in [%s]", key, s->section->name,
                            other->name);
     }
-    return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; see rollcalld.conf(5)", key, s->section->name);
+    return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; see %s", key, s->section->name,
+                   manual_of(s->ini->schema));
 }
 
 /* Stores a value, which replaces that of an earlier layer. A duplicate key within one layer is an error. */
@@ -369,14 +382,15 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
 {
     struct ini_input *r = arg;
     struct err reason = {.code = 0};
-    int rc;
+    int rc = 0;
     if (r->rc != 0)
         return 0;
     if (key[0] == '\0')
         rc = err_set(&reason, ERR_BADARG, "missing key before the =");
     else if (r->section == NULL)
-        rc = err_set(&reason, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [dns]", key);
-    else
+        rc = err_set(&reason, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [%s]", key,
+                     r->ini->schema->sections[0]->name);
+    else if (r->section->section->rows != NULL)
         rc = setting_put(r->ini, r->section, key, value, r->origin, &reason);
     reader_fail(r, rc, &reason);
     return rc == 0;

@@ -43,6 +43,8 @@ void ini_fini(struct ini_file *file);
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section);
 /* Returns the value as written, or NULL if the key is not given. */
 const char *ini_value(const struct ini_section *s, const char *key);
+/* Returns the label of the layer that gives the key, or NULL if none does. */
+const char *ini_label(const struct ini_section *s, const char *key);
 /* Returns ERR_BADARG with a message that starts with the location of `key`, or of the heading if `key` is NULL. */
 int ini_error(const struct ini_section *s, const char *key, struct err *e, const char *fmt, ...) PRINTF_LIKE(4, 5);
 

@@ -3,6 +3,7 @@
  * Each option is set once, from the file or from its default, and by the same parser, so the defaults are validated
  * too. Named sections are loaded last, because a service inherits from [dns]. The first error ends the load and frees
  * the partial configuration. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -50,11 +51,26 @@ static const char *default_value(const struct option *row, bool is_dev)
     return row->value;
 }
 
+/* Returns the configured value of an option, or NULL. A relative path is made absolute in `buffer` if the schema allows
+ * such paths. If it is truncated there, it is still too long for its option. */
+static const char *configured_value(const struct ini_section *s, const struct option *row, char buffer[CONFIG_LINE_MAX])
+{
+    const char *value = ini_value(s, row->key);
+    if (value == NULL || row->type != &option_path || !s->ini->schema->has_relative_paths)
+        return value;
+    if (value[0] == '\0' || value[0] == '/')
+        return value;
+    const char *file = ini_label(s, row->key);
+    snprintf(buffer, CONFIG_LINE_MAX, "%.*s/%s", (int)(strrchr(file, '/') - file), file, value);
+    return buffer;
+}
+
 /* Sets one option to its configured value or its default. The field stays as it is if there is neither, or if the
  * default needs a part that this build lacks. */
 static int row_load(const struct ini_section *s, const struct option *row, bool is_dev, struct err *e)
 {
-    const char *value = ini_value(s, row->key);
+    char path[CONFIG_LINE_MAX];
+    const char *value = configured_value(s, row, path);
     bool is_configured = value != NULL;
     if (!is_configured)
         value = default_value(row, is_dev);

@@ -57,7 +57,7 @@ struct option {
 /* Describes a configuration section. The callbacks are optional and return 0 or ERR_BADARG. */
 struct config_section {
     const char *name;
-    const struct option *rows;
+    const struct option *rows; /* NULL for another program's section, whose keys are skipped */
     size_t n_rows;
     size_t size; /* size of the section's struct, or 0 if the values are stored in struct config */
     const char *help;
@@ -84,6 +84,8 @@ struct config_schema {
     const struct config_requirement *requirements;
     size_t n_requirements;
     unsigned missing_parts;
+    const char *manual;      /* the page that errors refer to; NULL for rollcalld.conf(5) */
+    bool has_relative_paths; /* An option_path may be relative to its file. The labels must then be absolute paths. */
     /* Checks the rules that span features, after all other checks. May be NULL. */
     int (*verify)(const struct ini_file *d, const struct config *c, struct err *e);
 };

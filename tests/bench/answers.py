@@ -138,7 +138,8 @@ class Bench:
             finish(load(self.args.build, server.registry, "register", 0, names.PER_SERVICE, 0, 0, "TTL", "24h"))
             self.generators["a1"].warm(server)
             if args is not None:
-                client = [os.path.join(self.args.build, "rollcall"), "-s", f"127.0.0.1:{server.registry}"]
+                client = ["env", "ROLLCALL_CONFIG=/dev/null", os.path.join(self.args.build, "rollcall"),
+                          "-s", f"127.0.0.1:{server.registry}"]
                 self.readers.append(machine.start([*client, "queries", "--duration", "1h", *args], machine.LOAD_CORE,
                                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
                 servers.wait_for(key, lambda: server.info()["querylog_readers"] == "1")

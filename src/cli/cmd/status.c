@@ -99,9 +99,35 @@ static void begin_section(struct status_printer *p, char *title)
     p->has_section = true;
 }
 
+static void write_setting(struct status_printer *p, const char *name, const char *value)
+{
+    if (p->cli->is_json) {
+        json_text(&p->json, name, value);
+    } else {
+        screen_cell(&p->table, name);
+        screen_cell(&p->table, value);
+    }
+}
+
+/* Writes a section with the client's own settings. */
+static void write_connection(struct status_printer *p)
+{
+    const struct client_options *o = &p->cli->client;
+    char title[] = "Connection";
+    begin_section(p, title);
+    write_setting(p, "servers", o->server);
+    write_setting(p, "servers_from", cli_server_origin(p->cli));
+    if (o->tls_ca != NULL)
+        write_setting(p, "tls_ca", o->tls_ca);
+    if (o->password_file != NULL)
+        write_setting(p, "token_file", o->password_file);
+    if (o->token_note != NULL)
+        write_setting(p, "note", o->token_note);
+}
+
 /* Formats a reply to INFO as aligned sections, or as one JSON object. Modifies `text`. For a cluster, also fetches and
  * writes the list of nodes. */
-static void write_info(const struct cli *cli, char *text, struct buf *out)
+static void write_info(const struct cli *cli, char *text, bool has_all_sections, struct buf *out)
 {
     struct status_printer p = {.cli = cli, .out = out};
     char *rest = NULL;
@@ -109,6 +135,8 @@ static void write_info(const struct cli *cli, char *text, struct buf *out)
     cluster_summary_init(&p.cluster);
     if (cli->is_json)
         p.json = json_line(out);
+    if (has_all_sections)
+        write_connection(&p);
     for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest))
         if (line[0] == '#')
             begin_section(&p, line + 1 + strspn(line + 1, " "));
@@ -136,7 +164,7 @@ int cli_cmd_status(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     buf_init(&out, 0);
-    write_info(cli, info.text, &out);
+    write_info(cli, info.text, a->n_operands == 0, &out);
     reply_fini(&info);
     return cli_print(&out);
 }

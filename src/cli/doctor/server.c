@@ -307,7 +307,10 @@ void doctor_server(struct doctor *d)
 {
     char listen[DOCTOR_LISTEN_MAX], version[64], domain[DOCTOR_NAME_MAX];
     struct err e = {.code = 0};
+    const struct client_options *client = &d->cli->client;
     int rc = doctor_find_server(d, &e);
+    if (rc == 0 && d->info.len > 0 && client->server_file != NULL)
+        doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
     server_info_field(buf_cstr(&d->info), "dns_listen", listen, sizeof(listen));
     server_info_field(buf_cstr(&d->info), "rollcall_version", version, sizeof(version));
     if (rc != 0) {

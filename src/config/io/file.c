@@ -9,12 +9,13 @@
 #include <unistd.h>
 
 #define DROP_IN_SUFFIX ".conf"
+#define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file and a user's file */
 
 /* The files that have been read. Each layer points to the path and the text with the same index. */
 struct files {
-    struct config_layer layers[1 + CONFIG_DROP_INS_MAX];
-    char *paths[1 + CONFIG_DROP_INS_MAX];
-    struct buf texts[1 + CONFIG_DROP_INS_MAX];
+    struct config_layer layers[FILES_MAX];
+    char *paths[FILES_MAX];
+    struct buf texts[FILES_MAX];
     size_t n;
 };
 
@@ -84,13 +85,12 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
-/* Reads the conf.d beside `main_path`. A directory that exists but cannot be read is an error, because the server
+/* Reads the files of a directory such as conf.d. One that exists but cannot be read is an error, because the server
  * would otherwise start without the access control that it may contain. */
-static int files_add_drop_ins(struct files *f, const char *main_path, struct err *e)
+static int files_add_drop_ins(struct files *f, const char *directory, struct err *e)
 {
-    char directory[PATH_MAX], path[PATH_MAX + NAME_MAX + 1];
+    char path[PATH_MAX + NAME_MAX + 1];
     struct dirent **entries;
-    drop_in_directory(main_path, directory);
     int n = scandir(directory, &entries, is_drop_in, compare_names);
     if (n < 0 && errno == ENOENT)
         return 0;
@@ -123,7 +123,9 @@ static int files_read(struct files *f, const struct config_source *src, struct e
         rc = files_add(f, src->path, e);
     if (rc != 0)
         return rc;
-    return files_add_drop_ins(f, src->path, e);
+    char directory[PATH_MAX];
+    drop_in_directory(src->path, directory);
+    return files_add_drop_ins(f, directory, e);
 }
 
 int config_load(const struct config_source *src, struct config **out, struct err *e)
@@ -141,4 +143,74 @@ bool config_exists(const char *path)
     char directory[PATH_MAX];
     drop_in_directory(path, directory);
     return access(path, F_OK) == 0 || access(directory, F_OK) == 0;
+}
+
+/* ── client.conf ── */
+
+/* Reads the file that $ROLLCALL_CONFIG names. Its label must be absolute, because the paths in it start there. */
+static int files_add_named(struct files *f, const char *name, struct err *e)
+{
+    char directory[PATH_MAX], path[2 * PATH_MAX];
+    if (name[0] == '/')
+        return files_add(f, name, e);
+    if (getcwd(directory, sizeof(directory)) == NULL)
+        return err_set(e, ERR_IO, "cannot open %s: %s", name, strerror(errno));
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    return files_add(f, path, e);
+}
+
+/* Reads client.conf and client.conf.d in the directory of the server's default file. */
+static int files_add_system(struct files *f, struct err *e)
+{
+    char path[PATH_MAX];
+    const char *server_file = ROLLCALL_CONFIG;
+    int directory_len = (int)(strrchr(server_file, '/') - server_file);
+    snprintf(path, sizeof(path), "%.*s/client.conf", directory_len, server_file);
+    int rc = 0;
+    if (!is_missing(path))
+        rc = files_add(f, path, e);
+    if (rc != 0)
+        return rc;
+    snprintf(path, sizeof(path), "%.*s/client.conf.d", directory_len, server_file);
+    return files_add_drop_ins(f, path, e);
+}
+
+/* Reads the user's file. Like the XDG Base Directory Specification, this ignores a relative directory. It also ignores
+ * one that it may not search, because a process that changed its user often keeps the previous $HOME. */
+static int files_add_personal(struct files *f, struct err *e)
+{
+    char path[PATH_MAX];
+    const char *config_home = getenv("XDG_CONFIG_HOME");
+    const char *home = getenv("HOME");
+    if (config_home != NULL && config_home[0] == '/')
+        snprintf(path, sizeof(path), "%s/rollcall/client.conf", config_home);
+    else if (home != NULL && home[0] == '/')
+        snprintf(path, sizeof(path), "%s/.config/rollcall/client.conf", home);
+    else
+        return 0;
+    if (access(path, F_OK) != 0)
+        return 0;
+    return files_add(f, path, e);
+}
+
+static int files_read_client(struct files *f, struct err *e)
+{
+    const char *name = getenv("ROLLCALL_CONFIG");
+    if (name != NULL && name[0] != '\0')
+        return files_add_named(f, name, e);
+    int rc = files_add_system(f, e);
+    if (rc != 0)
+        return rc;
+    return files_add_personal(f, e);
+}
+
+int config_load_client(const struct config_schema *schema, struct config **out, struct err *e)
+{
+    const struct config_source src = {.schema = schema};
+    struct files f = {.n = 0};
+    int rc = files_read_client(&f, e);
+    if (rc == 0)
+        rc = config_parse_layers(f.layers, f.n, &src, out, e);
+    files_fini(&f);
+    return rc;
 }

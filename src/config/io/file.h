@@ -8,5 +8,8 @@
 int config_load(const struct config_source *src, struct config **out, struct err *e) MUST_CHECK;
 /* Returns true if the file `path` or the conf.d beside it exists. */
 bool config_exists(const char *path);
+/* Like config_load(), for a schema of config/client.h. Reads the file that $ROLLCALL_CONFIG names, or else those of
+ * rollcall-client.conf(5) that exist. */
+int config_load_client(const struct config_schema *schema, struct config **out, struct err *e) MUST_CHECK;
 
 #endif

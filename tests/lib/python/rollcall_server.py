@@ -17,6 +17,9 @@ from waiting import TIMEOUT_S, send_signal, wait_until
 LEASE_S = 3600  # The default lease is long, so that instances do not expire on a slow machine.
 SANITIZER_MARKS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
 
+# The client must not read this machine's client.conf. All programs that a test starts inherit this.
+os.environ["ROLLCALL_CONFIG"] = os.devnull
+
 
 class ServerError(AssertionError):
     pass

@@ -116,7 +116,8 @@ def test_every_command(server, options, ca, tmp_path):
             CliProcess(s, *"run --service job --port 1 --wait-port 0 -- sleep 600".split(), env=env):
         watch.wait_line("job")
     offline = {"token"}
-    assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - offline == \
+    external = {"agent", "cluster"}  # Their own tests use TLS.
+    assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - offline - external == \
         {command.split()[0] for command in commands} | {"doctor", "watch", "run"}
 
 

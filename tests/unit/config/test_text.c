@@ -102,7 +102,7 @@ static void section_headers_are_validated(void **state)
         "t.conf:1: invalid name \"a/b\": expected a script name of 1 to 63 letters, digits, '-', '_' and '.'");
     config_reject("[script a]\n",
                   "t.conf:1: missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
-    config_reject("ttl = 5\n", "t.conf:1: key \"ttl\" must follow a section header, such as [dns]");
+    config_reject("ttl = 5\n", "t.conf:1: key \"ttl\" must follow a section header, such as [server]");
     config_reject("[dns]\n= 5\n", "t.conf:2: missing key before the =");
     config_reject("[dns]\nttl\n", "t.conf:2: syntax error: expected [section], \"key = value\" or a comment");
 }
