@@ -19,6 +19,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/explain.c \
 	src/cli/cmd/export.c \
 	src/cli/cmd/flush.c \
+	src/cli/cmd/forget.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \

@@ -33,6 +33,7 @@ libcluster_a_SOURCES = \
 	src/cluster/store/cleanup.c \
 	src/cluster/store/epoch.c \
 	src/cluster/store/events.c \
+	src/cluster/store/forget.c \
 	src/cluster/store/format.c \
 	src/cluster/store/freshness.c \
 	src/cluster/store/freshness.h \

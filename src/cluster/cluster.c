@@ -144,6 +144,11 @@ void cluster_reclaim_name(struct cluster *c, uint64_t wall_us)
     session_reclaim_name(c->membership, wall_us);
 }
 
+int cluster_forget(struct cluster *c, const char *node, struct err *e)
+{
+    return cluster_store_forget(c->store, node, e);
+}
+
 bool cluster_may_preload(const struct cluster *c)
 {
     return cluster_store_may_preload(c->store);
@@ -301,8 +306,9 @@ void cluster_status(const struct cluster *c, struct cluster_status *out)
         shared_health_status(c->health, out);
 }
 
-/* The cursor is the link of the node that the previous call returned. */
-bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out)
+/* Gets the next node for which `is_wanted` is true. The cursor is the link of the node that the previous call got. */
+static bool next_node(const struct cluster *c, bool (*is_wanted)(const struct node *n), const void **cursor,
+                      struct cluster_node *out)
 {
     const struct list *nodes = membership_nodes(c->membership);
     const struct list *previous = *cursor;
@@ -310,7 +316,7 @@ bool cluster_node_next(const struct cluster *c, const void **cursor, struct clus
         previous = nodes;
     for (struct list *at = previous->next; at != nodes; at = at->next) {
         const struct node *n = CONTAINER_OF(at, struct node, link);
-        if (!node_is_listed(n))
+        if (!is_wanted(n))
             continue;
         *cursor = at;
         *out = (struct cluster_node){
@@ -319,11 +325,27 @@ bool cluster_node_next(const struct cluster *c, const void **cursor, struct clus
             .is_live = node_has_session(n),
             .is_leader = n == leader_node(c->membership),
             .is_self = node_is_self(n),
+            .is_forgotten = n->is_forgotten,
             .n_instances = n->n_instances,
         };
         return true;
     }
     return false;
+}
+
+bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out)
+{
+    return next_node(c, node_is_listed, cursor, out);
+}
+
+static bool has_left_on_purpose(const struct node *n)
+{
+    return n->is_forgotten && !node_has_session(n);
+}
+
+bool cluster_forgotten_next(const struct cluster *c, const void **cursor, struct cluster_node *out)
+{
+    return next_node(c, has_left_on_purpose, cursor, out);
 }
 
 const struct node_list *cluster_nodes(const struct cluster *c)

@@ -130,11 +130,16 @@ void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);
  * not the leader. */
 bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg);
 
+/* Queues a write that marks the node as removed on purpose. For a running node, the mark takes effect when its session
+ * ends. Returns 0, ERR_NOTFOUND, ERR_UNAVAILABLE or ERR_NOMEM. */
+int cluster_forget(struct cluster *c, const char *node, struct err *e) MUST_CHECK;
+
 /* ── status ── */
 
 struct cluster_node {
     const char *name, *address;
     bool is_live, is_leader, is_self;
+    bool is_forgotten;    /* See cluster_forget. */
     uint64_t n_instances; /* Number of instances that the node owns. */
 };
 
@@ -158,6 +163,8 @@ void cluster_status(const struct cluster *c, struct cluster_status *out);
 /* Gets the next node and advances *cursor, which starts as NULL. Returns false past the end. A dead node stays listed
  * for an hour, or as long as it owns instances. The strings are valid until the next event loop iteration. */
 bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out);
+/* Like cluster_node_next, for the forgotten nodes without a session, whether or not they are listed. */
+bool cluster_forgotten_next(const struct cluster *c, const void **cursor, struct cluster_node *out);
 const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the lifetime of the cluster. */
 
 #define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */

@@ -456,6 +456,8 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     if (c->reason != NULL) {
         update.event.kind = ALERT_DEGRADED;
         update.event.severity = c->severity;
+    } else if (c->is_removed) {
+        update.event.kind = ALERT_REMOVED;
     }
     update_alert(tracker, &update);
 }

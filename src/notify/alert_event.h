@@ -17,7 +17,7 @@ enum alert_kind {
     ALERT_EXPIRED,      /* an instance's lease expired */
     ALERT_FLAPPING,     /* an instance is suppressed because its health changes too often */
     ALERT_PASSING,      /* an instance recovered and is served again */
-    ALERT_REMOVED,      /* an instance or service with an active alert was removed */
+    ALERT_REMOVED,      /* an instance, service or node with an active alert was removed */
     ALERT_SERVICE_DOWN, /* a service has no instance left to serve */
     ALERT_SERVICE_UP,   /* a service that was down is served again */
     ALERT_DEGRADED,     /* a server component has a fault: the store, etcd, a node or a certificate */
@@ -70,6 +70,7 @@ struct condition {
     const char *subject; /* component name, such as "store" */
     enum alert_severity severity;
     bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
+    bool is_removed;      /* the component no longer exists; `reason` must be NULL */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
 /* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */

@@ -38,6 +38,7 @@ struct command_cluster {
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);
     bool (*receive)(void *arg, const struct proxy_request *health_message); /* false refuses the message */
+    int (*forget)(void *arg, const char *node, struct err *e);              /* see cluster_forget */
 };
 
 /* Starts the commands whose reply comes later, from outside the core. */
@@ -49,6 +50,8 @@ struct command_tasks {
     /* Flushes the lower-case `domain` from the caches, and logs it with the client's `actor`. Replies to `request` with
      * protocol_server_reply, possibly before returning. */
     void (*flush)(void *arg, const struct dns_name *domain, const char *actor, uint64_t request);
+    /* Marks a node as removed on purpose, and logs it with `actor`. Replies in the same way. */
+    void (*forget)(void *arg, const char *node, const char *actor, uint64_t request);
 };
 
 /* State shared by all connections. All pointers are borrowed. */
@@ -116,6 +119,7 @@ enum command_outcome {
     COMMAND_EVENT,
     COMMAND_TEST,     /* the caller must call command_tasks.test with argv[2] */
     COMMAND_FLUSH,    /* the caller must call command_tasks.flush with call->domain */
+    COMMAND_FORGET,   /* the caller must call command_tasks.forget with argv[1] */
     COMMAND_SILENCED, /* the reply is written; the caller logs the silence in argv */
     COMMAND_CLOSE,    /* the reply is written; close the connection after sending it */
 };

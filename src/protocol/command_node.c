@@ -1,4 +1,4 @@
-/* NODE and PEER, the commands between cluster nodes. protocol/peer_codec.h is the client side.
+/* FORGET, and the commands between cluster nodes: NODE and PEER. protocol/peer_codec.h is the client side.
  *
  * Each process stores a token in etcd. The connecting node presents this node's token, which proves that it can read
  * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PEER, but
@@ -8,6 +8,18 @@
  * node then gets an error and re-evaluates its request. */
 #include "protocol/command_private.h"
 #include "protocol/peer_codec.h"
+
+/* FORGET <node>: returns COMMAND_FORGET without a reply, so that the caller starts the write. */
+enum command_outcome command_forget(struct command_call *call)
+{
+    struct err e;
+
+    if (call->server->cluster == NULL)
+        return command_fail(call, ERR_BADARG, "this server is not part of a cluster");
+    if (node_name_check(call->argv[1].text, &e) != 0)
+        return command_fail_err(call, &e);
+    return COMMAND_FORGET;
+}
 
 /* NODE <version> <name> <token>: authenticates another cluster node by this node's token, and marks the connection as a
  * node's. The reply is the token of the node `name`, which authenticates this node in return. */

@@ -24,8 +24,8 @@ command_handler command_events, command_queries, command_silence;
 /* command_client.c: connection management */
 command_handler command_ping, command_echo, command_auth, command_hello, command_client, command_select, command_reset,
     command_quit;
-/* command_node.c: commands between cluster nodes */
-command_handler command_node, command_peer;
+/* command_node.c: commands between and about cluster nodes */
+command_handler command_node, command_peer, command_forget;
 /* command_notify.c */
 command_handler command_notify;
 /* command_flush.c */

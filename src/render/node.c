@@ -1,11 +1,14 @@
 /* Describes the nodes of a cluster. */
 #include "render/render.h"
 
-/* Returns "live" for a node with an etcd session. One without is "disconnected" until it is declared "down". */
+/* Returns "live" for a node with an etcd session. One without is "disconnected" until it is declared "down". A
+ * node that is being removed on purpose is "leaving". */
 static const char *state_name(const struct owner *node, const struct node_report *report)
 {
     bool has_session = report->address != NULL;
 
+    if (report->is_forgotten)
+        return "leaving";
     if (has_session)
         return "live";
     return node->is_down ? "down" : "disconnected";

@@ -80,6 +80,11 @@ const struct cli_command cli_commands[] = {
      "aliases that lead there. Host names of instances are looked up again. In a cluster, each node has its own "
      "cache.\n",
      NULL, cli_cmd_flush},
+    {"forget", "NODE", "tell the cluster that a node is gone on purpose",
+     "The node raises no alert and leaves `rollcall status cluster`. The instances that only it could check are\n"
+     "deregistered, and other nodes adopt the rest. For a running node, this takes effect when it stops.\n"
+     "A node that starts again is a normal member. Its etcd member is not removed.\n",
+     NULL, cli_cmd_forget},
     {"notify", "[test NAME]", "list the configured notifiers, or send a test notification",
      "NAME identifies a [notify NAME] section in the server configuration. The test notification is sent\n"
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"

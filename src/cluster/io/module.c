@@ -82,6 +82,11 @@ static const char *next_node_address(void *arg, const void **cursor)
     return node.address;
 }
 
+static int forget(void *arg, const char *name, struct err *e)
+{
+    return cluster_forget(((struct local_node *)arg)->cluster, name, e);
+}
+
 static struct tls *node_tls(void *arg)
 {
     return protocol_module_node_tls(((struct local_node *)arg)->late.protocol);
@@ -224,8 +229,8 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
                              .time = deps->time,
                              .config = etcd_config(settings->config),
                              .view = VIEW_NONE};
-    n->callbacks =
-        (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive};
+    n->callbacks = (struct command_cluster){
+        .arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive, .forget = forget};
     set_identity(n);
     const struct peers_options peers = {
         .loop = deps->loop, .time = n->time, .node = n->name, .tls = node_tls, .verify_token = verify_token, .arg = n};

@@ -138,20 +138,27 @@ static void check_partition(struct local_node *n, const struct cluster_status *s
     alerting_report(n->late.alerting, &condition);
 }
 
-/* Raises an alert for each listed node without a session, and resolves that of each live node by reporting no
- * reason. */
-static void check_nodes(struct local_node *n)
+static void check_node(struct local_node *n, const struct cluster_node *node)
 {
     char subject[SUBJECT_MAX];
+    snprintf(subject, sizeof(subject), "node %s", node->name);
+    struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true};
+    condition.is_removed = !node->is_live && node->is_forgotten;
+    if (!node->is_live && !node->is_forgotten)
+        condition.reason = "the node left the cluster or its etcd session expired";
+    alerting_report(n->late.alerting, &condition);
+}
+
+/* Raises an alert for each listed node without a session, and resolves that of each live or forgotten node. */
+static void check_nodes(struct local_node *n)
+{
     struct cluster_node node;
     const void *cursor = NULL;
-    while (cluster_node_next(n->cluster, &cursor, &node)) {
-        snprintf(subject, sizeof(subject), "node %s", node.name);
-        struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true};
-        if (!node.is_live)
-            condition.reason = "the node left the cluster or its etcd session expired";
-        alerting_report(n->late.alerting, &condition);
-    }
+    while (cluster_node_next(n->cluster, &cursor, &node))
+        check_node(n, &node);
+    cursor = NULL;
+    while (cluster_forgotten_next(n->cluster, &cursor, &node))
+        check_node(n, &node);
 }
 
 const char *node_outage_reason(const struct cluster_status *status)

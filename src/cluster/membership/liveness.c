@@ -20,6 +20,7 @@ static bool report_owner(const struct node_list *list, const struct owner *owner
     const struct node *n = CONTAINER_OF((uintptr_t)owner, struct node, owner);
     *out = (struct node_report){.address = node_has_session(n) ? n->address : NULL,
                                 .is_leader = n == leader_node(m),
+                                .is_forgotten = n->is_forgotten,
                                 .n_instances = n->n_instances};
     return node_is_listed(n);
 }

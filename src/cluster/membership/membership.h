@@ -49,6 +49,8 @@ struct node {
     uint64_t grace_from_ms; /* Without a node key: start of the grace period. */
     uint64_t ping_ms;       /* Without a node key: time of the next ping. */
     bool was_reached;       /* It has replied to such a ping, and the other nodes have not been informed yet. */
+    char forget_mark[PEER_TOKEN_MAX]; /* See store/forget.c; "" if there is none. */
+    bool is_forgotten;                /* By that mark, the node is gone on purpose, or its current process will go. */
     struct heartbeat heartbeat;
     char name[];
 };
@@ -75,18 +77,17 @@ const struct node *node_of_owner(const struct membership *m, const struct owner 
 bool node_is_self(const struct node *n);
 bool node_has_session(const struct node *n);
 bool node_is_working_peer(const struct node *n); /* It is another node, has a session and responds. */
-/* Returns true if it is this node, has a session, owns instances, or has left recently. */
+/* Returns true if it is this node, has a session, owns instances, or has left recently and is not forgotten. */
 bool node_is_listed(const struct node *n);
+void node_set_forget_mark(struct node *n, const char *mark, size_t len); /* A `len` of 0 removes the mark. */
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 /* Treats the node as having a key with this address and token, until its next event. Returns 0 or ERR_NOMEM. */
 int node_assume_key(struct node *n, const char *address, const char *token) MUST_CHECK;
 bool node_key_is_valid(const struct etcd_kv *kv);
-/* Counts one more instance as owned by the node. */
-void node_add_instance(struct node *n);
-/* Counts one instance fewer as owned by the node. */
-void node_remove_instance(struct node *n);
+/* Adds `change`, which is 1 or -1, to the number of instances that the node owns. */
+void node_count_instance(struct node *n, int change);
 /* Sets the IP address of the node's host, unless one is already known. */
 void node_assume_host(struct node *n, const char *host);
 

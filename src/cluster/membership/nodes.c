@@ -142,17 +142,29 @@ bool node_is_listed(const struct node *n)
 {
     if (node_has_session(n) || node_is_self(n) || n->n_instances > 0)
         return true;
+    if (n->is_forgotten)
+        return false;
     return n->membership->ctx->now_ms - n->dead_ms < DEAD_LISTED_MS;
 }
 
-void node_add_instance(struct node *n)
+static bool mark_applies(const struct node *n)
 {
-    n->n_instances++;
+    if (n->forget_mark[0] == '\0')
+        return false;
+    if (node_is_self(n))
+        return strcmp(n->forget_mark, n->membership->session.token) == 0;
+    return !node_has_session(n) || strcmp(n->forget_mark, n->token) == 0;
 }
 
-void node_remove_instance(struct node *n)
+void node_set_forget_mark(struct node *n, const char *mark, size_t len)
 {
-    n->n_instances--;
+    (void)snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, mark);
+    n->is_forgotten = mark_applies(n);
+}
+
+void node_count_instance(struct node *n, int change)
+{
+    n->n_instances += (uint64_t)change;
 }
 
 /* ── node keys ── */
@@ -191,6 +203,7 @@ static void node_left(struct node *n)
     if (node_has_session(n))
         context_log(ctx, LOG_LEVEL_INFO, "node_left", n->name, "the node's etcd session ended");
     n->key_revision = 0;
+    n->is_forgotten = mark_applies(n);
     n->dead_ms = ctx->now_ms;
     n->grace_from_ms = ctx->now_ms;
 }
@@ -215,6 +228,7 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->address = address;
     n->token = token;
     n->key_revision = revision;
+    n->is_forgotten = mark_applies(n);
     node_set_host(n, address);
     return 0;
 }

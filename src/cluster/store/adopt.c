@@ -141,8 +141,16 @@ static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
 
 /* ── adoption ── */
 
-/* Returns true if the registry should write the instance now: to restore it after an etcd restore has lost it
- * (is_lost), to adopt it, or to make it critical. Its owner is this node or has no session. */
+/* Returns true for an instance that no other node can take from its owner, which was removed on purpose. */
+static bool is_abandoned(const struct cluster_store *s, const struct key *k)
+{
+    if (k->owner == s->keys.self || k->is_lost)
+        return false;
+    return k->binding != KEY_MOVABLE && k->owner->node->is_forgotten;
+}
+
+/* Returns true if this node should write the instance now: to restore it after an etcd restore has lost it (is_lost),
+ * to adopt it, to make it critical, or to delete it. Its owner is this node or has no session. */
 static bool should_adopt(const struct cluster_store *s, const struct key *k)
 {
     if (write_find(s, k->path) != NULL)
@@ -151,10 +159,18 @@ static bool should_adopt(const struct cluster_store *s, const struct key *k)
         return k->is_lost;
     if (k->is_lost) /* After an etcd restore, the owner may be about to rewrite its node key. */
         return s->ctx->now_ms >= s->adoption.lost_ms && has_waited_for_rank(s, k);
-    if (k->binding == KEY_MOVABLE)
+    if (k->binding == KEY_MOVABLE || is_abandoned(s, k))
         return has_waited_for_rank(s, k);
     /* A host-bound instance keeps its owner. The write only makes it critical. */
     return k->binding == KEY_BOUND && k->owner->node->owner.is_down && has_waited_for_rank(s, k);
+}
+
+/* Starts the write that should_adopt has selected. Returns 0 or ERR_NOMEM. */
+static int adopt(struct cluster_store *s, const struct key *k)
+{
+    if (is_abandoned(s, k))
+        return cleanup_delete_key(s, k);
+    return updates_request_rewrite(s, k->path);
 }
 
 /* Starts a scan of the owner's instances every ROUND_MS, or continues one, and asks the registry to write those that
@@ -176,7 +192,7 @@ static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_
         owner->scan_left--;
         if (!should_adopt(s, k))
             continue;
-        if (updates_request_rewrite(s, k->path) != 0) {
+        if (adopt(s, k) != 0) {
             *budget = 0; /* Out of memory: the next scan retries. */
             return;
         }

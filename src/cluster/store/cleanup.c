@@ -73,8 +73,7 @@ static void compact_if_due(struct cluster_store *s)
     c->compact_at_ms = context_schedule_in(s->ctx, s->ctx->options.compact_ms);
 }
 
-/* Submits a delete of the key, whose result the registry does not wait for. Returns 0 or ERR_NOMEM. */
-static int delete_key(struct cluster_store *s, const struct key *k)
+int cleanup_delete_key(struct cluster_store *s, const struct key *k)
 {
     char service[RECORD_PATH_MAX];
     size_t len = strcspn(k->path, "/");
@@ -96,7 +95,7 @@ static uint64_t delete_expired_blocks(struct cluster_store *s)
         bool is_expired_block = k->until_ms != 0 && k->until_ms + SWEEP_MS <= s->ctx->wall_ms;
         if (!is_expired_block)
             continue;
-        if (write_find(s, k->path) == NULL && delete_key(s, k) != 0)
+        if (write_find(s, k->path) == NULL && cleanup_delete_key(s, k) != 0)
             break;
         n_pending++;
         if (n_pending == SWEEP_MAX)

@@ -177,11 +177,14 @@ void cluster_kv_begin(struct cluster_store *s)
 
 /* ── replication ── */
 
-/* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. Returns the
- * callback's result, or 0 if it was not called. */
+/* Reports a value from etcd to forget.c and, unless this node has a newer, uncommitted value for the key, to the
+ * callback. Returns 0 or the first error. */
 static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
 {
     const struct cluster_deps *deps = &s->ctx->deps;
+    int rc = forget_event(s, key, value, len);
+    if (rc != 0)
+        return rc;
     bool is_newer_here = kv_find(&s->kv.sending, key) != NULL || kv_find(&s->kv.unsaved, key) != NULL;
     if (deps->kv_changed == NULL || is_newer_here)
         return 0;

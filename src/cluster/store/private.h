@@ -120,6 +120,7 @@ struct cluster_store {
     struct adoption adoption;
     struct cleanup cleanup;
     char compaction_error[ERR_TEXT_MAX]; /* Why the latest compaction failed, or "". It outlasts a resync. */
+    uint64_t purge_ms;                   /* Earliest time at which the leader deletes the keys of a forgotten node. */
     struct audit audit;
     struct cluster_kv kv;
     struct store_counters counts;
@@ -149,6 +150,18 @@ void cleanup_begin(struct cluster_store *s);
 void cleanup_count_event(struct cluster_store *s, const struct etcd_kv *kv);
 /* Starts the periodic comparison of the replica with etcd, or sends its next read. A mismatch triggers a resync. */
 void audit_begin(struct cluster_store *s);
+
+/* Submits a delete of an instance key, whose result the registry does not wait for. Returns 0 or ERR_NOMEM. */
+int cleanup_delete_key(struct cluster_store *s, const struct key *k) MUST_CHECK;
+
+/* ── forget.c ── */
+#define KV_FORGOTTEN KV_ANY_NODE_PREFIX "forgotten/" /* + NODE: an operator has removed that node on purpose. */
+
+/* Applies a change of the key-value state, where a `len` of 0 is a deletion. Ignores other keys than the marks. Returns
+ * 0 or ERR_NOMEM. */
+int forget_event(struct cluster_store *s, const char *key, const char *value, size_t len);
+/* Deletes this node's mark if it is outdated and, on the leader, the keys of forgotten nodes. */
+void forget_begin(struct cluster_store *s);
 
 /* ── kv.c ── */
 #define KV_REACHED KV_ANY_NODE_PREFIX "reached/" /* + NODE: a write shows that a peer has just reached that node. */

@@ -82,6 +82,7 @@ void cluster_store_run_tasks(struct cluster_store *s)
         return;
     adopt_begin(s);
     cleanup_begin(s);
+    forget_begin(s);
     audit_begin(s);
     cluster_kv_begin(s);
 }

@@ -2,6 +2,7 @@
 
 #include "protocol/io/module.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/log.h"
@@ -12,10 +13,20 @@
 #include "store/options.h"
 #include "sys/secret.h"
 
+#define FORGET_TIMEOUT_MS 4000 /* as for other writes to etcd */
+
+/* The FORGET that waits for etcd. There is at most one. */
+struct pending_forget {
+    char node[NODE_NAME_MAX + 1]; /* "" if there is none */
+    uint64_t request, deadline_ms;
+    struct actor_fields actor;
+};
+
 struct protocol_state {
     struct protocol_module_deps deps;
     struct protocol_server *server; /* NULL once the module has stopped */
     struct command_tasks tasks;
+    struct pending_forget forget;
     struct tls *tls;      /* the loaded files, or NULL */
     struct tls *node_tls; /* see protocol_module_node_tls */
 };
@@ -118,6 +129,54 @@ static void start_flush(void *self, const struct dns_name *domain, const char *a
     flusher_submit(p->deps.flusher, &pending->flush);
 }
 
+/* ── FORGET ── */
+
+/* Queues the write. Replies to `request` at once if that fails, and otherwise in continue_forget. */
+static void start_forget(void *self, const char *node, const char *actor, uint64_t request)
+{
+    struct protocol_state *p = self;
+    const struct command_cluster *cluster = p->deps.cluster;
+    struct err e;
+    int rc;
+    if (p->forget.node[0] != '\0')
+        rc = err_set(&e, ERR_UNAVAILABLE, "another FORGET is in progress; try again");
+    else
+        rc = cluster->forget(cluster->arg, node, &e);
+    if (rc != 0) {
+        protocol_server_reply(p->server, request, write_error, &e);
+        return;
+    }
+    p->forget = (struct pending_forget){
+        .request = request, .deadline_ms = p->deps.time->mono_ms + FORGET_TIMEOUT_MS, .actor = actor_split(actor)};
+    snprintf(p->forget.node, sizeof(p->forget.node), "%s", node);
+}
+
+/* Replies to the pending FORGET once the mark has come back from etcd, or the time is up. The cluster's timers ensure
+ * regular calls. */
+static void continue_forget(struct protocol_state *p)
+{
+    struct pending_forget *f = &p->forget;
+    if (f->node[0] == '\0')
+        return;
+    const struct node_list *nodes = p->deps.cluster->nodes;
+    const struct owner *node = nodes->find(nodes, f->node);
+    struct node_report report = {.is_forgotten = false};
+    if (node != NULL)
+        (void)nodes->report(nodes, node, &report);
+    if (report.is_forgotten) {
+        uint64_t is_live = report.address != NULL;
+        log_event(LOG_LEVEL_INFO, "node_forgotten", "node", f->node, ACTOR_LOG(f->actor), NULL);
+        protocol_server_reply(p->server, f->request, write_count, &is_live);
+    } else if (p->deps.time->mono_ms >= f->deadline_ms) {
+        struct err e;
+        (void)err_set(&e, ERR_UNAVAILABLE, "etcd did not respond; the request may or may not take effect; retry");
+        protocol_server_reply(p->server, f->request, write_error, &e);
+    } else {
+        return;
+    }
+    f->node[0] = '\0';
+}
+
 /* ── module ── */
 
 /* Loads the TLS files of [registry] into *files, if a certificate is configured. */
@@ -171,7 +230,7 @@ int protocol_module_start(struct protocol_state *p, const struct protocol_module
                           const struct module_settings *settings, struct err *e)
 {
     p->deps = *deps;
-    p->tasks = (struct command_tasks){.arg = p, .test = start_test, .flush = start_flush};
+    p->tasks = (struct command_tasks){.arg = p, .test = start_test, .flush = start_flush, .forget = start_forget};
     int rc = protocol_server_new(deps, &p->tasks, &p->server);
     if (rc != 0)
         return rc;
@@ -193,6 +252,8 @@ static void on_event(void *self, enum module_event event)
     struct protocol_state *p = self;
     if (event == MODULE_FLUSH)
         protocol_server_flush(p->server);
+    else if (event == MODULE_AFTER_CORE)
+        continue_forget(p);
     else if (event == MODULE_HISTORY_CHANGED)
         protocol_server_changed(p->server);
     else if (event == MODULE_SYNCED)

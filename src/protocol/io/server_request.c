@@ -114,7 +114,7 @@ static void run_event(struct conn *c, struct event *ev)
     command_event_release(ev);
 }
 
-/* Starts NOTIFY TEST or FLUSH. The reply arrives through conn_reply_with, possibly seconds later. */
+/* Starts NOTIFY TEST, FORGET or FLUSH. The reply arrives through conn_reply_with, possibly seconds later. */
 static void run_task(struct conn *c, enum command_outcome outcome, const struct command_call *call)
 {
     const struct command_tasks *tasks = c->server->shared.tasks;
@@ -124,6 +124,8 @@ static void run_task(struct conn *c, enum command_outcome outcome, const struct 
         conn_abort(c);
     else if (outcome == COMMAND_TEST)
         tasks->test(tasks->arg, call->argv[2].text, request_number(c, seq));
+    else if (outcome == COMMAND_FORGET)
+        tasks->forget(tasks->arg, call->argv[1].text, c->client.access.actor, request_number(c, seq));
     else
         tasks->flush(tasks->arg, &call->domain, c->client.access.actor, request_number(c, seq));
 }
@@ -184,7 +186,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         run_event(c, &call.event);
         return;
     }
-    if (outcome == COMMAND_TEST || outcome == COMMAND_FLUSH) {
+    if (outcome == COMMAND_TEST || outcome == COMMAND_FLUSH || outcome == COMMAND_FORGET) {
         run_task(c, outcome, &call);
         return;
     }

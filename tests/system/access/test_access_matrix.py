@@ -33,7 +33,7 @@ COMMANDS = [
              "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
-             "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "EXPLAIN pairoll"]),
+             "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 
@@ -121,6 +121,8 @@ def check(s, rule, label, attempt):
 def try_command(s, client, line, unix):
     with connect(s, client, unix) as c:
         replies = [c.line(line)]
+        if line.startswith("FORGET") and replies[0] == "BADARG this server is not part of a cluster":
+            return replies  # The command has passed the access check.
         if isinstance(replies[0], Error):
             assert re.match("NOAUTH|NOPERM|BADARG this server is not part of a cluster", replies[0]), (line, replies)
             return None

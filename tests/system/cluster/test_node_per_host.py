@@ -377,6 +377,17 @@ def test_nodes_are_listed_backed_up_and_removed(fleet):
     assert put(first, "catalog/deregister", {"Node": "host1"}) == 200 and nodes_of(first) == ["host0", "host1"]
 
 
+def test_forgotten_host_takes_its_instances_along(fleet):
+    fleet.start_nodes({"etcd.session": "2s", "etcd.max_staleness": "1s"})
+    fleet.register_web()
+    fleet[2].kill()
+    wait_until(lambda: fleet[0].cli("forget", "host2", check=False).returncode == 0, what="the node is forgotten")
+    wait_until(lambda: len(fleet[1].call("NODES")) == 2, what="the node is not listed")
+    fleet.wait_answer("web", ADDRESSES[:2])
+    assert sorted(owners(fleet[1], "web")) == ["host0", "host1"]
+    assert fleet[0].call("EVENTS", "web") == []
+
+
 def test_agent_is_unavailable_until_the_registry_is_loaded(cluster):
     c = cluster(nodes=0)
     c.etcd.stop()
