@@ -97,6 +97,8 @@ libcli_a_SOURCES = \
 	src/cli/signals.h \
 	src/cli/stream.c \
 	src/cli/stream.h
+# `rollcall` does not link libsys.a, which needs the event loop.
+libcli_a_SOURCES += src/sys/sd_notify.c
 
 # Embed the files in contrib/resolver, which `rollcall doctor` prints as suggested fixes.
 snippet_files = \

@@ -16,6 +16,7 @@
 #include "base/io/clock.h"
 #include "cli/json.h"
 #include "cli/screen.h"
+#include "sys/sd_notify.h"
 
 #define DEREGISTER_TIMEOUT_MS 1000  /* if deregistration times out, the lease is left to expire */
 #define PERMANENT_RENEW_MS    10000 /* interval for re-registering a permanent instance, in case the server lost it */
@@ -33,12 +34,24 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
     client_init(&k->client, &k->options);
 }
 
+/* Sets the text that `systemctl status` shows. The unit stays active while the instance is not registered, so this is
+ * where an operator sees the difference. */
+static void set_unit_status(const char *state, const char *detail)
+{
+    char line[ERR_TEXT_MAX + 64];
+    snprintf(line, sizeof(line), "STATUS=%s %s", state, detail);
+    line[strcspn(line, "\n")] = '\0'; /* A second line would be another assignment. */
+    sd_notify_send(line);
+}
+
 /* Marks the instance as not registered, and schedules a retry with backoff, early enough to save the lease. Prints the
  * reason unless it repeats the previous one. Always returns CLI_OK. */
 static int schedule_retry(struct keepalive *k, const char *reason)
 {
-    if (k->backoff.ms == 0 || strcmp(k->reason, reason) != 0)
+    if (k->backoff.ms == 0 || strcmp(k->reason, reason) != 0) {
         (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
+        set_unit_status(k->was_registered ? "NOT RENEWED:" : "NOT REGISTERED:", reason);
+    }
     snprintf(k->reason, sizeof(k->reason), "%s", reason);
     k->is_registered = false;
     uint64_t pause_ms = backoff_next_ms(&k->backoff);
@@ -129,8 +142,10 @@ static void on_registered(struct keepalive *k, struct reply *r)
     k->next_ms = clock_mono_ms() + k->renew_ms;
     if (client_server_count(&k->client) > 1 && k->options.timeout_ms > k->renew_ms)
         k->options.timeout_ms = (uint32_t)k->renew_ms;
-    if (is_new)
+    if (is_new) {
         print_registered(k, r->items[1].number, r->items[2].number);
+        set_unit_status("Registered as", k->id);
+    }
     k->was_registered = true;
     k->retries_all_errors = true;
 }

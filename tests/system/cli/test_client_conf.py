@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import socket
 import subprocess
 import tempfile
 from pathlib import Path
@@ -160,3 +161,36 @@ def test_user_who_may_not_read_the_token_is_anonymous(server):
         assert rollcall(config, "--token-file", token, "ls", **as_nobody).returncode == USAGE
         os.unlink(token)
         assert f"{token}: No such file" in rollcall(config, "ls", **as_nobody).stderr
+
+
+def test_run_reports_to_systemd_and_follows_corrections(secured, tmp_path):
+    """The environment is that of contrib/systemd/web.service. tests/install runs the unit itself."""
+    config = write_config(secured.config, server=address(secured))
+    credential = write_secret(tmp_path / "rollcall.token", "\n")
+    name = f"rollcall-test-{os.getpid()}"
+    env = {**os.environ, "ROLLCALL_CONFIG": str(config), "CREDENTIALS_DIRECTORY": str(tmp_path),
+           "NOTIFY_SOCKET": f"@{name}"}
+    command = [secured.client, *"run --service web --port 1 --wait-port 0 --drain-wait 0 --ttl 1s -- sleep 600".split()]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(f"\0{name}")
+        systemd.settimeout(TIMEOUT_S)
+
+        def wait_status(start):
+            while not systemd.recv(4096).decode().startswith(f"STATUS={start}"):
+                pass
+
+        with subprocess.Popen(command, env=env, stderr=subprocess.PIPE, text=True) as run:
+            try:
+                wait_status("NOT REGISTERED: UNAVAILABLE this server requires TLS")
+                write_secret(config, "[client]\nmistake\n")
+                assert any(f"{config}:2: syntax error" in line for line in run.stderr)
+                write_secret(config, f"[client]\nserver = {address(secured)}\ntls_ca = ca.pem\n")
+                wait_status("NOT REGISTERED: NOAUTH authentication required")
+                write_secret(credential, TOKEN)
+                wait_status("Registered as ")
+                assert secured.query_records("web.service.local", "A")
+                secured.stop()
+                wait_status("NOT RENEWED: ")
+                assert run.poll() is None
+            finally:
+                run.terminate()
