@@ -23,7 +23,8 @@
     X(ERR_NOTFOUND, -11, "BADARG", "not found")                                                                        \
     X(ERR_NOPERM, -12, "NOPERM", "permission denied")                                                                  \
     X(ERR_MOVED, -13, "MOVED", "another node owns this lease")                                                         \
-    X(ERR_QUOTA, -14, "QUOTA", "quota exceeded")
+    X(ERR_QUOTA, -14, "QUOTA", "quota exceeded")                                                                       \
+    X(ERR_BLOCKED, -15, "BLOCKED", "blocked until a hold ends or an operator acts")
 
 enum err_code {
 #define ERR_ENUM(name, value, word, text) name = value,

@@ -286,14 +286,14 @@ static int call_with_failover(struct client *c, const char *const *argv, size_t 
     }
 }
 
-/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server says to try again. */
+/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server is unavailable. */
 static int call_with_retries(struct cli *cli, struct client *c, const char *const *argv, size_t n, struct reply *out,
                              struct err *e)
 {
     struct backoff backoff = backoff_new();
     for (;;) {
         int rc = call_with_failover(c, argv, n, out, e);
-        bool is_refused = rc == 0 && reply_asks_for_retry(out);
+        bool is_refused = rc == 0 && reply_is_unavailable(out);
         if (!is_refused || !cli->retries || backoff_is_exhausted(&backoff))
             return rc;
         reply_fini(out);

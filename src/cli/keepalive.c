@@ -72,12 +72,13 @@ static int handle_failure(struct keepalive *k, const struct err *e)
 }
 
 /* Handles and frees an error reply to REGISTER. Schedules a retry and returns CLI_OK, or prints the error and returns
- * CLI_REFUSED. Also disconnects and moves to the next server, unless the error is LIMIT, QUOTA, or UNAVAILABLE from
- * the only server. */
+ * CLI_REFUSED. Also disconnects and moves to the next server, unless the error is LIMIT, QUOTA, BLOCKED, or
+ * UNAVAILABLE from the only server. */
 static int handle_error_reply(struct keepalive *k, struct reply *r)
 {
     bool is_unavailable = reply_is_unavailable(r);
-    bool is_transient = is_unavailable || reply_is_error(r, "LIMIT") || reply_is_error(r, "QUOTA");
+    bool is_limited = reply_is_error(r, "LIMIT") || reply_is_error(r, "QUOTA");
+    bool is_transient = is_unavailable || is_limited || reply_is_error(r, "BLOCKED");
     bool is_invalid = !k->was_registered && reply_is_error(r, "BADARG");
     bool has_other_nodes = client_server_count(&k->client) > 1;
     int status;

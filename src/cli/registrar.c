@@ -208,7 +208,7 @@ static bool should_repeat(struct registrar *r, const struct reply *reply)
 {
     if (reply->type != REPLY_ERROR)
         r->backoff.ms = 0;
-    return reply_asks_for_retry(reply) && !backoff_is_exhausted(&r->backoff);
+    return reply_is_unavailable(reply) && !backoff_is_exhausted(&r->backoff);
 }
 
 /* Counts a rejected instance, and prints the reason for the first REPORTED_MAX rejections. */

@@ -284,11 +284,6 @@ bool reply_is_unavailable(const struct reply *r)
     return reply_is_error(r, "UNAVAILABLE");
 }
 
-bool reply_asks_for_retry(const struct reply *r)
-{
-    return reply_is_unavailable(r) && strstr(r->text, "try again") != NULL;
-}
-
 const char *reply_text(const struct reply *r, const char *fallback)
 {
     return r != NULL && r->type == REPLY_TEXT ? r->text : fallback;

@@ -49,9 +49,6 @@ void reply_trim_padding(struct reply *list);
 bool reply_is_error(const struct reply *r, const char *code);
 /* Returns true for an UNAVAILABLE error. It is temporary, and another cluster node may be able to serve the request. */
 bool reply_is_unavailable(const struct reply *r);
-/* Returns true for an UNAVAILABLE error that says to try again, as when the store is slow. Others, such as that for a
- * blocked ID, are likely to outlast the attempts. */
-bool reply_asks_for_retry(const struct reply *r);
 
 const char *reply_text(const struct reply *r, const char *fallback); /* `fallback` unless `r` is a string */
 /* Returns the value of a field in a map, or NULL if `map` is not a list or lacks the field. */

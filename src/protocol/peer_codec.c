@@ -162,7 +162,7 @@ static uint32_t read_number(struct reader *r, char type)
 /* Parses an error line such as "-MOVED message". An unknown prefix maps to ERR_UNAVAILABLE. */
 static void parse_error(const char *line, size_t len, struct err *out)
 {
-    static const int codes[] = {ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH, ERR_QUOTA};
+    static const int codes[] = {ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH, ERR_QUOTA, ERR_BLOCKED};
     size_t word = 1;
     int code = ERR_UNAVAILABLE;
 

@@ -153,7 +153,7 @@ enum http_outcome api_overrides(struct http_call *call)
 
 static uint16_t status_of(int code)
 {
-    if (code == ERR_UNAVAILABLE)
+    if (code == ERR_UNAVAILABLE || code == ERR_BLOCKED)
         return 503;
     if (code == ERR_QUOTA)
         return 429;

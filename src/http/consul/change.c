@@ -98,7 +98,8 @@ static enum http_outcome fail_without_ttl(struct http_call *call)
 static enum http_outcome finish_report(struct http_call *call)
 {
     int code = call->result->u.reply.code;
-    if (code != 0 && code != ERR_UNAVAILABLE && code != ERR_QUOTA)
+    bool is_temporary = code == ERR_UNAVAILABLE || code == ERR_BLOCKED || code == ERR_QUOTA;
+    if (code != 0 && !is_temporary)
         return fail_without_ttl(call);
     return respond_with_result(call);
 }

@@ -323,7 +323,8 @@ static int complete_write(struct registry *r, const struct store_update *update,
         r->counts.store_failures++;
         if (update->kind == UPDATE_OUTCOME_UNKNOWN && e->stored != NULL)
             e->is_in_doubt = true;
-        reply_error(r, out, w->request, ERR_UNAVAILABLE, "%s", failure_message(update));
+        int code = update->is_read_only ? ERR_BLOCKED : ERR_UNAVAILABLE;
+        reply_error(r, out, w->request, code, "%s", failure_message(update));
     }
     write_free(r, w);
     start_queued(r, e, now_ms, out);

@@ -86,7 +86,7 @@ static void reply_unwritten(struct registry *r, const struct op *op, const struc
                             const char *what, struct effects *out)
 {
     if (update->is_read_only)
-        reply_error(r, out, op->request, ERR_UNAVAILABLE, STORE_READ_ONLY_MESSAGE);
+        reply_error(r, out, op->request, ERR_BLOCKED, STORE_READ_ONLY_MESSAGE);
     else
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
                     "cannot write the %s to the store; nothing has changed, try again", what);

@@ -92,7 +92,7 @@ static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x
         return err_set(x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
                        id, e->pub.owner->name);
     if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
-        return err_set(x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more", id,
+        return err_set(x, ERR_BLOCKED, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more", id,
                        (e->pub.deadline_ms - now_ms + 999) / 1000);
     return 0;
 }

@@ -63,7 +63,7 @@ def test_hold_blocks_reregistration(server):
     s.cli("register", "web", "10.0.0.1", "80")
     s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80")
     done = s.cli("register", "web", "10.0.0.1", "80", check=False)
-    assert done.returncode == REFUSED and "blocked from re-registering" in done.stderr
+    assert done.returncode == REFUSED and 'BLOCKED id "10-0-0-1-80" is blocked from re-registering' in done.stderr
 
 
 def test_drain_removes_from_dns_and_off_restores(server):

@@ -107,7 +107,7 @@ def test_keep_retries_during_a_reregistration_block(server):
         cli.wait_line("registered")
         s.cli("deregister", "--hold", "3s", "web", "10-0-0-1-80")
         cli.wait_line("registered again")
-        assert "UNAVAILABLE" in cli.stderr()
+        assert "BLOCKED" in cli.stderr()
         assert cli.end(signal.SIGTERM) == 0
 
 

@@ -268,7 +268,7 @@ def read_only(s, method):
 
 
 def assert_refuses(s, *words):
-    with pytest.raises(redis.ResponseError, match="UNAVAILABLE the store is read-only"):
+    with pytest.raises(redis.ResponseError, match="BLOCKED the store is read-only"):
         s.call(*words)
 
 

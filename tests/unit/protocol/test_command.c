@@ -198,7 +198,7 @@ static void hold_blocks_reregistration(void **state)
 {
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "*3");
     expect("DEREGISTER web a HOLD 10s\n", ":1\r\n");
-    expect_start("REGISTER web 10.0.0.5 80 ID a\n", "-UNAVAILABLE ");
+    expect_start("REGISTER web 10.0.0.5 80 ID a\n", "-BLOCKED ");
     protocol_advance(&f, 10100);
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "*3");
 }
