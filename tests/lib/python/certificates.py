@@ -65,3 +65,23 @@ def tls_options(pem, key, ca):
     """Server options that enable TLS for the rollcall protocol and HTTPS."""
     return {"registry.tls_cert": pem, "registry.tls_key": key, "registry.tls_ca": ca,
             "http.tls_listen": "127.0.0.1:0", "http.tls_cert": pem, "http.tls_key": key}
+
+
+class ClusterCredentials:
+    """The files of a cluster that uses TLS and tokens throughout. Pass `directory` as `tls` to Etcd().
+
+    As in docs/tls.md, each certificate is valid for one purpose only."""
+
+    def __init__(self, directory, etcd_address="127.0.0.1"):
+        self.directory = directory
+        self.ca = Authority(directory, "ca")
+        self.ca.issue(directory / "server", f"IP:{etcd_address}", usage="serverAuth,clientAuth")
+        self.client = self.ca.issue(directory / "client", "DNS:rollcall", usage="clientAuth")
+        self.token = write_secret(directory / "token", "admin-token-123")
+        self.tokens = write_secret(directory / "tokens", "admin admin-token-123 admin\n")
+
+    def node_options(self, name, address):
+        """Issues the certificate of a node, and returns its options for TLS and tokens."""
+        pem, key = self.ca.issue(self.directory / name, f"IP:{address},IP:127.0.0.1", usage="serverAuth")
+        return {**tls_options(pem, key, self.ca.pem), "access.tokens": self.tokens, "etcd.tls": "yes",
+                "etcd.ca_file": self.ca.pem, "etcd.cert_file": self.client[0], "etcd.key_file": self.client[1]}

@@ -29,7 +29,7 @@ from waiting import wait_until
 
 SECONDS = 25  # No failure begins after this time.
 CLIENT_PAUSE_S = 1.5
-ETCD_ARGS = ["--pre-vote", "--heartbeat-interval=200"]  # setup-cluster enables pre-vote. Fewer heartbeats save CPU.
+ETCD_ARGS = ["--pre-vote", "--heartbeat-interval=200"]  # Pre-vote as in production. Fewer heartbeats save CPU.
 
 run = functools.partial(cluster_faults.run, script=__file__)
 

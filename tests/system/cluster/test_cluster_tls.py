@@ -4,16 +4,12 @@ import concurrent.futures
 import contextlib
 import http.client
 import itertools
-import pathlib
-import re
-import shutil
 import ssl
-import subprocess
 import threading
 
 import pytest
 
-from certificates import Authority, reload, tls_options, write_secret
+from certificates import Authority, ClusterCredentials, reload, tls_options, write_secret
 from cli_process import CliProcess
 from ports import free_ports
 from resp_client import Closed, RespClient
@@ -151,24 +147,17 @@ def test_rotating_every_credential_loses_nothing(cluster, tmp_path):
         future.result()
 
 
-def test_setup_cluster_leaves_only_dns_open(cluster, tmp_path):
-    script = pathlib.Path(__file__).parents[3] / "contrib/setup-cluster"
-    subprocess.run([script, "prepare", "--tls", tmp_path, "a=127.0.0.2"], check=True, capture_output=True)
-    host, etcd = tmp_path / "a", tmp_path / "etcd"
-    environment = (host / "etcd.env").read_text()
-    assert "http:" not in environment and environment.count("CLIENT_CERT_AUTH=true") == 2
-    shutil.copytree(host, etcd)
-    for suffix in "pem", "key":
-        shutil.copy(host / f"member.{suffix}", etcd / f"server.{suffix}")
-    config = re.sub("/etc/rollcall/(etcd-)?", f"{host}/", (host / "rollcalld.conf").read_text())
+def test_secured_node_leaves_only_dns_open(cluster, tmp_path):
+    files = ClusterCredentials(tmp_path)
     port, = free_ports(1)
-    config = re.sub(r":(53|8501)\b", ":0", config).replace(":5380", f":{port}")
-    node = cluster(nodes=0, tls=etcd).add("a", dev=False, config=config, dns=None, registry=None, http=None,
-                                          options={"etcd.address": f"127.0.0.2:{port}"})
-    tls, password = ("--tls-ca", host / "ca.pem"), ("--password-file", host / "password")
-    for address in node.ready["registry"]:
-        assert "requires TLS" in node.cli("-s", address, *password, "ls", check=False).stderr
+    node = cluster(nodes=0, tls=tmp_path).add(
+        "a", dev=False, registry=f"127.0.0.1:{port},127.0.0.2:{port}", http="",
+        options={**files.node_options("a", "127.0.0.2"), "etcd.address": f"127.0.0.2:{port}"})
+    tls, token = ("--tls-ca", files.ca.pem), ("--password-file", files.token)
+    for address in f"127.0.0.1:{port}", f"127.0.0.2:{port}":
+        assert "requires TLS" in node.cli("-s", address, *token, "ls", check=False).stderr
         assert "NOAUTH" in node.cli("-s", address, *tls, "ls", check=False).stderr
-        node.cli("-s", address, *tls, *password, "ls")
+        node.cli("-s", address, *tls, *token, "ls")
     assert node.ready["http"] == [] and "certificate_invalid" not in node.log()
-    assert https_status(node, tls[1], "") == 403 and https_status(node, tls[1], password[1].read_text().strip()) == 200
+    assert https_status(node, files.ca.pem, "") == 403
+    assert https_status(node, files.ca.pem, files.token.read_text()) == 200

@@ -1,4 +1,4 @@
-"""Follows docs/layouts.md with the files of contrib/setup-cluster, through to glibc on an application host."""
+"""The layouts of docs/layouts.md with TLS and tokens, through to glibc on an application host."""
 
 import contextlib
 import os
@@ -8,31 +8,23 @@ import subprocess
 import pytest
 
 import hosts
-from rollcall_server import Server
-from source_tree import source_path
-from tools import Tool
+from certificates import ClusterCredentials
+from cluster import Cluster
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
 
-def installed(path):
-    """Returns the text of a generated file, with installed paths replaced by those beside it."""
-    text = path.read_text()
-    for prefix in ("/etc/rollcall/etcd-", "/etc/rollcall/", "/etc/etcd/", "/var/lib/etcd/"):
-        text = text.replace(prefix, f"{path.parent}/")
-    return text
+def start_node(c, name, host, files):
+    with host:
+        c.add(name, dev=False, dns=f"{host.address}:53", registry=f"127.0.0.1:5380,{host.address}:5380", http="",
+              options=files.node_options(name, host.address))
 
 
-def start_host(directory, stack):
-    if (directory / "etcd.env").exists():
-        tool = Tool("etcd")
-        env = dict(line.split("=", 1) for line in installed(directory / "etcd.env").splitlines() if line[0] != "#")
-        etcd = stack.enter_context(subprocess.Popen([tool.program, "--unsafe-no-fsync"], env={**tool.env, **env}))
-        stack.callback(etcd.kill)
-    node = Server(dev=False, dns=None, registry=None, http=None, config=installed(directory / "rollcalld.conf"))
-    stack.callback(node.clean)
-    stack.callback(node.start().stop)
+def stop(c):
+    errors = c.stop()
+    c.clean()
+    assert not errors
 
 
 def resolve(name, server, directory):
@@ -47,16 +39,14 @@ def test_application_hosts_register_and_resolve(tmp_path):
         pytest.skip(reason)
     with contextlib.ExitStack() as stack:
         central, with_node, without_node = stack.enter_context(contextlib.closing(hosts.Hosts(3)))
-        setup = source_path("contrib/setup-cluster")
-        subprocess.run([setup, "prepare", "--tls", "--members", "1", tmp_path, f"a={central.address}",
-                        f"app1={with_node.address}"], check=True)
-        env = {**os.environ, "ROLLCALL_TLS_CA": f"{tmp_path}/ca.pem", "ROLLCALL_TOKEN_FILE": f"{tmp_path}/password",
-               "PATH": f"{os.path.dirname(os.environ['ROLLCALLD'])}:{os.environ['PATH']}"}
-        preview = subprocess.check_output([setup, "install", "--dry-run", tmp_path / "app1"], env=env, text=True)
-        assert "systemctl enable rollcalld" in preview and "/etc/etcd" not in preview
-        for name, host in (("a", central), ("app1", with_node)):
-            with host:
-                start_host(tmp_path / name, stack)
+        files = ClusterCredentials(tmp_path, central.address)
+        c = Cluster(nodes=0, hosts=[central], tls=tmp_path)
+        stack.callback(stop, c)
+        with central:
+            c.start()
+        start_node(c, "a", central, files)
+        start_node(c, "app1", with_node, files)
+        env = {**os.environ, "ROLLCALL_TLS_CA": str(files.ca.pem), "ROLLCALL_TOKEN_FILE": str(files.token)}
         for service, host, node, target in (("web", without_node, central, ""), ("api", with_node, None, "localhost")):
             with host:
                 stack.enter_context(socket.create_server((target, 8080)))
