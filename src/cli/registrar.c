@@ -72,6 +72,7 @@ static int parse_text(struct registrar *r, struct buf *text, const char *address
                                                  .address = address,
                                                  .address_option = "--address",
                                                  .allows_leases = true,
+                                                 .rejects_hcl = true,
                                                  .allows_overrides = true};
     buf_reset(warnings);
     return service_file_parse(buf_cstr(text), text->len, &options, &r->file, warnings, e);

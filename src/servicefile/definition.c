@@ -209,6 +209,8 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
 {
     struct definition *def = target;
     struct definition_check check = {.spec = NULL};
+    if (definition_skips_check(d, &v->pos))
+        return 0;
     int rc = definition_decode_check(d, &v->pos, &check);
     if (rc == 0)
         rc = add_item(d, def, NULL, &(struct field_value){.field = v->field, .pos = v->pos, .text = check.spec});
@@ -229,11 +231,14 @@ static int store_first_check(struct decoder *d, const struct field_value *v, voi
     struct definition_item *last = def->last[ATTRIBUTE_CHECK];
     def->first[ATTRIBUTE_CHECK] = NULL;
     int rc = store_check(d, v, def);
-    if (rc == 0 && first != NULL) {
+    if (rc != 0 || first == NULL)
+        return rc;
+    if (def->first[ATTRIBUTE_CHECK] == NULL) /* The check was skipped. */
+        def->first[ATTRIBUTE_CHECK] = first;
+    else
         def->last[ATTRIBUTE_CHECK]->next = first;
-        def->last[ATTRIBUTE_CHECK] = last;
-    }
-    return rc;
+    def->last[ATTRIBUTE_CHECK] = last;
+    return 0;
 }
 
 /* Stores a named port in Consul's form, which is an object with "name" and "port" in a list. */
@@ -383,6 +388,8 @@ static int store_tagged_addresses(struct decoder *d, const struct field_value *v
         return decoder_error(d, &v->pos, "expected an object");
     struct json_pos_iter addresses = json_pos_iter(&v->pos);
     for (struct json_pos p; json_pos_next(&addresses, &p);) {
+        if (!d->is_lenient)
+            p = field_unwrap_block(&p);
         int rc = store_tagged_address(d, &p, def);
         if (rc != 0)
             return rc;
@@ -392,14 +399,23 @@ static int store_tagged_addresses(struct decoder *d, const struct field_value *v
 
 #define NO_MESH "Connect (the service mesh) is not supported; remove this key"
 
-/* Accepts only a blank "connect" without nested objects, because even "sidecar_service": {} requests a proxy. */
-static int reject_connect(struct decoder *d, const struct field_value *v, void *def)
+/* Returns false for a blank "connect" without nested objects. Even "sidecar_service": {} requests a proxy. */
+static bool requests_mesh(const struct json_pos *p)
 {
-    if (!field_is_blank(&v->pos))
-        return decoder_error(d, &v->pos, NO_MESH);
-    for (void *at = json_object_iter(v->pos.value); at != NULL; at = json_object_iter_next(v->pos.value, at))
+    for (void *at = json_object_iter(p->value); at != NULL; at = json_object_iter_next(p->value, at))
         if (json_is_object(json_object_iter_value(at)))
-            return decoder_error(d, &v->pos, NO_MESH);
+            return true;
+    return !field_is_blank(p);
+}
+
+/* Treats a "connect" that requests the mesh like a field of the type FIELD_TOLERATED. */
+static int tolerate_connect(struct decoder *d, const struct field_value *v, void *def)
+{
+    if (!requests_mesh(&v->pos))
+        return 0;
+    if (d->is_lenient)
+        return decoder_error(d, &v->pos, NO_MESH);
+    field_warn_ignored(d, v);
     return 0;
 }
 
@@ -419,7 +435,12 @@ static const struct field_table locality = {"locality", locality_rows, FIELD_COU
 
 #define ONE(KEYWORD, name, ...) {#name, FIELD_ANY, store_one, .arg = ATTRIBUTE_##KEYWORD},
 #define MANY(KEYWORD, name, usage, option, placeholder, ...)                                                           \
-    {#name, FIELD_ANY, store_many, .arg = ATTRIBUTE_##KEYWORD, .hint = placeholder},
+    {#name,                                                                                                            \
+     FIELD_ANY,                                                                                                        \
+     store_many,                                                                                                       \
+     .arg = ATTRIBUTE_##KEYWORD,                                                                                       \
+     .hint = placeholder,                                                                                              \
+     .is_block = ATTRIBUTE_##KEYWORD == ATTRIBUTE_META},
 
 static const struct field service_rows[] = {
     {"name", FIELD_STRING, .arg = offsetof(struct definition, name)},
@@ -428,18 +449,18 @@ static const struct field service_rows[] = {
     {"lease", FIELD_DURATION, .arg = offsetof(struct definition, lease)},
     {"draining", FIELD_FLAG, .arg = offsetof(struct definition, draining)},
     {"id", FIELD_STRING, store_single, .arg = ATTRIBUTE_ID},
-    {"check", FIELD_ANY, store_first_check, .arg = ATTRIBUTE_CHECK},
-    {"weights", FIELD_OBJECT, .members = &weights, .hint = "{\"passing\": NUMBER}"},
-    {"locality", FIELD_OBJECT, .members = &locality, .hint = "{\"region\": \"NAME\"}"},
-    {"socket_path", FIELD_REJECTED, .hint = "Unix sockets are not supported; use an address and a port"},
+    {"check", FIELD_ANY, store_first_check, .arg = ATTRIBUTE_CHECK, .is_block = true},
+    {"weights", FIELD_OBJECT, .members = &weights, .is_block = true, .hint = "{\"passing\": NUMBER}"},
+    {"locality", FIELD_OBJECT, .members = &locality, .is_block = true, .hint = "{\"region\": \"NAME\"}"},
+    {"socket_path", FIELD_TOLERATED, .hint = "Unix sockets are not supported; use an address and a port"},
     DEFINITION_SCOPE("namespace"),
     DEFINITION_SCOPE("partition"),
     {"peer_name", FIELD_REJECTED, .hint = "cluster peering is not supported"},
     {"enable_tag_override", FIELD_FLAG, store_as_meta, .option = META_TAG_OVERRIDE},
-    {"tagged_addresses", FIELD_ANY, .store = store_tagged_addresses},
-    {"connect", FIELD_ANY, .store = reject_connect},
-    {"proxy", FIELD_REJECTED, .hint = NO_MESH},
-    {"kind", FIELD_REJECTED, .fallback = "typical", .hint = NO_MESH},
+    {"tagged_addresses", FIELD_ANY, .store = store_tagged_addresses, .is_block = true},
+    {"connect", FIELD_ANY, .store = tolerate_connect},
+    {"proxy", FIELD_TOLERATED, .hint = NO_MESH},
+    {"kind", FIELD_TOLERATED, .fallback = "typical", .hint = NO_MESH},
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
 

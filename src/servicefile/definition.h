@@ -42,6 +42,9 @@ struct definition {
 int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def) MUST_CHECK;
 /* Decodes one check, which in strict mode may also be a string with a check spec. */
 int definition_decode_check(struct decoder *d, const struct json_pos *p, struct definition_check *out) MUST_CHECK;
+/* In strict mode, returns true and warns if the check at `p` has one of Consul's types that rollcall cannot run. Call
+ * it before definition_decode_check, which rejects such a check. */
+bool definition_skips_check(struct decoder *d, const struct json_pos *p);
 /* Appends an attribute value that has no position in the JSON source. The strings are not copied. */
 int definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key,
                    const char *value) MUST_CHECK;

@@ -1,7 +1,8 @@
 /* The fields of a check definition, and their translation to a check spec (spec/check_spec.h).
  *
- * A field that affects health is either translated or rejected. To support a rejected field, change its row to name the
- * check type or option. Checks are compared by their spec strings, so options are always written in table order. */
+ * A field that affects health is translated or rejected, unless a file's whole check is skipped. To support a rejected
+ * field, change its row to name the check type or option. Checks are compared by their spec strings, so options are
+ * always written in table order. */
 #include "servicefile/definition.h"
 
 #include <stdio.h>
@@ -22,6 +23,7 @@ struct check_fields {
     struct field_value options[FIELDS_MAX]; /* in the order of check_rows */
     size_t n_options;
     bool has_remove;
+    bool is_h2ping, is_h2ping_plain;
 };
 
 static bool is_zero_duration(const struct field_value *v)
@@ -119,7 +121,29 @@ static int store_remove(struct decoder *d, const struct field_value *v, void *ta
     "file"
 #define NO_TYPE "unsupported check type; use " TYPE_KEYS
 
+/* Stores a file's "h2ping" as the nearest check, which only connects. As in Consul, it uses TLS by default. */
+static int store_h2ping(struct decoder *d, const struct field_value *v, void *target)
+{
+    struct check_fields *c = target;
+    if (d->is_lenient)
+        return decoder_error(d, &v->pos, NO_TYPE);
+    json_pos_warn(&d->text, &v->pos, "HTTP/2 pings are not supported; this check only opens a connection");
+    c->is_h2ping = true;
+    return store_target(d, v, c);
+}
+
+static int store_h2ping_tls(struct decoder *d, const struct field_value *v, void *target)
+{
+    struct check_fields *c = target;
+    struct field_value flag = *v;
+    int rc = field_parse(d, FIELD_FLAG, &flag);
+    c->is_h2ping_plain = flag.text == NULL;
+    return rc;
+}
+
 static const struct field check_rows[] = {
+    {"h2ping", FIELD_STRING, store_h2ping, .arg = CHECK_TCP},
+    {"h2ping_use_tls", FIELD_ANY, .store = store_h2ping_tls},
     {"http", FIELD_STRING, store_url, .arg = CHECK_HTTP},
     {"tcp", FIELD_STRING, store_target, .arg = CHECK_TCP},
     {"udp", FIELD_STRING, store_target, .arg = CHECK_UDP},
@@ -136,7 +160,7 @@ static const struct field check_rows[] = {
     {"failures_before_critical", FIELD_NUMBER, store_count, .option = "fall"},
     {"failures_before_warning", FIELD_NUMBER, store_count, .option = "warn_after"},
     {"method", FIELD_STRING, store_option, .option = "method", .fallback = "GET"},
-    {"header", FIELD_ANY, store_option, .option = "header"},
+    {"header", FIELD_ANY, store_option, .option = "header", .is_block = true},
     {"body", FIELD_STRING, store_option, .option = "body"},
     {"expect", FIELD_NUMBER, store_option, .option = "expect"}, /* Consul lacks this field and the next three. */
     {"warn", FIELD_NUMBER, store_option, .option = "warn"},
@@ -160,12 +184,10 @@ static const struct field check_rows[] = {
     {"script", FIELD_REJECTED, .hint = NO_COMMAND},
     {"shell", FIELD_REJECTED, .hint = NO_COMMAND},
     {"docker_container_id", FIELD_REJECTED, .hint = NO_TYPE},
-    {"h2ping", FIELD_REJECTED, .hint = NO_TYPE},
     {"os_service", FIELD_REJECTED, .hint = NO_TYPE},
     {"alias_node", FIELD_REJECTED, .hint = NO_TYPE},
     {"alias_service", FIELD_REJECTED, .hint = NO_TYPE},
 
-    {"h2ping_use_tls", .type = FIELD_IGNORED},
     {"type", .type = FIELD_IGNORED},
     {"service_name", .type = FIELD_IGNORED},
     {"token", .type = FIELD_IGNORED},
@@ -318,6 +340,21 @@ static int write_spec(struct decoder *d, const struct json_pos *p, struct check_
     return rc;
 }
 
+bool definition_skips_check(struct decoder *d, const struct json_pos *p)
+{
+    /* A Docker check also has "args", which must not run on the host. */
+    static const char *const keys[] = {"docker_container_id", "alias_service", "alias_node", "os_service"};
+    if (d->is_lenient)
+        return false;
+    for (size_t i = 0; i < FIELD_COUNT(keys); i++) {
+        if (field_member(p, keys[i]) == NULL)
+            continue;
+        json_pos_warn(&d->text, p, "\"%s\" is not supported; the service is registered without this check", keys[i]);
+        return true;
+    }
+    return false;
+}
+
 int definition_decode_check(struct decoder *d, const struct json_pos *p, struct definition_check *out)
 {
     static const struct field_table table = {"a check", check_rows, FIELD_COUNT(check_rows)};
@@ -336,6 +373,8 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
         return rc;
     if (c.target == NULL)
         return decoder_error(d, p, TYPE_KEYS " is missing");
+    if (c.is_h2ping && !c.is_h2ping_plain)
+        c.type = CHECK_TLS;
     out->id = c.check_id.text != NULL ? c.check_id.text : c.id.text;
     out->notes = c.notes.text;
     out->service_id = c.service_id.text;

@@ -104,6 +104,16 @@ bool field_key_equals(const char *a, const char *b)
     }
 }
 
+json_t *field_member(const struct json_pos *object, const char *key)
+{
+    const char *name;
+    json_t *value;
+    json_object_foreach (object->value, name, value)
+        if (field_key_equals(name, key) && !json_pos_is_empty(&(struct json_pos){.value = value}))
+            return value;
+    return NULL;
+}
+
 static const struct field *find_field(const struct field_table *table, const char *key)
 {
     for (size_t i = 0; i < table->n_rows; i++)
@@ -114,7 +124,7 @@ static const struct field *find_field(const struct field_table *table, const cha
 
 static bool is_supported(const struct field *f)
 {
-    return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED;
+    return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED && f->type != FIELD_TOLERATED;
 }
 
 /* Sets the error for an unknown key, with the most similar supported key as a suggestion. Returns ERR_BADARG. */
@@ -167,7 +177,7 @@ static bool is_set(const struct decoder *d, const struct field *f, const struct 
     const char *text = json_string_value(p->value);
     if (text != NULL && f->fallback != NULL && strcmp(text, f->fallback) == 0)
         return false;
-    if (f->type == FIELD_REJECTED)
+    if (f->type == FIELD_REJECTED || f->type == FIELD_TOLERATED)
         return !field_is_blank(p);
     if (is_supported(f) && takes_empty_value(d, f, p->value))
         return true;
@@ -179,7 +189,8 @@ static bool is_set(const struct decoder *d, const struct field *f, const struct 
 static int decode_field(struct decoder *d, const struct field *f, const struct json_pos *p, void *target)
 {
     struct field_value v = {.field = f, .pos = *p};
-    if (f->type == FIELD_REJECTED)
+    bool is_rejected = f->type == FIELD_REJECTED || (f->type == FIELD_TOLERATED && d->is_lenient);
+    if (is_rejected)
         return decoder_error(d, p, "%s", f->hint);
     if (!is_supported(f)) {
         field_warn_ignored(d, &v);
@@ -214,6 +225,20 @@ static int check_unknown_key(struct decoder *d, const struct json_pos *p, const 
     return unknown_key_error(d, p, table);
 }
 
+struct json_pos field_unwrap_block(const struct json_pos *p)
+{
+    struct json_pos block = *p;
+    struct json_pos element;
+    if (json_array_size(p->value) != 1)
+        return block;
+    struct json_pos_iter elements = json_pos_iter(p);
+    if (json_pos_next(&elements, &element) && json_is_object(element.value)) {
+        block.value = element.value;
+        block.at = element.at;
+    }
+    return block;
+}
+
 /* Decodes one member of an object. `seen` marks the rows of the table that earlier members have used. */
 static int decode_member(struct decoder *d, const struct json_pos *p, const struct field_table *table,
                          bool seen[FIELDS_MAX], void *target)
@@ -230,7 +255,10 @@ static int decode_member(struct decoder *d, const struct json_pos *p, const stru
     seen[f - table->rows] = true;
     if (!has_value)
         return 0;
-    return decode_field(d, f, p, target);
+    if (!f->is_block || d->is_lenient)
+        return decode_field(d, f, p, target);
+    const struct json_pos block = field_unwrap_block(p);
+    return decode_field(d, f, &block, target);
 }
 
 int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table, void *target)

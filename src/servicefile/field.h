@@ -25,7 +25,8 @@ struct decoder {
 
 enum field_type {
     FIELD_IGNORED,
-    FIELD_REJECTED, /* unsupported: an error unless the value is empty or zero */
+    FIELD_REJECTED,  /* unsupported: an error unless the value is empty or zero */
+    FIELD_TOLERATED, /* unsupported: ignored in strict mode, so that Consul's files load, and otherwise rejected */
     FIELD_STRING,
     FIELD_NUMBER, /* an integer, or a string that the consumer validates */
     FIELD_FLAG,   /* stored only if it is true */
@@ -50,6 +51,7 @@ struct field {
     const char *hint;     /* for error messages: why the field is rejected, or the expected form */
     const char *fallback; /* a string that is equivalent to omitting the field */
     const struct field_table *members;
+    bool is_block;        /* In strict mode, its object may be wrapped in a list, as by converters from HCL. */
     const char *option;   /* the check spec option or the metadata key that the field sets */
     unsigned check_types; /* for check fields: bitmask of further check types that accept the field */
 };
@@ -71,6 +73,10 @@ int fields_decode(struct decoder *d, const struct json_pos *object, const struct
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
 /* Like json_pos_is_empty, but also true for an object whose members are all blank, such as an unset Go struct. */
 bool field_is_blank(const struct json_pos *p);
+/* Returns the object in a list of one object, in the place of that list. Returns any other value unchanged. */
+struct json_pos field_unwrap_block(const struct json_pos *p);
+/* Returns the value of the member whose key equals `key` as in field_key_equals, or NULL if it is missing or empty. */
+json_t *field_member(const struct json_pos *object, const char *key);
 /* Warns that a field is ignored, once per field and decoder. */
 void field_warn_ignored(struct decoder *d, const struct field_value *v);
 

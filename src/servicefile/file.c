@@ -166,12 +166,17 @@ static int read_top_check(struct service_reader *r, const struct json_pos *p)
 {
     struct decoder *d = &r->check_decoder;
     struct definition_check c = {.spec = NULL};
+    if (!json_is_object(p->value))
+        return decoder_error(d, p, "expected an object with \"service_id\"");
+    if (field_member(p, "service_id") == NULL) {
+        json_pos_warn(&d->text, p, "this node check is ignored; add \"service_id\", or move the check into a service");
+        return 0;
+    }
+    if (definition_skips_check(d, p))
+        return 0;
     int rc = definition_decode_check(d, p, &c);
     if (rc != 0)
         return rc;
-    if (c.service_id == NULL)
-        return decoder_error(d, p,
-                             "node checks are not supported; add \"service_id\", or move the check into a service");
     if (c.id == NULL)
         c.id = c.name;
     if (c.id == NULL)
@@ -453,11 +458,12 @@ static bool is_top_level(struct decoder *d, const struct json_pos *p)
 static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
 {
     static const char words[] =
-        " acl addresses advertise alt audit auto autopilot bind bootstrap ca cache cert check client cloud config "
-        "connect data datacenter default disable discard discovery dns domain enable encrypt experiments gossip http "
-        "key leave license limits locality log max node non partition peering performance pid ports primary protocol "
-        "raft read reconnect recursor recursors rejoin reporting retry rpc segment segments serf server session skip "
-        "start statsd statsite syslog telemetry tls translate ui unix use verify watches xds ";
+        " acl addresses advertise alt atlas audit auto autopilot bind bootstrap ca cache cert check client cloud "
+        "config connect data datacenter default disable discard discovery dns dogstatsd domain enable encrypt "
+        "experiments gossip http key leave license limits locality log max node non partition peering performance "
+        "pid ports primary protocol raft read reconnect recursor recursors rejoin reporting retry rpc segment "
+        "segments serf server session skip snapshot start statsd statsite syslog tagged telemetry tls translate ui "
+        "unix use verify watches xds ";
     char word[32];
     snprintf(word, sizeof(word), " %.*s ", (int)strcspn(p->key, "_"), p->key);
     if (!is_top_level(d, p))
@@ -471,7 +477,7 @@ static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
 }
 
 /* Reads the whole file in two passes. The first reads the top-level checks, because they may follow their services, and
- * checks a backup's version, on which everything else depends. A check whose service is not in the file is an error. */
+ * checks a backup's version, on which everything else depends. A check whose service is not in the file is ignored. */
 static int read_root(struct service_reader *r, const struct json_pos *root)
 {
     r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
@@ -480,11 +486,11 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     if (rc == 0)
         rc = fields_decode(&r->decoder, root, &file_table, r);
     const struct definition_item *left = r->top.first[ATTRIBUTE_CHECK];
-    if (rc == 0 && left != NULL)
-        rc = decoder_error(&r->decoder, root,
-                           "check \"%.48s\": this file has no service with the ID \"%.48s\"; move the check to the "
-                           "file of its service",
-                           left->check.id, left->check.service_id);
+    for (; rc == 0 && left != NULL; left = left->next)
+        json_pos_warn(&r->decoder.text, root,
+                      "check \"%.48s\" is ignored: this file has no service with the ID \"%.48s\"; move the check to "
+                      "the file of its service",
+                      left->check.id, left->check.service_id);
     arena_fini(&r->check_decoder.arena);
     return rc;
 }
@@ -531,6 +537,21 @@ static int reject_duplicates(struct service_reader *r)
     return 0;
 }
 
+/* Returns 0 after a warning, or ERR_BADARG. Consul's directory usually has consul.hcl, without any service. */
+static int report_hcl(const struct service_file_options *o, struct buf *warnings, struct err *e)
+{
+    struct err problem;
+    (void)err_set(&problem, ERR_BADARG,
+                  "%.100s: HCL is not supported, so this file registers nothing; rewrite any services in it as JSON "
+                  "(see rollcall-services(5))",
+                  o->label);
+    if (o->rejects_hcl)
+        return err_set(e, ERR_BADARG, "%s", problem.text);
+    if (warnings != NULL)
+        buf_printf(warnings, "%s\n", problem.text);
+    return 0;
+}
+
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e)
 {
@@ -543,10 +564,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
     const char *extension = strrchr(o->label, '.');
     if (extension != NULL && strcmp(extension, ".hcl") == 0)
-        return err_set(e, ERR_BADARG,
-                       "%.100s: HCL is not supported; rewrite the file as JSON (see rollcall-services(5)), or move it "
-                       "away and run `consul services register FILE`",
-                       o->label);
+        return report_hcl(o, warnings, e);
     int rc = json_source_parse(&r.decoder.text, len, &root);
     if (rc != 0)
         return rc;

@@ -11,8 +11,8 @@
  *
  *     {"services": {"web": ["10.0.0.5:8080", "[2001:db8::1]:8080", {"address": "10.0.0.6", "port": 8080}]}}
  *
- * rollcall-services(5) lists all keys. No key is skipped silently: an irrelevant key is a warning, and an unsupported
- * one is an error. */
+ * rollcall-services(5) lists all keys. No key is skipped silently: a key of Consul's that rollcall lacks is a warning,
+ * and an unknown one is an error. */
 #ifndef SERVICEFILE_FILE_H
 #define SERVICEFILE_FILE_H
 
@@ -39,6 +39,7 @@ struct service_file_options {
     const char *author;         /* of the instances that name none; NULL leaves it to the server */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
+    bool rejects_hcl;          /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
     bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
 };

@@ -112,7 +112,6 @@ static const struct {
      "CHECK tcp://:9 interval=5s mode=consul"},
     {CHECK("'TTL':'9s','Interval':'0s','SuccessBeforePassing':0,'FailuresBeforeCritical':0"), "CHECK ttl 9s"},
 
-    {"'SocketPath':'/run/web'", "!SocketPath: Unix sockets are not supported"},
     {"'Namespace':'team'", "!only the"},
     {"'Partition':'team'", "!only the"},
     {"'Colour':'red'", "!unknown key"},
@@ -120,7 +119,6 @@ static const struct {
     {"'Weights':7", "!Weights: expected {"},
     {"'Weight':0", "!from 1 to 65535"},
     {"'Weight':1,'Weights':{'Passing':2}", "!Weights.Passing: the weight is already set"},
-    {"'Check':[{'TTL':'9s'}]", "!Check: expected an object"},
     {PROBE("'TCP':':9','TCPUseTLS':true"), "CHECK tls://:9 interval=5s mode=consul"},
     {PROBE("'HTTP':'https://h/','TLSServerName':'x'"), "CHECK https://h/ interval=5s sni=x mode=consul"},
     {PROBE("'TCP':':9','FailuresBeforeWarning':1"), "CHECK tcp://:9 interval=5s warn_after=1 mode=consul"},
@@ -140,8 +138,6 @@ static const struct {
     {PROBE("'HTTP':'http://h','Method':'GET fall=9'"), "!an HTTP method"},
     {PROBE("'TCP':':9','FailuresBeforeWarning':2"), "!must not exceed"},
     {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'3s'"), "CHECK ttl 9s remove=1m mode=consul"},
-    {PROBE("'H2PING':':9'"), "!Check.H2PING: unsupported check type"},
-    {CHECK("'AliasService':'db'"), "!Check.AliasService: unsupported check type"},
     {PROBE("'Args':['id']"), "!Check.Args: Scripts are disabled"},
 };
 
@@ -165,6 +161,12 @@ static void file_and_http_differ_as_documented(void **state)
         {CHECK("'TTL':9000000000"), "!expected a string", "CHECK ttl 9s"},
         {CHECK("'TCP':':9'"), "CHECK tcp://:9 mode=consul", "!Interval must be > 0"},
         {"'Check':'script:backup'", "CHECK script:backup", "!Check: expected an object"},
+        {"'SocketPath':'/run/web'", "", "!SocketPath: Unix sockets are not supported"},
+        {"'Connect':{'SidecarService':{}}", "", "!Connect: Connect (the service mesh) is not supported"},
+        {"'Kind':'connect-proxy'", "", "!Kind: Connect (the service mesh) is not supported"},
+        {"'Check':[{'TTL':'9s'}]", "CHECK ttl 9s", "!Check: expected an object"},
+        {PROBE("'H2PING':':9'"), "CHECK tls://:9 interval=5s mode=consul", "!Check.H2PING: unsupported check type"},
+        {CHECK("'AliasService':'db'"), "", "!Check.AliasService: unsupported check type"},
         {"'Lease':'1m'", "", "!not supported"},
         {"'Draining':true", "", "!not supported"},
         {"'Meta':{'consul-id':'x'}", "", "!reserved"},

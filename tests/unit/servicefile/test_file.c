@@ -309,8 +309,7 @@ static void invalid_structure_is_rejected(void **state)
     rejects("{\"services\": 1}", "web.json:1: services: expected a list of services, or {\"NAME\": [instances]}");
     rejects("{\n\"servics\": []}", "web.json:2: servics: unknown key in a service file; did you mean \"service\"?");
     rejects("{\"colour\": \"x\"}", "web.json:1: colour: unknown key in a service file; see rollcall-services(5)");
-    rejects("{\"check\": {\"tcp\": \":1\"}}",
-            "web.json:1: check: node checks are not supported; add \"service_id\", or move the check into a service");
+    rejects("{\"check\": \"tcp://:1\"}", "web.json:1: check: expected an object with \"service_id\"");
     rejects("{\"services\": {\"a:b\": []}}",
             "web.json:1: services.a:b: invalid service \"a:b\": expected 1 to 62 letters, digits, '-', '_' and '.', "
             "beginning and ending with a letter or digit");
@@ -379,8 +378,9 @@ static void invalid_instances_are_rejected(void **state)
             "web.json:4: services[0].weight: invalid WEIGHT \"-1\": expected a number from 1 to 65535");
     rejects(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key in a service; did you mean \"ports\"?");
     rejects(ONE("\"Port\": 2"), "web.json:3: services[0].Port: duplicate key: equivalent to \"port\"");
-    rejects(ONE("\"socket_path\": \"/x\""),
-            "web.json:3: services[0].socket_path: Unix sockets are not supported; use an address and a port");
+    rejects(ONE("\"weights\": [{\"passing\":\n0}]"),
+            "web.json:4: services[0].weights.passing: invalid WEIGHT \"0\": expected a number from 1 to 65535");
+    rejects(ONE("\"weights\": [{}, {}]"), "web.json:3: services[0].weights: expected {\"passing\": NUMBER}");
     rejects("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
             "\"Web-A\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"id\": \"X\"}]}}",
             "web.json:2: instance \"X\" of service \"Web-A\" is already defined on line 1");
@@ -412,8 +412,8 @@ static void invalid_checks_are_rejected(void **state)
     rejects(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
             "web.json:3: services[0].check.ScriptArgs: Scripts are disabled in definitions: configure [script NAME], "
             "and use the check \"script:NAME\" in a service file");
-    rejects(CHECK("\"h2ping\": \":1\""), "web.json:3: services[0].check.h2ping: unsupported check type; use \"http\", "
-                                         "\"tcp\", \"udp\", \"grpc\" or \"ttl\"");
+    rejects(CHECK("\"h2ping\": \":1\", \"h2ping_use_tls\": 0"),
+            "web.json:3: services[0].check.h2ping_use_tls: expected true or false");
     rejects(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
             "web.json:3: services[0].check.intervall: unknown key in a check; did you mean \"interval\"?");
     rejects(CHECK("\"tcp\": \":1\", \"interval\": 10"), "web.json:3: services[0].check.interval: expected a string");
