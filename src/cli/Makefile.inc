@@ -12,6 +12,9 @@ libcli_a_SOURCES = \
 	src/cli/cluster_status.c \
 	src/cli/cluster_status.h \
 	src/cli/cmd/backup.c \
+	src/cli/cmd/config.c \
+	src/cli/cmd/config_file.c \
+	src/cli/cmd/config_file.h \
 	src/cli/cmd/deregister.c \
 	src/cli/cmd/doctor.c \
 	src/cli/cmd/drain.c \

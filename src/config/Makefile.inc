@@ -11,6 +11,8 @@ libconfig_a_SOURCES = \
 	src/config/option.h \
 	src/config/options.c \
 	src/config/options_dns.c \
+	src/config/shared.c \
+	src/config/shared.h \
 	src/config/values.c
 
 noinst_LIBRARIES += libconfig_io.a

@@ -146,7 +146,7 @@ struct config {
     size_t n_regions;
     struct config_script *scripts;
     size_t n_scripts;
-    bool is_dev;
+    bool is_dev, may_lack_regions;
     const struct config_schema *schema;
     struct ini_file *ini;          /* the values as written, with their origins; owned */
     struct config_values values[]; /* one for each section of the schema */
@@ -172,6 +172,8 @@ struct config_source {
     bool is_dev;                        /* --dev: use the development defaults, and no default file */
     const struct config_override *overrides;
     size_t n_overrides;
+    const struct ini_file *shared; /* the shared settings (config/shared.h), which override all others, or NULL */
+    bool may_lack_regions;         /* [dns] region needs no section while there are none, since they may be shared. */
 };
 
 /* One INI text. Its keys replace those of earlier layers, and the command line replaces the keys of all layers. */

@@ -57,6 +57,8 @@ static void sample_notes(struct buf *out, const struct option *row)
         buf_puts(&notes, " (empty by default)");
     if (row->is_fixed)
         buf_puts(&notes, " (requires a restart)");
+    if (row->sharing != OPTION_LOCAL)
+        buf_puts(&notes, " (can be shared)");
     const char *text = buf_cstr(&notes);
     if (text[0] != '\0')
         sample_paragraph(out, text + 1); /* skips the leading space */
@@ -152,7 +154,7 @@ static void man_option(struct buf *out, const struct option *row)
     option_bounds(row, bounds);
     buf_printf(out, ".It Ic %s No = Ar %s\n", row->key, row->type->name);
     man_text(out, row->help);
-    if (bounds[0] != '\0' || row->value != NULL)
+    if (bounds[0] != '\0' || row->value != NULL || row->sharing != OPTION_LOCAL)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
         man_property(out, row->words != NULL ? "Values" : "Range", bounds);
@@ -164,6 +166,12 @@ static void man_option(struct buf *out, const struct option *row)
         buf_printf(out, "With\n.Fl -dev :\n%s.\n", row->dev_value[0] != '\0' ? row->dev_value : "empty");
     if (row->is_fixed)
         buf_puts(out, "Changing this option requires a restart.\n");
+    if (row->sharing == OPTION_SHARED)
+        buf_puts(out, "Can be shared.\n");
+    else if (row->sharing == OPTION_SHARED_SECRET)
+        buf_puts(out, "Can be shared, as a secret.\n");
+    else if (row->sharing == OPTION_SHARED_CONTENT)
+        buf_puts(out, "The contents of the file can be shared, as a secret.\n");
 }
 
 static void man_section(struct buf *out, const struct config_section *s)

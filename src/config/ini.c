@@ -31,19 +31,27 @@ struct ini_input {
     int rc;
 };
 
+void ini_section_free(struct ini_section *s)
+{
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        free(s->settings[i].value);
+        free(s->settings[i].local_value);
+    }
+    free(s->name);
+    free(s);
+}
+
 void ini_fini(struct ini_file *file)
 {
     while (file->first != NULL) {
         struct ini_section *s = file->first;
         file->first = s->next;
-        for (size_t i = 0; i < s->section->n_rows; i++)
-            free(s->settings[i].value);
-        free(s->name);
-        free(s);
+        ini_section_free(s);
     }
     for (size_t i = 0; i < file->n_labels; i++)
         free(file->labels[i]);
     free(file->labels);
+    free(file->shared_label);
     buf_fini(&file->overridden);
 }
 
@@ -64,11 +72,16 @@ static int row_index(const struct config_section *section, const char *key)
     return -1;
 }
 
-const char *ini_value(const struct ini_section *s, const char *key)
+const struct setting *ini_setting(const struct ini_section *s, const char *key)
 {
     int i = row_index(s->section, key);
     must(i >= 0);
-    return s->settings[i].value;
+    return &s->settings[i];
+}
+
+const char *ini_value(const struct ini_section *s, const char *key)
+{
+    return ini_setting(s, key)->value;
 }
 
 const char *ini_label(const struct ini_section *s, const char *key)
@@ -78,8 +91,15 @@ const char *ini_label(const struct ini_section *s, const char *key)
     return s->settings[i].origin.label;
 }
 
-/* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
-static const char *heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX])
+const char *ini_origin_text(struct ini_origin origin, char out[ERR_TEXT_MAX])
+{
+    if (origin.label == NULL)
+        return "command line or environment";
+    snprintf(out, ERR_TEXT_MAX, "%s:%u", origin.label, origin.line);
+    return out;
+}
+
+const char *ini_heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX])
 {
     if (s->name != NULL)
         snprintf(out, ERR_TEXT_MAX, "%s %s", s->section->name, s->name);
@@ -96,7 +116,7 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
     vsnprintf(reason, sizeof(reason), fmt, args);
     va_end(args);
     char heading[ERR_TEXT_MAX];
-    heading_text(s, heading);
+    ini_heading_text(s, heading);
     struct ini_origin origin = s->origin;
     if (key != NULL && ini_value(s, key) != NULL) {
         origin = s->settings[row_index(s->section, key)].origin;
@@ -118,20 +138,16 @@ const char *config_overridden(const struct config *c)
 /* Appends the heading of `s` and the keys that are set, each with its origin. Appends nothing if there are none. */
 static void section_write(const struct ini_section *s, struct buf *out)
 {
-    char heading[ERR_TEXT_MAX];
+    char heading[ERR_TEXT_MAX], origin[ERR_TEXT_MAX];
     bool has_heading = false;
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const struct setting *at = &s->settings[i];
         if (at->value == NULL)
             continue;
         if (!has_heading)
-            buf_printf(out, "[%s]\n", heading_text(s, heading));
+            buf_printf(out, "[%s]\n", ini_heading_text(s, heading));
         has_heading = true;
-        buf_printf(out, "%s = %s", s->section->rows[i].key, at->value);
-        if (at->origin.label != NULL)
-            buf_printf(out, "  # %s:%u\n", at->origin.label, at->origin.line);
-        else
-            buf_puts(out, "  # command line or environment\n");
+        buf_printf(out, "%s = %s  # %s\n", s->section->rows[i].key, at->value, ini_origin_text(at->origin, origin));
     }
 }
 
@@ -187,9 +203,18 @@ static bool is_same_name(const struct config_section *s, const char *a, const ch
     return strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) == 0;
 }
 
-/* Finds the section or appends it. `name` is "" for an unnamed one. Returns its index in the list, or ERR_NOMEM. */
-static int section_get(struct ini_file *file, const struct config_section *section, const char *name,
-                       struct ini_origin origin, struct ini_section **out)
+struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name)
+{
+    if (name == NULL)
+        return ini_find_section(file, section);
+    for (struct ini_section *s = file->first; s != NULL; s = s->next)
+        if (s->section == section && s->name != NULL && is_same_name(section, s->name, name))
+            return s;
+    return NULL;
+}
+
+int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
+                    struct ini_origin origin, struct ini_section **out)
 {
     struct ini_section **link = &file->first;
     int position = 0;
@@ -232,7 +257,7 @@ static int section_open(struct ini_file *file, const char *heading, struct ini_o
     int rc = section_name_check(section, name, e);
     if (rc != 0)
         return rc;
-    int position = section_get(file, section, name, origin, out);
+    int position = ini_section_get(file, section, name, origin, out);
     if (position == CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
     if (position < 0)
@@ -274,10 +299,10 @@ static int setting_put(struct ini_file *file, struct ini_section *s, const char 
     bool is_repeated = origin.label != NULL && at->value != NULL;
     if (is_repeated && at->origin.label == origin.label)
         return err_set(e, ERR_BADARG, "duplicate key \"%s\" in [%s], first set on line %u", key,
-                       heading_text(s, heading), at->origin.line);
+                       ini_heading_text(s, heading), at->origin.line);
     if (is_repeated && strcmp(at->value, value) != 0)
         buf_printf(&file->overridden, "%s:%u: [%s] %s is overridden by %s:%u\n", at->origin.label, at->origin.line,
-                   heading_text(s, heading), key, origin.label, origin.line);
+                   ini_heading_text(s, heading), key, origin.label, origin.line);
     char *copy = strdup(value);
     if (copy == NULL)
         return ERR_NOMEM;
@@ -452,7 +477,7 @@ static int add_missing_sections(struct ini_file *file)
         if (requires_name)
             continue;
         struct ini_section *s;
-        if (section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) < 0)
+        if (ini_section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) < 0)
             return ERR_NOMEM;
     }
     return 0;

@@ -14,6 +14,9 @@ struct ini_origin {
 struct setting {
     char *value; /* owned; NULL if the key is not set */
     struct ini_origin origin;
+    bool is_shared;    /* The shared settings have set it, or have unset it by replacing its section. */
+    char *local_value; /* owned; a different local value that they have replaced, or NULL */
+    struct ini_origin local_origin;
 };
 
 struct ini_section {
@@ -30,6 +33,7 @@ struct ini_file {
     const struct config_schema *schema;
     char **labels; /* owned copies of the names of the layers */
     size_t n_labels;
+    char *shared_label;        /* owned copy of the name of the shared settings, or NULL */
     struct buf overridden;     /* see config_overridden() */
     struct ini_section *first; /* an owned list, in file order */
 };
@@ -41,6 +45,17 @@ int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_
 void ini_fini(struct ini_file *file);
 /* Returns the unnamed section, or NULL if the section requires a name. */
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section);
+/* Returns the section with this name, which is NULL for the unnamed one, or NULL if there is none. */
+struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name);
+/* Finds the section or appends it. `name` is "" for an unnamed one. Returns its index in the list, or ERR_NOMEM. */
+int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
+                    struct ini_origin origin, struct ini_section **out);
+void ini_section_free(struct ini_section *s); /* The caller has unlinked it. */
+/* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
+const char *ini_heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX]);
+/* Returns "LABEL:LINE" in `out`, or a description of the command line. */
+const char *ini_origin_text(struct ini_origin origin, char out[ERR_TEXT_MAX]);
+const struct setting *ini_setting(const struct ini_section *s, const char *key); /* The section must have the key. */
 /* Returns the value as written, or NULL if the key is not given. */
 const char *ini_value(const struct ini_section *s, const char *key);
 /* Returns the label of the layer that gives the key, or NULL if none does. */

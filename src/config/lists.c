@@ -499,13 +499,32 @@ static int check_set(const struct option *row, const char *value, void *base, st
     return check_spec_new(value, option_field(row, base), e);
 }
 
-const struct option_type option_listen = {"addresses", listen_set, listen_is_equal, NULL};
-const struct option_type option_networks = {"networks", networks_set, networks_is_equal, NULL};
-const struct option_type option_regions = {"regions", regions_set, NULL, NULL};
-const struct option_type option_domains = {"domains", domains_set, domains_is_equal, NULL};
-const struct option_type option_files = {"paths", files_set, option_texts_is_equal, option_texts_clear};
-const struct option_type option_texts = {"list", texts_set, option_texts_is_equal, option_texts_clear};
-const struct option_type option_addresses = {"addresses", addresses_set, addresses_is_equal, NULL};
-const struct option_type option_check = {"check", check_set, NULL, check_clear};
-const struct option_type option_clusters = {"domains", clusters_set, clusters_is_equal, NULL};
-const struct option_type option_clients = {"networks", clients_set, clients_is_equal, NULL};
+/* Hides the credentials, headers and body of a check. An invalid one is hidden completely. */
+static const char *check_hide(const char *value, char out[OPTION_REDACTED_MAX])
+{
+    char strings[CHECK_STRINGS_MAX];
+    struct check_spec spec;
+    struct err e;
+    if (check_spec_parse(value, strings, &spec, &e) != 0)
+        return "*";
+    if (strcmp(check_redact(&spec, out), spec.text) == 0)
+        return value;
+    return out;
+}
+
+const struct option_type option_listen = {"addresses", .set = listen_set, .is_equal = listen_is_equal};
+const struct option_type option_networks = {"networks", .set = networks_set, .is_equal = networks_is_equal,
+                                            .is_portable = option_always_portable};
+const struct option_type option_regions = {"regions", .set = regions_set, .is_portable = option_always_portable};
+const struct option_type option_domains = {"domains", .set = domains_set, .is_equal = domains_is_equal,
+                                           .is_portable = option_always_portable};
+const struct option_type option_files = {"paths", .set = files_set, .is_equal = option_texts_is_equal,
+                                         .clear = option_texts_clear};
+const struct option_type option_texts = {"list", .set = texts_set, .is_equal = option_texts_is_equal,
+                                         .clear = option_texts_clear};
+const struct option_type option_addresses = {"addresses", .set = addresses_set, .is_equal = addresses_is_equal};
+const struct option_type option_check = {"check", .set = check_set, .clear = check_clear,
+                                         .is_portable = option_always_portable, .redact = check_hide};
+const struct option_type option_clusters = {"domains", .set = clusters_set, .is_equal = clusters_is_equal,
+                                            .is_portable = option_always_portable};
+const struct option_type option_clients = {"networks", .set = clients_set, .is_equal = clients_is_equal};

@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "config/option.h"
+#include "config/shared.h"
 
 static size_t section_index(const struct config_schema *schema, const struct config_section *section)
 {
@@ -41,6 +42,13 @@ static const char *disabled_by(const struct ini_section *s, const char *key, con
             return r->build_switch;
     }
     return NULL;
+}
+
+const struct option_type *option_shared_type(const struct option *row)
+{
+    if (row->sharing == OPTION_SHARED_CONTENT)
+        return &option_content;
+    return row->type;
 }
 
 /* Returns the default value of an option, or NULL if it has none. */
@@ -82,7 +90,10 @@ static int row_load(const struct ini_section *s, const struct option *row, bool 
     if (build_switch != NULL)
         return 0;
     struct err reason = {.code = 0};
-    int rc = row->type->set(row, value, s->values, &reason);
+    const struct option_type *type = row->type;
+    if (ini_setting(s, row->key)->is_shared)
+        type = option_shared_type(row);
+    int rc = type->set(row, value, s->values, &reason);
     if (rc == 0 || rc == ERR_NOMEM)
         return rc;
     return ini_error(s, row->key, e, "%s", reason.text);
@@ -165,10 +176,13 @@ int config_parse_layers(const struct config_layer *layers, size_t n_layers, cons
         return err_set(e, ERR_NOMEM, "out of memory");
     c->schema = src->schema;
     c->is_dev = src->is_dev;
+    c->may_lack_regions = src->may_lack_regions;
     c->ini = malloc(sizeof(*c->ini));
     int rc = ERR_NOMEM;
     if (c->ini != NULL)
         rc = ini_read(c->ini, layers, n_layers, src, e);
+    if (rc == 0 && src->shared != NULL)
+        rc = shared_merge(c->ini, src->shared, e);
     if (rc == 0)
         rc = sections_load(c->ini, c, e);
     if (rc == 0) {

@@ -18,6 +18,8 @@
 #define NAME_CHARS    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_."
 #define OPTIONS(rows) rows, sizeof(rows) / sizeof((rows)[0])
 
+#define OPTION_REDACTED_MAX CHECK_SPEC_TEXT_MAX
+
 struct option;
 
 /* The value type of an option. `base` is the struct that row->offset refers to. */
@@ -28,6 +30,11 @@ struct option_type {
     int (*set)(const struct option *row, const char *value, void *base, struct err *e);
     bool (*is_equal)(const struct option *row, const void *a, const void *b); /* required for is_fixed rows */
     void (*clear)(const struct option *row, void *base); /* frees the field's memory; may be NULL */
+    /* Returns true if `value` names no file, socket or program, so that it may come from the network. If it is NULL, as
+     * for a new type, no value may. */
+    bool (*is_portable)(const char *value);
+    /* Returns `value`, or a copy in `out` without the secrets that it contains. May be NULL. */
+    const char *(*redact)(const char *value, char out[OPTION_REDACTED_MAX]);
 };
 
 /* Whether an option should agree on all nodes of a cluster, so that the shared settings may set it. */
@@ -94,6 +101,11 @@ struct config_schema {
 extern const struct option_type option_count, option_count16, option_duration, option_seconds, option_size,
     option_size64, option_yesno, option_switch, option_choice, option_word, option_text, option_region, option_address,
     option_path;
+/* Like option_text, for a value that is never used as a path or a command and may therefore be shared. */
+extern const struct option_type option_phrase;
+bool option_always_portable(const char *value); /* The `is_portable` callback of a type without paths. */
+/* Returns the type that parses the option's value in the shared settings. */
+const struct option_type *option_shared_type(const struct option *row);
 #define OPTION_BOUNDS_MAX 128
 /* Formats the valid values, such as "1 to 64", "1s to 24h" or "no|yes", or "" if unrestricted. Returns `out`. */
 char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX]);

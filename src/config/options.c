@@ -68,7 +68,7 @@ static bool cpus_is_equal(const struct option *row, const void *a, const void *b
            memcmp(x->server.cpus, y->server.cpus, x->server.n_cpus * sizeof(x->server.cpus[0])) == 0;
 }
 
-static const struct option_type option_cpus = {"processors", cpus_set, cpus_is_equal, NULL};
+static const struct option_type option_cpus = {"processors", .set = cpus_set, .is_equal = cpus_is_equal};
 static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
 static const char *const tls_mode_words[] = {"require", "prefer", "allow", NULL};
 static const char *const log_format_words[] = {"text", "json", NULL};
@@ -117,7 +117,7 @@ static const struct option access_options[] = {
      .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create. A reload applies "
              "changes to open connections too. Without tokens, a password or anonymous rights, every client has full "
              "access."},
-    {"access", "anonymous", &option_text, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
+    {"access", "anonymous", &option_phrase, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
      .sharing = OPTION_SHARED,
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
              "is a comma-separated list of names, or of prefixes followed by an asterisk. These clients share one "

@@ -36,6 +36,33 @@ static int verify_domains(const struct ini_section *s, const struct config *c, s
     return 0;
 }
 
+/* Called for element `i` of a local domain list that the shared settings have replaced. */
+static int local_domain_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
+{
+    const struct config *c = base;
+    struct dns_name local, shared = c->dns.domains[i];
+    if (c->dns.zone_files[i] == NULL)
+        return 0;
+    int rc = option_domain_parse(element, &local, e);
+    if (rc != 0)
+        return rc;
+    dns_name_fold_exact(&shared);
+    if (dns_name_is_equal(&local, &shared))
+        return 0;
+    return err_set(e, ERR_BADARG, "entry %zu must be %.80s, because this node has a zone_file for it", i + 1, element);
+}
+
+/* Zone files are local and matched by position, so shared domains could silently move their records. */
+static int verify_zone_domains(const struct ini_section *s, struct config *c, struct err *e)
+{
+    const char *local = ini_setting(s, "domain")->local_value;
+    struct err reason = {.code = 0};
+    size_t n;
+    if (local == NULL || option_list(&(struct option){.key = "domain"}, local, c, local_domain_each, &n, &reason) == 0)
+        return 0;
+    return ini_error(s, "domain", e, "%s", reason.text);
+}
+
 static int verify_ttl(const struct ini_section *s, const struct config *c, uint32_t ttl_s, struct err *e)
 {
     if (ttl_s < c->dns.ttl_min_s)
@@ -82,8 +109,12 @@ static int dns_finish(const struct ini_section *s, struct config *c, struct err 
                              c->dns.listen[i].text);
     }
     rc = verify_ttl(s, c, c->dns.policy.ttl_s, e);
+    if (rc == 0)
+        rc = verify_zone_domains(s, c, e);
     if (rc != 0 || c->dns.region == NULL)
         return rc;
+    if (c->n_regions == 0 && c->may_lack_regions)
+        return 0;
     return verify_region(s, "region", c, label_fold(c->dns.region, region), e);
 }
 
@@ -350,4 +381,4 @@ const struct config_section region_section = {
             "own region, and from other regions when too few local instances are healthy. An instance belongs to the "
             "first of these that applies: the region in its registration, the region whose subnets contain its "
             "address, or the region of the server with which it registered ([dns] region). An instance without a "
-            "region is served in all regions. All nodes of a cluster need the same region sections."};
+            "region is served in all regions. All nodes of a cluster need the same region sections, so share them."};

@@ -319,17 +319,32 @@ static int region_set(const struct option *row, const char *value, void *base, s
     return text_set(row, value, base, e);
 }
 
-const struct option_type option_count = {"number", count_set, is_equal_32, NULL};
-const struct option_type option_count16 = {"number", count16_set, is_equal_16, NULL};
-const struct option_type option_duration = {"duration", duration_set, is_equal_32, NULL};
-const struct option_type option_seconds = {"duration", seconds_set, is_equal_32, NULL};
-const struct option_type option_size = {"size", size_set, is_equal_32, NULL};
-const struct option_type option_size64 = {"size", size64_set, is_equal_64, NULL};
-const struct option_type option_yesno = {"yes|no", yesno_set, is_equal_bool, NULL};
-const struct option_type option_switch = {"word", switch_set, is_equal_bool, NULL};
-const struct option_type option_choice = {"word", choice_set, is_equal_32, NULL};
-const struct option_type option_word = {"word", word_set, is_equal_text, option_text_clear};
-const struct option_type option_text = {"text", text_set, is_equal_text, option_text_clear};
-const struct option_type option_region = {"region", region_set, is_equal_text, option_text_clear};
-const struct option_type option_address = {"address", address_set, is_equal_text, option_text_clear};
-const struct option_type option_path = {"path", path_set, is_equal_text, option_text_clear};
+bool option_always_portable(const char *value)
+{
+    return true;
+}
+
+const struct option_type option_count = {"number", .set = count_set, .is_equal = is_equal_32,
+                                         .is_portable = option_always_portable};
+const struct option_type option_count16 = {"number", .set = count16_set, .is_equal = is_equal_16,
+                                           .is_portable = option_always_portable};
+const struct option_type option_duration = {"duration", .set = duration_set, .is_equal = is_equal_32,
+                                            .is_portable = option_always_portable};
+const struct option_type option_seconds = {"duration", .set = seconds_set, .is_equal = is_equal_32,
+                                           .is_portable = option_always_portable};
+const struct option_type option_size = {"size", .set = size_set, .is_equal = is_equal_32};
+const struct option_type option_size64 = {"size", .set = size64_set, .is_equal = is_equal_64};
+const struct option_type option_yesno = {"yes|no", .set = yesno_set, .is_equal = is_equal_bool,
+                                         .is_portable = option_always_portable};
+const struct option_type option_switch = {"word", .set = switch_set, .is_equal = is_equal_bool};
+const struct option_type option_choice = {"word", .set = choice_set, .is_equal = is_equal_32,
+                                          .is_portable = option_always_portable};
+const struct option_type option_word = {"word", .set = word_set, .is_equal = is_equal_text, .clear = option_text_clear};
+const struct option_type option_text = {"text", .set = text_set, .is_equal = is_equal_text, .clear = option_text_clear};
+const struct option_type option_phrase = {"text", .set = text_set, .is_equal = is_equal_text,
+                                          .clear = option_text_clear, .is_portable = option_always_portable};
+const struct option_type option_region = {"region", .set = region_set, .is_equal = is_equal_text,
+                                          .clear = option_text_clear};
+const struct option_type option_address = {"address", .set = address_set, .is_equal = is_equal_text,
+                                           .clear = option_text_clear};
+const struct option_type option_path = {"path", .set = path_set, .is_equal = is_equal_text, .clear = option_text_clear};

@@ -17,6 +17,9 @@ libdaemon_a_SOURCES = \
 	src/daemon/schema.h \
 	src/daemon/server.c \
 	src/daemon/server.h \
+	src/daemon/shared.c \
+	src/daemon/shared.h \
+	src/daemon/shared_copy.c \
 	src/daemon/storage.c \
 	src/daemon/upgrade/handover.c \
 	src/daemon/upgrade/handover.h \

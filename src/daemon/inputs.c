@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "config/io/file.h"
+#include "config/shared.h"
 #include "daemon/server.h"
 #include "health/options.h"
 #include "net/tls.h"
@@ -34,6 +35,8 @@ static int load_tokens(const struct config *c, struct access_tokens **out, struc
     from.text = text;
     from.password = password;
     bool has_access_control = text != NULL || password != NULL || from.anonymous != NULL;
+    /* An empty shared value must not open a node that only its local value has closed. */
+    has_access_control |= shared_decides(c, &access_section, "anonymous");
     if (rc == 0 && has_access_control)
         rc = access_tokens_new(&from, out, e);
     secret_free(text);

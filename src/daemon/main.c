@@ -67,9 +67,9 @@ static void finish_log(void)
     }
 }
 
-/* Runs the server from start to exit, and returns the exit status. Takes ownership of `in`. `is_init` says that the
- * process was started as PID 1. */
-static int run(const struct options *o, struct inputs *in, bool is_init)
+/* Runs the server from start to exit, and returns the exit status. Takes ownership of `in` and `copy`. `is_init`
+ * says that the process was started as PID 1. */
+static int run(const struct options *o, struct inputs *in, struct shared_text *copy, bool is_init)
 {
     struct server s;
     struct err e;
@@ -77,10 +77,11 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
     if (o->is_background) {
         if (daemonize_begin(&background_fd, &e) != 0) {
             inputs_free(in);
+            shared_text_free(copy);
             return report_failure(&e);
         }
     }
-    int rc = server_start(&s, &o->source, in, o->replaces, &e);
+    int rc = server_start(&s, &o->source, in, copy, o->replaces, &e);
     s.main_pid = is_init ? 1 : getpid();
     if (rc == 0) {
         bool has_joined = server_join(&s);
@@ -154,6 +155,7 @@ static int show_config(struct options *o)
     struct err e;
     struct buf text;
     use_default_file(o);
+    o->source.may_lack_regions = true; /* The shared settings are left out, since they hold secrets. */
     if (config_load(&o->source, &c, &e) != 0)
         return report_failure(&e);
     buf_init(&text, 0);
@@ -163,6 +165,20 @@ static int show_config(struct options *o)
     buf_fini(&text);
     config_free(c);
     return status;
+}
+
+/* Loads the files with the shared settings in `copy`, which may be NULL. If the local files no longer suit them, the
+ * server must still start, but not with more anonymous rights. It raises an alert once it has loaded the store. */
+static int load_for_start(const struct config_source *src, struct shared_text *copy, struct inputs **out, struct err *e)
+{
+    int rc = inputs_load(src, out, e);
+    if (rc == 0 || copy == NULL)
+        return rc;
+    shared_text_keep_access(copy);
+    struct config_source reduced = *src;
+    struct err ignored; /* The first error is the one to correct. */
+    reduced.may_lack_regions = true;
+    return inputs_load(&reduced, out, &ignored);
 }
 
 /* Loads the files, and then tests them, repairs the store or runs the server. Returns the exit status. As PID 1, it
@@ -181,11 +197,14 @@ static int test_or_run(struct options *o)
             return report_failure(&e);
     }
     use_default_file(o);
+    struct shared_text *copy = shared_copy_load(&o->source);
     int rc;
     if (is_test)
         rc = inputs_test(&o->source, &in, &e);
     else
-        rc = inputs_load(&o->source, &in, &e);
+        rc = load_for_start(&o->source, copy, &in, &e);
+    if (rc != 0 || o->action != OPTIONS_RUN)
+        shared_text_free(copy);
     if (rc != 0) {
         if (o->has_variables && strncmp(e.text, "-o", 2) == 0)
             print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
@@ -197,7 +216,7 @@ static int test_or_run(struct options *o)
         return repair_store(in);
     open_log(in->config);
     inputs_log_overridden(in);
-    return run(o, in, is_init);
+    return run(o, in, copy, is_init);
 }
 
 int main(int argc, char **argv)

@@ -43,8 +43,7 @@ static void warn_if_restart_needed(const struct config *initial, const struct co
     buf_fini(&options);
 }
 
-/* Loads all files again and applies them. On success they replace s->inputs; on failure the current ones stay. */
-static int read_and_apply(struct server *s, struct err *e)
+int server_read_and_apply(struct server *s, struct err *e)
 {
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
     if (publish_stalled_since_ms(s->publisher) != 0)
@@ -65,7 +64,7 @@ static int read_and_apply(struct server *s, struct err *e)
     warn_if_restart_needed(s->initial->config, next->config);
     modules_reloaded(&s->modules, next, &s->limits);
     modules_emit(&s->modules, MODULE_CERTIFICATE_CHECK);
-    if (s->inputs != s->initial)
+    if (s->inputs != s->initial && s->inputs != s->at_workers)
         inputs_free(s->inputs);
     s->inputs = next;
     return 0;
@@ -74,7 +73,9 @@ static int read_and_apply(struct server *s, struct err *e)
 int server_reload(struct server *s, struct err *e)
 {
     sd_notify_reloading();
-    int rc = read_and_apply(s, e);
+    s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
+    (void)server_shared_update(s);
+    int rc = server_read_and_apply(s, e);
     if (rc == 0) {
         s->pending_reloads++; /* server_reload_tick reports it. */
         return 0;

@@ -43,7 +43,10 @@ static unsigned usable_cores(void)
 static void on_module_event(void *arg, enum module_event event)
 {
     struct server *s = arg;
+    if (event == MODULE_SELF_CHECK)
+        server_shared_self_check(s);
     if (event == MODULE_SYNCED) {
+        (void)server_shared_update(s); /* before the modules start to accept requests */
         server_restore_health(s);
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
@@ -98,7 +101,10 @@ static void on_change(void *arg, const struct effect *change)
 /* Called by the core for each changed setting, which it passes to the modules. */
 static void on_setting(void *arg, const struct registry_setting *setting)
 {
-    modules_setting(&((struct server *)arg)->modules, setting);
+    struct server *s = arg;
+    if (setting->kind == SETTING_CONFIG)
+        s->shared.may_differ = true; /* A reload must not run inside the core. */
+    modules_setting(&s->modules, setting);
 }
 
 static void on_history_changed(void *arg)
@@ -114,7 +120,9 @@ static bool has_stalled(void *arg)
 
 static void on_iteration_begin(void *arg)
 {
-    modules_emit(&((struct server *)arg)->modules, MODULE_BEGIN);
+    struct server *s = arg;
+    modules_emit(&s->modules, MODULE_BEGIN);
+    (void)server_shared_update(s); /* A cluster node has just received its updates, and has published none. */
 }
 
 /* Called at the end of each event loop iteration. Runs the core between the modules' phases, advances any reload or
@@ -124,6 +132,8 @@ static void on_iteration_end(void *arg)
     struct server *s = arg;
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
     core_tick(s->core, s->time);
+    if (server_shared_update(s))
+        core_tick(s->core, s->time); /* The reply to SHARED APPLY is sent only after its effect is published. */
     modules_emit(&s->modules, MODULE_AFTER_CORE);
     server_reload_tick(s);
     old_process_tick(s);
@@ -268,6 +278,7 @@ int server_start_workers(struct server *s, struct err *e)
     int rc = sockets_fill(&s->sockets, e);
     if (rc != 0)
         return rc;
+    s->at_workers = s->inputs;
     return modules_start(s, MODULE_STAGE_DNS, e);
 }
 
@@ -382,6 +393,7 @@ static int restore_registry(struct server *s, struct err *e)
     rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
+    (void)server_shared_update(s);
     if (modules_status(&s->modules).is_syncing)
         answer_db_set_view(s->answer_db, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
     else
@@ -424,7 +436,8 @@ static int start_serving(struct server *s, bool replaces, struct err *e)
     return server_start_workers(s, e);
 }
 
-int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces, struct err *e)
+int server_start(struct server *s, const struct config_source *src, struct inputs *in, struct shared_text *copy,
+                 bool replaces, struct err *e)
 {
     *s = (struct server){
         .lifecycle.upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE,
@@ -438,6 +451,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
         .started_ms = clock_mono_ms(),
     };
     list_init(&s->saved_health);
+    server_shared_init(s, copy);
     e->text[0] = '\0';
     int rc = start_privileged(s, replaces, e);
     if (rc == 0)
@@ -560,6 +574,9 @@ void server_free(struct server *s)
         ev_loop_destroy(s->loop);
     free(s->id);
     server_store_free(s);
+    server_shared_fini(s);
+    if (s->at_workers != s->inputs && s->at_workers != s->initial)
+        inputs_free(s->at_workers);
     if (s->initial != s->inputs)
         inputs_free(s->initial);
     inputs_free(s->inputs);

@@ -12,6 +12,7 @@
 #include "core/core.h"
 #include "daemon/inputs.h"
 #include "daemon/listen_watch.h"
+#include "daemon/shared.h"
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
 #include "net/hostnet/module.h"
@@ -22,6 +23,8 @@ struct server {
     struct config_source source; /* borrowed; read again on reload */
     struct inputs *inputs;       /* the current configuration */
     struct inputs *initial;      /* the startup configuration, for options that a reload cannot change */
+    struct inputs *at_workers;   /* what the modules of MODULE_STAGE_DNS started with; kept like `initial` */
+    struct shared_state shared;
     struct sockets sockets;
     struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */
     unsigned n_workers;
@@ -79,10 +82,10 @@ struct server {
 /* Applies SIG_BLOCK or SIG_UNBLOCK to the signals that must not terminate the server. server_start unblocks them once
  * it can handle them. */
 void server_defer_signals(int how);
-/* Starts the server; with `replaces`, on the sockets and the registry of a running one. Takes ownership of `in`. The
- * caller must call server_stop even after a failure. */
-int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces,
-                 struct err *e) MUST_CHECK;
+/* Starts the server; with `replaces`, on the sockets and the registry of a running one. Takes ownership of `in`,
+ * and of the result `copy` of shared_copy_load. The caller must call server_stop even after a failure. */
+int server_start(struct server *s, const struct config_source *src, struct inputs *in, struct shared_text *copy,
+                 bool replaces, struct err *e) MUST_CHECK;
 /* Opens the remaining DNS sockets and starts the modules of MODULE_STAGE_DNS. */
 int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
 /* Runs the event loop until the initial state has arrived from etcd, if any is expected. Returns false if the server
@@ -114,6 +117,8 @@ void server_connect_cluster(struct server *s);
 /* Reads and applies all files again; server_reload_tick reports the success. After an error, the previous configuration
  * stays in effect, and the reason goes to the log and to systemd. */
 int server_reload(struct server *s, struct err *e);
+/* Loads all files and s->source.shared, and applies them. On failure the current inputs stay. Reports nothing. */
+int server_read_and_apply(struct server *s, struct err *e) MUST_CHECK;
 void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
 /* Starts to accept `rollcalld --reload` clients, each of which causes a reload. Logs a warning if that fails. */
 void server_reload_listen(struct server *s);

@@ -133,6 +133,7 @@ static int start_protocol(struct server *s, void *self, const struct module_sett
         .alerting = s->alerting,
         .querylog = querylog_module_log(s->querylog),
         .flusher = s->flusher,
+        .shared_settings = &s->shared.commands,
         .cluster = s->node.commands,
         .node_ip = s->node.ip,
     };

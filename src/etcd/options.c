@@ -116,8 +116,9 @@ static int hosts_set(const struct option *row, const char *value, void *base, st
     return option_list(row, value, base, host_each, option_list_count(row, base), e);
 }
 
-static const struct option_type option_imports = {"imports", imports_set, imports_is_equal, NULL};
-static const struct option_type option_hosts = {"hosts", hosts_set, option_texts_is_equal, option_texts_clear};
+static const struct option_type option_imports = {"imports", .set = imports_set, .is_equal = imports_is_equal};
+static const struct option_type option_hosts = {"hosts", .set = hosts_set, .is_equal = option_texts_is_equal,
+                                                .clear = option_texts_clear};
 
 static const struct option options[] = {
     {"etcd", "endpoints", &option_hosts, LIST_AT(endpoints), .value = "127.0.0.1:2379", .min = ETCD_PORT,

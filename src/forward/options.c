@@ -104,8 +104,8 @@ static bool domain_is_equal(const struct option *row, const void *a, const void 
     return dns_name_is_equal(option_field_const(row, a), option_field_const(row, b));
 }
 
-static const struct option_type option_domain = {"domain", domain_set, domain_is_equal, NULL};
-static const struct option_type option_upstreams = {"servers", upstreams_set, upstreams_is_equal, NULL};
+static const struct option_type option_domain = {"domain", .set = domain_set, .is_equal = domain_is_equal};
+static const struct option_type option_upstreams = {"servers", .set = upstreams_set, .is_equal = upstreams_is_equal};
 
 /* Checks that the name of a [forward DOMAIN] section is a valid domain name. */
 static int check_name(const char *name, struct err *e)

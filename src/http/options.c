@@ -64,7 +64,8 @@ static bool datacenter_is_equal(const struct option *row, const void *a, const v
     return option_text.is_equal(row, a, b);
 }
 
-static const struct option_type option_datacenter = {"word", datacenter_set, datacenter_is_equal, option_text_clear};
+static const struct option_type option_datacenter = {"word", .set = datacenter_set, .is_equal = datacenter_is_equal,
+                                                     .clear = option_text_clear};
 
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,

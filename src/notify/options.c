@@ -169,12 +169,28 @@ static int mails_set(const struct option *row, const char *value, void *base, st
     return 0;
 }
 
-static const struct option_type option_words = {"words", words_set, NULL, NULL};
-static const struct option_type option_hours = {"hours", hours_set, NULL, NULL};
-static const struct option_type option_url = {"URL", url_set, NULL, option_text_clear};
-static const struct option_type option_server = {"server", server_set, NULL, option_text_clear};
-static const struct option_type option_mail = {"address", mail_set, NULL, option_text_clear};
-static const struct option_type option_mails = {"addresses", mails_set, NULL, option_texts_clear};
+static int patterns_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    return option_texts.set(row, value, base, e);
+}
+
+static bool server_is_portable(const char *value)
+{
+    return value[0] != '/';
+}
+
+static const struct option_type option_patterns = {"list", .set = patterns_set, .clear = option_texts_clear,
+                                                   .is_portable = option_always_portable};
+static const struct option_type option_words = {"words", .set = words_set, .is_portable = option_always_portable};
+static const struct option_type option_hours = {"hours", .set = hours_set, .is_portable = option_always_portable};
+static const struct option_type option_url = {"URL", .set = url_set, .clear = option_text_clear,
+                                              .is_portable = option_always_portable};
+static const struct option_type option_server = {"server", .set = server_set, .clear = option_text_clear,
+                                                 .is_portable = server_is_portable};
+static const struct option_type option_mail = {"address", .set = mail_set, .clear = option_text_clear,
+                                               .is_portable = option_always_portable};
+static const struct option_type option_mails = {"addresses", .set = mails_set, .clear = option_texts_clear,
+                                                .is_portable = option_always_portable};
 
 /* ── section validation ── */
 
@@ -277,7 +293,8 @@ static const struct option options[] = {
     {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sample = "rollcall@example.com",
      .sharing = OPTION_SHARED,
      .help = "Sender address of notification mail. If empty, the sender is rollcall at the recipient's domain."},
-    {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall", .sharing = OPTION_SHARED,
+    {"notify", "user", &option_phrase, AT(user), .value = "", .max = 254, .sample = "rollcall",
+     .sharing = OPTION_SHARED,
      .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
              "the password is sent as a bearer token."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
@@ -296,11 +313,11 @@ static const struct option options[] = {
              "fields in environment variables. For type = mail, it is a sendmail-compatible program, such as "
              "/usr/bin/msmtp, that is used instead of an SMTP server. Most sendmail programs need setuid or setgid "
              "privileges, which [server] sandbox prevents."},
-    {"notify", "services", &option_texts, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
+    {"notify", "services", &option_patterns, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
      .sample = "web, db-*", .sharing = OPTION_SHARED,
      .help = "Services whose alerts this notifier receives. In a name, * matches any sequence of characters. If empty, "
              "the notifier receives alerts for all services and for the server itself."},
-    {"notify", "tags", &option_texts, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
+    {"notify", "tags", &option_patterns, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
      .sharing = OPTION_SHARED,
      .help = "Restricts this notifier to instances that have one of these tags, and to services that have such an "
              "instance. If empty, alerts are not filtered by tag."},
@@ -339,5 +356,5 @@ const struct config_section notify_section = {
     .init = init,
     .finish = finish,
     .help = "Defines a notifier: a destination for alerts, reminders and recovery notifications. The type option "
-            "determines which other options apply. In a cluster, all nodes need the same notify sections, and one node "
+            "determines which other options apply. In a cluster, one node "
             "sends the notifications. Run `rollcall notify test NAME` to send a test message."};

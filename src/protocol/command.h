@@ -14,6 +14,7 @@
 
 #include "access/access.h"
 #include "base/metrics.h"
+#include "config/config.h"
 #include "core/core.h"
 #include "protocol/resp.h"
 #include "protocol/resp_write.h"
@@ -54,6 +55,24 @@ struct command_tasks {
     void (*forget)(void *arg, const char *node, const char *actor, uint64_t request);
 };
 
+/* The settings that a client sends with SHARED DIFF or SHARED APPLY. */
+struct shared_request {
+    struct config_layer layer;
+    bool has_token; /* The client has authenticated. */
+    bool is_forced; /* They may let clients without a token write. */
+};
+
+/* The daemon's side of SHARED. Each function returns 0, or an error without having written anything. */
+struct command_shared {
+    void *arg;
+    /* Writes the published settings, and their state on this node. */
+    int (*show)(void *arg, bool has_secrets, struct writer *w, struct err *e);
+    /* Validates the request, and writes what it would change. */
+    int (*diff)(void *arg, const struct shared_request *q, struct writer *w, struct err *e);
+    /* Validates the request, and sets *text to the value for EVENT_CONFIG, which is valid until the next call. */
+    int (*prepare)(void *arg, const struct shared_request *q, const char **text, struct err *e);
+};
+
 /* State shared by all connections. All pointers are borrowed. */
 struct command_server {
     struct registry *registry;
@@ -71,6 +90,7 @@ struct command_server {
     void *collect_arg;
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct command_tasks *tasks;
+    const struct command_shared *shared_settings;
     bool is_starting; /* the registry is still loading, so COMMAND_NEEDS_REGISTRY commands are rejected */
 };
 
@@ -144,9 +164,9 @@ bool command_takes_text(const struct command *cmd);
 
 /* Runs `cmd`, which is NULL for an unknown command. Requires argc >= 1. Errors are written as replies. */
 enum command_outcome command_run(const struct command *cmd, struct command_call *call);
-/* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, and for
- * an OVERRIDE or HOST that writes, from a client that has some right and is not a cluster node. Reads only server,
- * client, argv and argc from `call`; the arguments need not be NUL-terminated. */
+/* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, SHARED
+ * with a text, and an OVERRIDE or HOST that writes, from a client that has some right and is not a cluster node. Reads
+ * only server, client, argv and argc from `call`; the arguments need not be NUL-terminated. */
 bool command_must_sync(const struct command *cmd, const struct command_call *call);
 /* The result of NOTIFY TEST, which command_write_test writes as the reply. */
 struct command_test {

@@ -28,6 +28,8 @@ command_handler command_ping, command_echo, command_auth, command_hello, command
 command_handler command_node, command_peer, command_forget;
 /* command_notify.c */
 command_handler command_notify;
+/* command_shared.c */
+command_handler command_shared;
 /* command_flush.c */
 command_handler command_flush;
 /* command_help.c */

@@ -82,12 +82,14 @@ enum command_outcome command_pick(struct command_call *call)
 
 #define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
-/* Returns true for LIST ... CONSISTENT, and for an OVERRIDE or HOST that writes. An override is decided on the
- * registry's contents, so it must see the writes of all nodes. */
+/* Returns true for LIST ... CONSISTENT, for SHARED with a text, and for an OVERRIDE or HOST that writes. An override is
+ * decided on the registry's contents, so it must see the writes of all nodes. */
 static bool needs_current_registry(const struct command *cmd, const struct command_call *call)
 {
     if (cmd->run == command_list)
         return command_is(&call->argv[call->argc - 1], "CONSISTENT");
+    if (cmd->run == command_shared)
+        return call->argc > 2;
     bool can_override = cmd->run == command_override || cmd->run == command_host;
     return can_override && call->argc > 2;
 }

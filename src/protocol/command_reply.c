@@ -35,6 +35,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
         resp_int(w, reply->u.reply.removed ? 1 : reply->u.reply.safe_s);
         break;
     case EVENT_REPORT:
+    case EVENT_CONFIG:
     case EVENT_PROBE_RESULT:
     case EVENT_SESSION_CLOSED:
     case EVENT_STORE:

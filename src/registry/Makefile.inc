@@ -70,6 +70,8 @@ libregistry_a_SOURCES = \
 	src/registry/save.c \
 	src/registry/setting/setting.c \
 	src/registry/setting/setting.h \
+	src/registry/setting/shared_config.c \
+	src/registry/setting/shared_config.h \
 	src/registry/setting/table.c \
 	src/registry/setting/table.h \
 	src/registry/setting/value.c \

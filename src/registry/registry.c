@@ -129,6 +129,8 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
         return write_event(r, ev, now_ms, out);
     case EVENT_OVERRIDE:
         return override_event(r, ev, now_ms, out);
+    case EVENT_CONFIG:
+        return shared_config_event(r, ev, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);
     case EVENT_SESSION_CLOSED:

@@ -68,6 +68,7 @@ enum event_type {
     EVENT_DRAIN,
     EVENT_REPORT,
     EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
+    EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
@@ -117,6 +118,10 @@ struct event {
             bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
         } probe;
         struct override_request override;
+        struct {
+            const char *text; /* A valid value; see registry/setting/shared_config.h. */
+            size_t len;
+        } config;
         enum instance_state overlay;
         struct {
             bool is_on;

@@ -85,6 +85,13 @@ const struct cli_command cli_commands[] = {
      "deregistered, and other nodes adopt the rest. For a running node, this takes effect when it stops.\n"
      "A node that starts again is a normal member. Its etcd member is not removed.\n",
      NULL, cli_cmd_forget},
+    {"config", "apply [--dry-run] [--force] FILE | diff FILE | show [--sources]",
+     "publish, compare or print the settings that all nodes share",
+     "FILE has the format of rollcalld.conf(5), which marks the options that can be shared; - means standard\n"
+     "input. It replaces all shared settings, and these override the local ones of every node. The client sends\n"
+     "the contents of a notifier's password_file and secret_file. Secrets are printed as <redacted>, and\n"
+     "applying that value keeps the secret. The exit status is 1 if a node cannot apply the settings.\n",
+     config_options, cli_cmd_config},
     {"notify", "[test NAME]", "list the configured notifiers, or send a test notification",
      "NAME identifies a [notify NAME] section in the server configuration. The test notification is sent\n"
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"

@@ -49,6 +49,8 @@ int cli_cmd_import(struct cli *cli, struct args *a);
 int cli_cmd_backup(struct cli *cli, struct args *a);
 /* Registers the instances and sets the overrides of a backup that the registry has lost. */
 int cli_cmd_restore(struct cli *cli, struct args *a);
+/* Shows the shared settings, compares them with a file, or replaces them. */
+int cli_cmd_config(struct cli *cli, struct args *a);
 /* Lists the notifiers or, with "test NAME", sends a test message. */
 int cli_cmd_notify(struct cli *cli, struct args *a);
 /* Appends a new random token to the token file, and prints it. Does not contact the server. */
@@ -58,6 +60,7 @@ int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],
-    restore_options[], token_options[], set_options[], ls_options[], queries_options[], doctor_options[];
+    restore_options[], token_options[], set_options[], ls_options[], queries_options[], doctor_options[],
+    config_options[];
 
 #endif

@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "config/shared.h"
 #include "notify/alerts.h"
 #include "sys/random.h"
 #include "sys/secret.h"
@@ -277,6 +278,17 @@ static void run_self_checks(struct alerting *n)
 
 /* ── module ── */
 
+/* Gets the secret of a password_file or secret_file option: from the shared settings, or else from the file. */
+static int load_secret(const char *value, const char *option, char **out, struct err *e)
+{
+    if (!shared_is_content(value))
+        return password_load(value, option, out, e);
+    *out = shared_content_decode(value);
+    if (*out == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
+}
+
 /* Reads each notifier's password and signing secret from their files into the configuration. Sets *files to the
  * configuration, so that `unload` can free them. Returns 0 or the first error. */
 static int load(struct config *c, void **files, struct err *e)
@@ -285,9 +297,9 @@ static int load(struct config *c, void **files, struct err *e)
     *files = c;
     for (size_t i = 0; i < notify_config_count(c); i++) {
         struct err reason;
-        int rc = password_load(to[i].password_file, "password_file", &to[i].password, &reason);
+        int rc = load_secret(to[i].password_file, "password_file", &to[i].password, &reason);
         if (rc == 0)
-            rc = password_load(to[i].secret_file, "secret_file", &to[i].secret, &reason);
+            rc = load_secret(to[i].secret_file, "secret_file", &to[i].secret, &reason);
         if (rc != 0)
             return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
     }

@@ -23,6 +23,7 @@ struct protocol_module_deps {
     struct alerting *alerting;
     struct querylog *querylog;
     struct flusher *flusher;
+    const struct command_shared *shared_settings;
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const char *node_ip;                   /* the address that other nodes connect to; NULL on a standalone server */
 };

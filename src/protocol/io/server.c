@@ -292,6 +292,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
         .collect_arg = deps->daemon.arg,
         .cluster = deps->cluster,
         .tasks = tasks,
+        .shared_settings = deps->shared_settings,
         .alerts = deps->alerting->tracker,
         .querylog = deps->querylog,
         .notify = deps->alerting->notify,

@@ -18,6 +18,7 @@
 
 enum setting_kind {
     SETTING_OVERRIDE, /* See registry/override/override.h. */
+    SETTING_CONFIG,   /* See registry/setting/shared_config.h. */
     N_SETTING_KINDS,
 };
 

@@ -4,12 +4,15 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "registry/setting/shared_config.h"
 
 int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
 {
     switch (s->kind) {
     case SETTING_OVERRIDE:
         return override_decode(s, &out->override, e);
+    case SETTING_CONFIG:
+        return shared_config_decode(s, &out->config_version, e);
     case N_SETTING_KINDS:
         break;
     }
@@ -36,6 +39,8 @@ const char *setting_event_name(const struct registry_setting *s)
     switch (s->kind) {
     case SETTING_OVERRIDE:
         return override_event_name(&value.override, is_deletion);
+    case SETTING_CONFIG:
+        return is_deletion ? "config_removed" : "config_applied";
     case N_SETTING_KINDS:
         break;
     }

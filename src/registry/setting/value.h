@@ -8,6 +8,7 @@
 /* One member per enum setting_kind. */
 union setting_value {
     struct override override;
+    uint64_t config_version;
 };
 
 /* Validates and decodes an untrusted setting. Of a deletion, it decodes only the key. Returns 0 or ERR_FORMAT. */

@@ -29,7 +29,8 @@
 #define CONFLICTS_MAX 5
 #define WAIT_MS       5000 /* In a cluster, maximum queueing time. By then the client has probably timed out. */
 
-static const struct setting_handler *const handlers[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = &override_handler};
+static const struct setting_handler *const handlers[N_SETTING_KINDS] = {
+    [SETTING_OVERRIDE] = &override_handler, [SETTING_CONFIG] = &shared_config_handler};
 
 struct setting_write {
     struct map_node node; /* In setting_table.in_flight while `sent` is set. */
@@ -135,7 +136,7 @@ static bool is_unchanged_by(const struct setting_entry *e, const struct registry
 static struct registry_setting *setting_to_store(const struct setting_write *w)
 {
     const struct setting_entry *e = w->entry;
-    if (w->requested->value == NULL || e->stored == NULL)
+    if (w->requested->value == NULL || e->stored == NULL || handlers[e->kind]->merge == NULL)
         return setting_copy(w->requested);
     return handlers[e->kind]->merge(w->requested, &e->value);
 }
@@ -154,6 +155,16 @@ static const char *cluster_refusal(const struct registry *r, const struct settin
     return NULL;
 }
 
+/* Returns why the write's kind does not let it replace the current value, or NULL. */
+static const char *kind_refusal(const struct setting_write *w)
+{
+    const struct setting_entry *e = w->entry;
+    bool replaces_value = e->stored != NULL && w->requested->value != NULL && !is_unchanged_by(e, w->requested);
+    if (!replaces_value || handlers[e->kind]->conflict == NULL)
+        return NULL;
+    return handlers[e->kind]->conflict(w->requested, &e->value);
+}
+
 /* Acknowledges a write whose entry has the requested value now. Returns the reply, which includes the time until DNS
  * caches have dropped what the value withdraws. */
 static struct effect *acknowledge(struct registry *r, const struct setting_write *w, uint64_t now_ms,
@@ -161,7 +172,7 @@ static struct effect *acknowledge(struct registry *r, const struct setting_write
 {
     const struct setting_entry *e = w->entry;
     struct effect *reply = reply_ok(r, out, w->request);
-    if (e->stored != NULL)
+    if (e->stored != NULL && handlers[e->kind]->safe_s != NULL)
         reply->u.reply.safe_s = handlers[e->kind]->safe_s(r, &e->value, now_ms);
     return reply;
 }
@@ -184,11 +195,13 @@ static void send_write(struct registry *r, struct setting_write *w, struct regis
         op->actor = w->actor;
 }
 
-/* Starts the oldest write of its key by sending it to the store. If the cluster node must refuse it, or it would change
+/* Starts the oldest write of its key by sending it to the store. If it must be refused, or it would change
  * nothing, it replies at once and frees the write. Returns 0, or ERR_NOMEM without changes. */
 static int start_write(struct registry *r, struct setting_write *w, uint64_t now_ms, struct effects *out)
 {
     const char *refusal = cluster_refusal(r, w, now_ms);
+    if (refusal == NULL)
+        refusal = kind_refusal(w);
     if (refusal != NULL) {
         reply_error(r, out, w->request, ERR_UNAVAILABLE, "%s", refusal);
         write_free(r, w);
@@ -266,7 +279,8 @@ static void install(struct registry *r, struct setting_entry *e, struct registry
         int rc = setting_decode(s, &e->value, NULL);
         must(rc == 0);
     }
-    handlers[e->kind]->changed(r, &e->value);
+    if (handlers[e->kind]->changed != NULL)
+        handlers[e->kind]->changed(r, &e->value);
 }
 
 /* Applies a write that the store has committed at `revision`, which is 0 if the store has no revisions. Reports it

@@ -4,16 +4,23 @@
 
 #include "registry/private.h"
 
-/* What the write path needs to know about one kind of setting. */
+/* What the write path needs to know about one kind of setting. Any callback may be NULL. */
 struct setting_handler {
     /* Returns the setting to store if a client requests `requested` while the key has the value `current`. The caller
      * frees it. Returns NULL if out of memory. */
     struct registry_setting *(*merge)(const struct registry_setting *requested, const union setting_value *current);
+    /* Returns why `requested` must not replace the different value `current`, or NULL. It is asked again after each
+     * write of another client. */
+    const char *(*conflict)(const struct registry_setting *requested, const union setting_value *current);
     /* Reports that a setting has been changed to `value`, or that one with this value has been deleted. */
     void (*changed)(struct registry *r, const union setting_value *value);
     /* Returns the seconds until caches have dropped the DNS records that `value` withdraws, or 0. */
     uint32_t (*safe_s)(const struct registry *r, const union setting_value *value, uint64_t now_ms);
 };
+
+extern const struct setting_handler shared_config_handler;
+/* Handles EVENT_CONFIG. */
+int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* Writes or deletes a valid setting for the client of `ev`, and replies after the commit. In a cluster, the
  * client must first have waited for EVENT_SYNC, because a request that changes nothing is answered from the local

@@ -125,7 +125,7 @@ void config_check_section(const struct config_section *section, const struct opt
         check_value(prefix, x->other, true);
         check_value(prefix, x->below, false);
         check_value(prefix, x->above, false);
-        check_value(prefix, "12,,%x", row->type == &option_text);
+        check_value(prefix, "12,,%x", row->type == &option_text || row->type == &option_phrase);
         if (x->other != NULL && section->sample_name == NULL)
             check_reload(section, row, prefix, x->other);
     }

@@ -1,0 +1,145 @@
+/* The server parses and validates the text. This file only recognizes the lines that name a secret file. If it misses
+ * one, the server rejects the path. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/cmd/config_file.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "config/shared.h"
+
+#define TEXT_MAX (192 * 1024) /* fits in a request */
+#define SPACES   " \t"
+
+struct file_filter {
+    const char *path;
+    unsigned line;
+    bool is_in_notifier; /* Other sections have secret files too, which must never leave this host. */
+    struct buf *out;
+};
+
+/* Returns the start of the value if `line` sets `key`, or NULL. */
+static char *value_of(char *line, const char *key)
+{
+    if (strncmp(line, key, strlen(key)) != 0)
+        return NULL;
+    char *at = line + strlen(key);
+    at += strspn(at, SPACES);
+    if (*at != '=' && *at != ':')
+        return NULL;
+    return at + 1;
+}
+
+/* Removes a trailing comment and the surrounding spaces, and returns the rest. */
+static char *trim_value(char *value)
+{
+    size_t len = 0; /* up to the last character that is not a space */
+    for (size_t i = 0; value[i] != '\0'; i++) {
+        bool follows_space = i > len;
+        if (follows_space && (value[i] == '#' || value[i] == ';'))
+            break;
+        if (value[i] != ' ' && value[i] != '\t')
+            len = i + 1;
+    }
+    value[len] = '\0';
+    return value + strspn(value, SPACES);
+}
+
+/* Appends the encoded first line of the file `name`. */
+static int append_secret(struct file_filter *r, const char *name, struct err *e)
+{
+    char path[PATH_MAX], secret[SHARED_CONTENT_MAX + sizeof("\r\n")] = "";
+    const char *slash = strrchr(r->path, '/');
+    int directory_len = 0;
+    if (name[0] != '/' && slash != NULL)
+        directory_len = (int)(slash + 1 - r->path);
+    snprintf(path, sizeof(path), "%.*s%s", directory_len, r->path, name);
+    FILE *file = fopen(path, "re");
+    if (file == NULL)
+        return err_set(e, ERR_IO, "%s:%u: cannot read %s: %s", r->path, r->line, path, strerror(errno));
+    size_t len = 0;
+    if (fgets(secret, sizeof(secret), file) != NULL)
+        len = strcspn(secret, "\r\n");
+    fclose(file);
+    if (len == 0 || len > SHARED_CONTENT_MAX)
+        return err_set(e, ERR_BADARG, "%s:%u: the first line of %s must be the secret, 1 to %d bytes", r->path, r->line,
+                       path, SHARED_CONTENT_MAX);
+    buf_puts(r->out, SHARED_CONTENT_PREFIX);
+    for (size_t i = 0; i < len; i++)
+        buf_printf(r->out, "%02x", (unsigned char)secret[i]);
+    return 0;
+}
+
+static bool is_notifier_heading(const char *line)
+{
+    const char *word = line + 1 + strspn(line + 1, SPACES);
+    return strncmp(word, "notify", strlen("notify")) == 0;
+}
+
+/* Appends one line, which has no indentation and no line ending. */
+static int append_line(struct file_filter *r, char *line, struct err *e)
+{
+    if (line[0] == '#' || line[0] == ';')
+        return 0;
+    if (line[0] == '[')
+        r->is_in_notifier = is_notifier_heading(line);
+    char *value = value_of(line, "password_file");
+    if (value == NULL)
+        value = value_of(line, "secret_file");
+    if (value == NULL || !r->is_in_notifier) {
+        buf_puts(r->out, line);
+        return 0;
+    }
+    buf_append(r->out, line, (size_t)(value - line));
+    value = trim_value(value);
+    bool is_encoded = strncmp(value, SHARED_CONTENT_PREFIX, strlen(SHARED_CONTENT_PREFIX)) == 0;
+    if (value[0] != '\0' && !is_encoded && strcmp(value, SHARED_REDACTED) != 0)
+        return append_secret(r, value, e);
+    buf_puts(r->out, value);
+    return 0;
+}
+
+/* Handles a line of `len` bytes as getline returns it. */
+static int read_line(struct file_filter *r, char *line, size_t len, struct err *e)
+{
+    static const char byte_order_mark[] = "\xef\xbb\xbf";
+    r->line++;
+    if (strlen(line) != len)
+        return err_set(e, ERR_BADARG, "%s:%u: the line contains a NUL byte", r->path, r->line);
+    while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r'))
+        line[--len] = '\0';
+    if (r->line == 1 && strncmp(line, byte_order_mark, strlen(byte_order_mark)) == 0)
+        line += strlen(byte_order_mark);
+    int rc = append_line(r, line + strspn(line, SPACES), e);
+    buf_putc(r->out, '\n');
+    if (rc == 0 && (r->out->failed || r->out->len > TEXT_MAX))
+        return err_set(e, ERR_LIMIT, "%s is too large for shared settings", r->path);
+    return rc;
+}
+
+int config_file_read(const char *path, struct buf *out, struct err *e)
+{
+    struct file_filter r = {.path = path, .out = out};
+    FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (file == NULL)
+        return err_set(e, ERR_IO, "cannot open %s: %s", path, strerror(errno));
+    char *line = NULL;
+    size_t cap = 0;
+    int rc = 0;
+    while (rc == 0) {
+        ssize_t len = getline(&line, &cap, file);
+        if (len < 0)
+            break;
+        rc = read_line(&r, line, (size_t)len, e);
+    }
+    if (rc == 0 && !feof(file))
+        rc = err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno));
+    free(line);
+    if (file != stdin)
+        fclose(file);
+    return rc;
+}

@@ -1,0 +1,12 @@
+/* Reads the file of `rollcall config apply` and `rollcall config diff`. */
+#ifndef CLI_CMD_CONFIG_FILE_H
+#define CLI_CMD_CONFIG_FILE_H
+
+#include "base/buf.h"
+
+/* Appends the file, where "-" is standard input, to `out`. In a [notify] section, replaces the path in password_file
+ * and secret_file with the secret (config/shared.h). A relative path starts at the file's directory. Comments become
+ * empty lines, so the server's line numbers are those of the file. Returns 0, or an error with a message. */
+int config_file_read(const char *path, struct buf *out, struct err *e) MUST_CHECK;
+
+#endif

@@ -1,0 +1,333 @@
+/* Follows the shared settings in the registry, and validates those that a client wants to publish. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/shared.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "daemon/server.h"
+#include "notify/io/module.h"
+#include "registry/setting/shared_config.h"
+
+int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
+                    struct shared_text **out, struct err *e)
+{
+    struct shared_text *t = calloc(1, sizeof(*t) + setting->len + 1);
+    if (t == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    memcpy(t->text, setting->value, setting->len);
+    const struct config_layer layer = {.label = SHARED_LABEL, .text = t->text, .len = setting->len};
+    int rc = shared_config_decode(setting, &t->version, e);
+    if (rc == 0)
+        rc = shared_read(schema, &layer, &t->ini, e);
+    if (rc != 0) {
+        free(t);
+        return rc;
+    }
+    *out = t;
+    return 0;
+}
+
+void shared_text_free(struct shared_text *t)
+{
+    if (t != NULL)
+        shared_free(t->ini);
+    free(t);
+}
+
+void shared_text_keep_access(struct shared_text *t)
+{
+    shared_keep_section(t->ini, &access_section);
+    t->version = 0;
+    t->text[0] = '\0';
+}
+
+static const struct ini_file *ini_of(const struct shared_text *t)
+{
+    return t != NULL ? t->ini : NULL;
+}
+
+/* Reads the registry's shared settings. Leaves *out NULL if there are none. */
+static int read_published(const struct server *s, struct shared_text **out, uint64_t *version, struct err *e)
+{
+    const struct registry_setting *setting = registry_shared_config(s->registry, version);
+    *out = NULL;
+    if (setting == NULL)
+        return 0;
+    return shared_text_new(s->source.schema, setting, out, e);
+}
+
+/* ── following the registry ── */
+
+/* Returns true if the registry's settings are in effect. The versions alone may be equal after a change of store. */
+static bool is_current(const struct server *s)
+{
+    uint64_t version;
+    const struct registry_setting *setting = registry_shared_config(s->registry, &version);
+    const struct shared_text *applied = s->shared.applied;
+    if (setting == NULL || applied == NULL)
+        return setting == NULL && applied == NULL;
+    return strlen(applied->text) == setting->len && memcmp(applied->text, setting->value, setting->len) == 0;
+}
+
+/* Returns true while the registry may know less than this node: it is still loading, or holds a local snapshot, which
+ * is saved later than the copy. */
+static bool must_wait_for_store(const struct server *s)
+{
+    uint64_t version;
+    if (!s->node.role->is_joining)
+        return false;
+    (void)registry_shared_config(s->registry, &version);
+    return s->shared.applied != NULL && version <= s->shared.applied->version;
+}
+
+/* Reloads with the registry's settings. After a failure, the previous ones stay in effect. */
+static int apply_published(struct server *s, uint64_t *version, struct err *e)
+{
+    struct shared_text *next;
+    int rc = read_published(s, &next, version, e);
+    if (rc != 0)
+        return rc;
+    s->source.shared = ini_of(next);
+    rc = server_read_and_apply(s, e);
+    if (rc != 0) {
+        s->source.shared = ini_of(s->shared.applied);
+        shared_text_free(next);
+        return rc;
+    }
+    shared_text_free(s->shared.applied);
+    s->shared.applied = next;
+    shared_copy_save(s->initial->config, next);
+    return 0;
+}
+
+bool server_shared_update(struct server *s)
+{
+    struct shared_state *shared = &s->shared;
+    if (!shared->may_differ || must_wait_for_store(s))
+        return false;
+    if (s->lifecycle.upgrade == UPGRADE_HANDED_OVER || publish_stalled_since_ms(s->publisher) != 0)
+        return false; /* Both states may end, and forbid a reload until then. */
+    shared->may_differ = false;
+    shared->error.code = 0;
+    if (is_current(s))
+        return false;
+    uint64_t version;
+    struct err e = {.code = 0};
+    int rc = apply_published(s, &version, &e);
+    if (rc == 0) {
+        log_event(LOG_LEVEL_INFO, "shared_settings_loaded", "version", LOG_NUM(version), NULL);
+        return true;
+    }
+    shared->failed_version = version;
+    (void)err_set(&shared->error, rc, "%s", e.text);
+    log_event(LOG_LEVEL_ERROR, "shared_settings_failed", "version", LOG_NUM(version), "reason", e.text, "impact",
+              "the previous settings remain in effect; correct the cause and reload, or apply other settings", NULL);
+    return false;
+}
+
+void server_shared_self_check(struct server *s)
+{
+    char reason[ERR_TEXT_MAX + 64];
+    struct condition c = {.subject = SHARED_LABEL, .severity = SEVERITY_WARNING};
+    if (s->shared.error.code != 0) {
+        snprintf(reason, sizeof(reason), "cannot apply version %" PRIu64 ": %s", s->shared.failed_version,
+                 s->shared.error.text);
+        c.reason = reason;
+    }
+    alerting_report(s->alerting, &c);
+}
+
+/* ── validating a client's settings ── */
+
+struct proposal {
+    struct shared_text *published; /* NULL if there are none, or if this build cannot read them */
+    uint64_t version;              /* of the published settings */
+    struct ini_file *ini;
+};
+
+static void proposal_fini(struct proposal *p)
+{
+    shared_text_free(p->published);
+    shared_free(p->ini);
+}
+
+/* Returns true if a list of rights has the word admin, or one that starts with write=. */
+static bool grants_writes(const char *rights)
+{
+    const char *at = rights;
+    while (*at != '\0') {
+        if (strncmp(at, "admin", strlen("admin")) == 0 || strncmp(at, "write=", strlen("write=")) == 0)
+            return true;
+        at += strcspn(at, " \t");
+        at += strspn(at, " \t");
+    }
+    return false;
+}
+
+static const char *anonymous_rights(const struct config *c)
+{
+    return c->access.anonymous != NULL ? c->access.anonymous : "";
+}
+
+/* Guards against locking the administrator out and against opening the server. It compares the rights in effect,
+ * because removing a shared value uncovers the local one. */
+static int check_anonymous(const struct config *current, const struct config *next, const struct shared_request *q,
+                           struct err *e)
+{
+    const struct ini_section *section = ini_find_section(next->ini, &access_section);
+    const char *rights = anonymous_rights(next);
+    bool is_newly_shared =
+        shared_decides(next, &access_section, "anonymous") && !shared_decides(current, &access_section, "anonymous");
+    if (!is_newly_shared && strcmp(anonymous_rights(current), rights) == 0)
+        return 0;
+    if (!q->has_token)
+        return ini_error(section, "anonymous", e,
+                         "changing these rights requires an admin token, or they could lock you out; see `rollcall "
+                         "token create`");
+    if (grants_writes(rights) && !q->is_forced)
+        return ini_error(section, "anonymous", e,
+                         "clients without a token would be able to change the registry; use --force to allow that");
+    return 0;
+}
+
+/* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
+static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
+{
+    struct config_source source = s->source;
+    struct inputs *next;
+    source.shared = p->ini;
+    int rc = inputs_load(&source, &next, e);
+    if (rc != 0)
+        return rc;
+    rc = modules_check(&s->modules, &next->files, e);
+    if (rc == 0)
+        rc = check_anonymous(s->inputs->config, next->config, q, e);
+    inputs_free(next);
+    return rc;
+}
+
+/* Writes the stored form of the proposal to s->shared.prepared. It keeps the version if nothing changes. */
+static int format_proposal(struct server *s, const struct proposal *p, struct err *e)
+{
+    struct buf *out = &s->shared.prepared;
+    for (uint64_t version = p->version; version <= p->version + 1; version++) {
+        buf_reset(out);
+        buf_printf(out, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version);
+        shared_write(p->ini, true, out);
+        if (p->published != NULL && strcmp(buf_cstr(out), p->published->text) == 0)
+            break;
+    }
+    (void)buf_cstr(out);
+    if (out->failed)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    if (out->len > SETTING_VALUE_MAX)
+        return err_set(e, ERR_LIMIT, "the shared settings are too large: %zu bytes without comments, at most %d",
+                       out->len, SETTING_VALUE_MAX);
+    /* The stored form adds spaces, so a line may have become too long for the other nodes to read. */
+    const struct config_layer layer = {.label = SHARED_LABEL, .text = buf_cstr(out), .len = out->len};
+    struct ini_file *stored = NULL;
+    int rc = shared_read(s->source.schema, &layer, &stored, e);
+    shared_free(stored);
+    return rc;
+}
+
+/* Fills in `p` and s->shared.prepared. The caller calls proposal_fini, also after a failure. */
+static int propose(struct server *s, const struct shared_request *q, struct proposal *p, struct err *e)
+{
+    *p = (struct proposal){.ini = NULL};
+    int rc = read_published(s, &p->published, &p->version, e);
+    if (rc == ERR_NOMEM) /* Settings that are invalid must remain replaceable. */
+        return rc;
+    rc = shared_read(s->source.schema, &q->layer, &p->ini, e);
+    if (rc == 0)
+        rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
+    if (rc == 0)
+        rc = try_load(s, p, q, e);
+    if (rc == 0)
+        rc = format_proposal(s, p, e);
+    return rc;
+}
+
+/* ── struct command_shared ── */
+
+static int prepare(void *arg, const struct shared_request *q, const char **text, struct err *e)
+{
+    struct server *s = arg;
+    struct proposal p;
+    int rc = propose(s, q, &p, e);
+    proposal_fini(&p);
+    *text = buf_cstr(&s->shared.prepared);
+    return rc;
+}
+
+static int diff(void *arg, const struct shared_request *q, struct writer *w, struct err *e)
+{
+    struct proposal p;
+    int rc = propose(arg, q, &p, e);
+    if (rc == 0) {
+        writer_open_map(w, NULL);
+        writer_number(w, "version", p.version);
+        shared_write_changes(w, ini_of(p.published), p.ini);
+        writer_close_map(w);
+    }
+    proposal_fini(&p);
+    return rc;
+}
+
+static void write_state(const struct server *s, uint64_t version, const char *text, struct writer *w)
+{
+    const struct shared_state *shared = &s->shared;
+    bool has_failed = shared->error.code != 0 && shared->failed_version == version;
+    writer_open_map(w, NULL);
+    writer_number(w, "version", version);
+    writer_text(w, "text", text);
+    writer_text(w, "node", s->node.name);
+    writer_number(w, "applied_version", shared->applied != NULL ? shared->applied->version : 0);
+    writer_text(w, "error", has_failed ? shared->error.text : NULL);
+    shared_write_sources(w, s->inputs->config);
+    writer_close_map(w);
+}
+
+static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
+{
+    const struct server *s = arg;
+    struct shared_text *published;
+    uint64_t version;
+    int rc = read_published(s, &published, &version, e);
+    if (rc != 0)
+        return rc;
+    struct buf text;
+    buf_init(&text, 0);
+    if (published != NULL) {
+        buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version);
+        shared_write(published->ini, has_secrets, &text);
+    }
+    const char *contents = buf_cstr(&text);
+    if (text.failed)
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    else
+        write_state(s, version, contents, w);
+    buf_fini(&text);
+    shared_text_free(published);
+    return rc;
+}
+
+void server_shared_init(struct server *s, struct shared_text *copy)
+{
+    s->shared = (struct shared_state){
+        .applied = copy,
+        .may_differ = true,
+        .commands = {.arg = s, .show = show, .diff = diff, .prepare = prepare},
+    };
+    buf_init(&s->shared.prepared, 0);
+}
+
+void server_shared_fini(struct server *s)
+{
+    shared_text_free(s->shared.applied);
+    buf_fini(&s->shared.prepared);
+}

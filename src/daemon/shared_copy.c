@@ -1,0 +1,110 @@
+/* Keeps a copy of the shared settings that are in effect, in the state directory.
+ *
+ * The store opens long after the configuration is needed, etcd may be unreachable, and the published settings may be
+ * ones that this node cannot apply. With the copy, a process starts as its predecessor ended. The store stays the
+ * authority, so a copy that is missing or invalid only means that the process starts with its local configuration. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "config/io/file.h"
+#include "daemon/shared.h"
+#include "etcd/options.h"
+#include "registry/setting/shared_config.h"
+#include "store/options.h"
+
+/* Writes the path of the copy. Nodes may have a state directory in common, so it includes a configured node name. */
+static void copy_path(const struct config *c, char out[PATH_MAX])
+{
+    const char *node = config_is_cluster(c) ? etcd_config(c)->node : NULL;
+    if (node != NULL)
+        snprintf(out, PATH_MAX, "%s/shared-settings-%s", c->server.state_dir, node);
+    else
+        snprintf(out, PATH_MAX, "%s/shared-settings", c->server.state_dir);
+}
+
+/* Returns the length of the file, or a negative number. Root reads it from a directory of the server's user, so it must
+ * not follow a link or wait for a pipe. */
+static ssize_t file_read(const char *path, char *out, size_t cap)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    if (fd < 0)
+        return -1;
+    ssize_t len = read(fd, out, cap);
+    close(fd);
+    return len;
+}
+
+static struct shared_text *copy_read(const struct config *c)
+{
+    char path[PATH_MAX];
+    struct shared_text *copy = NULL;
+    struct err e;
+    char *text = malloc(SETTING_VALUE_MAX);
+    if (text == NULL)
+        return NULL;
+    copy_path(c, path);
+    ssize_t len = file_read(path, text, SETTING_VALUE_MAX);
+    const struct registry_setting setting = {SETTING_CONFIG, SHARED_CONFIG_KEY, text, (size_t)len};
+    if (len > 0 && shared_text_new(c->schema, &setting, &copy, &e) != 0)
+        log_event(LOG_LEVEL_WARN, "shared_copy_ignored", "file", path, "impact",
+                  "the shared settings take effect once the store is loaded", NULL);
+    free(text);
+    return copy;
+}
+
+struct shared_text *shared_copy_load(struct config_source *src)
+{
+    struct config_source local = *src;
+    struct config *c;
+    struct err e;
+    local.may_lack_regions = true;
+    if (src->is_dev || config_load(&local, &c, &e) != 0)
+        return NULL; /* The caller's own attempt reports the error. */
+    struct shared_text *copy = copy_read(c);
+    src->may_lack_regions = config_is_cluster(c);
+    if (copy != NULL)
+        src->shared = copy->ini;
+    config_free(c);
+    return copy;
+}
+
+/* Replaces the file atomically. It is not synced, because the control thread must not wait for the disk. Returns false,
+ * with errno set, on failure. */
+static bool file_write(const char *path, const char *text)
+{
+    char temporary[PATH_MAX + sizeof(".XXXXXX")];
+    snprintf(temporary, sizeof(temporary), "%s.XXXXXX", path);
+    int fd = mkostemp(temporary, O_CLOEXEC); /* Only the owner can read it. */
+    if (fd < 0)
+        return false;
+    errno = ENOSPC; /* for a short write */
+    bool is_written = write(fd, text, strlen(text)) == (ssize_t)strlen(text);
+    close(fd);
+    if (is_written && rename(temporary, path) == 0)
+        return true;
+    int error = errno;
+    (void)unlink(temporary);
+    errno = error;
+    return false;
+}
+
+void shared_copy_save(const struct config *c, const struct shared_text *shared)
+{
+    char path[PATH_MAX];
+    if (c->is_dev)
+        return;
+    copy_path(c, path);
+    if (shared == NULL)
+        (void)unlink(path);
+    else if (!file_write(path, shared->text))
+        log_event(LOG_LEVEL_WARN, "shared_copy_not_saved", "file", path, "reason", strerror(errno), "impact",
+                  "after a restart, the shared settings take effect only once the store is loaded", NULL);
+}
