@@ -111,6 +111,7 @@ def test_every_command(server, options, ca, tmp_path):
                 "queries --duration 1ms", "explain web", "set web a --weight 2", "flush"]
     for command in commands:
         s.cli(*shlex.split(command), env=env)
+    assert "not part of a cluster" in s.cli("forget", "a", env=env, check=False).stderr
     assert s.ready["dns"][0].split(":")[1] in s.cli("doctor", "--snippet", "dnsmasq", env=env).stdout
     with CliProcess(s, "watch", env=env) as watch, \
             CliProcess(s, *"run --service job --port 1 --wait-port 0 -- sleep 600".split(), env=env):
@@ -118,7 +119,7 @@ def test_every_command(server, options, ca, tmp_path):
     offline = {"token"}
     external = {"agent", "cluster"}  # Their own tests use TLS.
     assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - offline - external == \
-        {command.split()[0] for command in commands} | {"doctor", "watch", "run"}
+        {command.split()[0] for command in commands} | {"doctor", "watch", "run", "forget"}
 
 
 def test_client_verifies_the_server(server, options, ca, other_ca, tmp_path):
