@@ -48,3 +48,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot deliver notifications."}
+      - alert: RollcallCertificateExpiring
+        expr: rollcall_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The {{ $labels.certificate }} of {{ $labels.instance }} expires within 30 days."}

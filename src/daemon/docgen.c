@@ -16,6 +16,7 @@
 #include "http/io/server.h"
 #include "http/manual.h"
 #include "nameserver/worker.h"
+#include "notify/certificates.h"
 #include "notify/notify.h"
 #include "protocol/io/server.h"
 #include "querylog/io/module.h"
@@ -23,29 +24,13 @@
 #include "store/metrics.h"
 
 /* In the order of the INFO sections. */
-static const struct metric_table *const metric_tables[] = {&process_metrics,
-                                                           &default_address_metrics,
-                                                           &protocol_metrics,
-                                                           &domain_metrics,
-                                                           &answer_metrics,
-                                                           &nameserver_metrics,
-                                                           &publish_metrics,
-                                                           &querylog_metrics,
-                                                           &region_metrics,
-                                                           &forward_metrics,
-                                                           &health_metrics,
-                                                           &resolver_metrics,
-                                                           &store_metrics,
-                                                           &store_status_metrics,
-                                                           &cluster_metrics,
-                                                           &servicefile_metrics,
-                                                           &import_metrics,
-                                                           &export_metrics,
-                                                           &http_metrics,
-                                                           &notify_metrics,
-                                                           &registry_metrics,
-                                                           &service_metrics,
-                                                           NULL};
+static const struct metric_table *const metric_tables[] = {
+    &process_metrics,     &default_address_metrics, &protocol_metrics, &domain_metrics,
+    &answer_metrics,      &nameserver_metrics,      &publish_metrics,  &querylog_metrics,
+    &region_metrics,      &forward_metrics,         &health_metrics,   &resolver_metrics,
+    &store_metrics,       &store_status_metrics,    &cluster_metrics,  &servicefile_metrics,
+    &import_metrics,      &export_metrics,          &http_metrics,     &notify_metrics,
+    &certificate_metrics, &registry_metrics,        &service_metrics,  NULL};
 
 static void write_info_fields(struct buf *out)
 {

@@ -63,7 +63,6 @@ int server_read_and_apply(struct server *s, struct err *e)
     inputs_log_overridden(next);
     warn_if_restart_needed(s->initial->config, next->config);
     modules_reloaded(&s->modules, next, &s->limits);
-    modules_emit(&s->modules, MODULE_CERTIFICATE_CHECK);
     if (s->inputs != s->initial && s->inputs != s->at_workers)
         inputs_free(s->inputs);
     s->inputs = next;

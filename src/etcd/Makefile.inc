@@ -10,6 +10,7 @@ libetcd_a_SOURCES += \
 noinst_LIBRARIES += libetcd_io.a
 libetcd_io_a_SOURCES = \
 	src/etcd/io/calls.c \
+	src/etcd/io/certificates.c \
 	src/etcd/io/client.c \
 	src/etcd/io/client.h \
 	src/etcd/io/client_private.h \

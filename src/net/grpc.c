@@ -503,6 +503,13 @@ static int session_new(struct grpc *g)
     return 0;
 }
 
+uint64_t grpc_server_expiry_us(const struct grpc *g)
+{
+    if (g->tls_conn == NULL)
+        return 0;
+    return tls_server_expiry_us(g->tls_conn);
+}
+
 bool grpc_is_ready(const struct grpc *g)
 {
     return g->state == GRPC_OPEN && nghttp2_session_check_request_allowed(g->h2) != 0;

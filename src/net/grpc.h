@@ -77,6 +77,8 @@ bool grpc_is_resolving(const struct grpc *g);
 bool grpc_is_connecting(const struct grpc *g);
 /* Returns true if new calls can be made: the connection is open and the server has not sent GOAWAY. */
 bool grpc_is_ready(const struct grpc *g);
+/* Returns tls_server_expiry_us of an open connection, or 0 without TLS. */
+uint64_t grpc_server_expiry_us(const struct grpc *g);
 
 struct grpc_header {
     const char *name, *value; /* The name must be lower case, and the value printable. */

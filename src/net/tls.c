@@ -1,6 +1,6 @@
 /* One SSL_CTX holds the trusted CAs and the own certificate, and each connection has its own SSL object. SSL_read
  * and SSL_write perform the handshake implicitly. An untrusted or mismatched certificate fails the connection with
- * OpenSSL's error message. Each new connection reloads the files if their modification time or size has changed.
+ * OpenSSL's error message. Each new connection reloads the files if they have changed.
  *
  * OpenSSL uses write(2), so the process must ignore SIGPIPE. Its per-thread error queue is cleared before each call, so
  * that an old error is not mistaken for a new one. */
@@ -18,7 +18,10 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "base/minmax.h"
 #include "net/dial_error.h"
+
+#define PRIVATE_CAS_MAX 16 /* A file with more CAs counts as a public trust store. */
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
@@ -27,7 +30,8 @@ struct tls {
     bool is_insecure, is_probe, is_resp;
     struct {
         char *path; /* NULL if this file is not configured */
-        struct timespec mtime;
+        struct timespec ctime;
+        ino_t inode;
         off_t size;
     } files[FILES];
 };
@@ -39,8 +43,8 @@ struct tls_conn {
 
 /* ── files ── */
 
-/* Returns true if the size or modification time of a file differs from that at the previous call, and records the
- * current values. Missing files are ignored. */
+/* Returns true if a file has changed since the previous call, and records its current state. Missing files are ignored.
+ * Unlike the modification time, the change time also shows a `cp -p`, and a chmod that has made the file readable. */
 static bool poll_file_changes(struct tls *t)
 {
     bool has_changed = false;
@@ -48,10 +52,11 @@ static bool poll_file_changes(struct tls *t)
         struct stat st;
         if (t->files[i].path == NULL || stat(t->files[i].path, &st) != 0)
             continue;
-        has_changed |= st.st_size != t->files[i].size || st.st_mtim.tv_sec != t->files[i].mtime.tv_sec ||
-                       st.st_mtim.tv_nsec != t->files[i].mtime.tv_nsec;
+        has_changed |= st.st_size != t->files[i].size || st.st_ino != t->files[i].inode;
+        has_changed |= st.st_ctim.tv_sec != t->files[i].ctime.tv_sec || st.st_ctim.tv_nsec != t->files[i].ctime.tv_nsec;
+        t->files[i].inode = st.st_ino;
         t->files[i].size = st.st_size;
-        t->files[i].mtime = st.st_mtim;
+        t->files[i].ctime = st.st_ctim;
     }
     return has_changed;
 }
@@ -203,22 +208,58 @@ static uint64_t expiry_of(const X509 *certificate)
     return (uint64_t)timegm(&end) * 1000000;
 }
 
-uint64_t tls_certificate_expiry_us(const char *pem)
+/* Returns the earlier of two expiry times, where 0 stands for none. */
+static uint64_t earlier(uint64_t a_us, uint64_t b_us)
 {
-    BIO *in = BIO_new_mem_buf(pem, -1);
-    X509 *certificate = NULL;
-    if (in != NULL)
-        certificate = PEM_read_bio_X509(in, NULL, NULL, NULL);
-    uint64_t expiry_us = expiry_of(certificate);
-    X509_free(certificate);
-    BIO_free(in);
-    ERR_clear_error();
+    if (a_us == 0 || b_us == 0)
+        return MAX(a_us, b_us);
+    return MIN(a_us, b_us);
+}
+
+/* `chain` may be NULL. */
+static uint64_t chain_expiry_us(const STACK_OF(X509) * chain)
+{
+    uint64_t expiry_us = 0;
+    for (int i = 0; i < sk_X509_num(chain); i++)
+        expiry_us = earlier(expiry_us, expiry_of(sk_X509_value(chain, i)));
     return expiry_us;
 }
 
 uint64_t tls_expiry_us(const struct tls *t)
 {
-    return expiry_of(SSL_CTX_get0_certificate(t->ctx));
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(t->ctx, &chain);
+    return earlier(expiry_of(SSL_CTX_get0_certificate(t->ctx)), chain_expiry_us(chain));
+}
+
+uint64_t tls_server_expiry_us(const struct tls_conn *c)
+{
+    return chain_expiry_us(SSL_get0_verified_chain(c->ssl));
+}
+
+/* Returns the latest expiry among the CAs that have the subject of `ca`. */
+static uint64_t renewed_expiry_us(const STACK_OF(X509) * all, const X509 *ca)
+{
+    uint64_t expiry_us = 0;
+    for (int i = 0; i < sk_X509_num(all); i++) {
+        const X509 *other = sk_X509_value(all, i);
+        if (X509_subject_name_cmp(ca, other) == 0)
+            expiry_us = MAX(expiry_us, expiry_of(other));
+    }
+    return expiry_us;
+}
+
+uint64_t tls_ca_expiry_us(const struct tls *t)
+{
+    if (t->files[FILE_CA].path == NULL)
+        return 0;
+    STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(t->ctx));
+    uint64_t expiry_us = 0;
+    if (sk_X509_num(all) <= PRIVATE_CAS_MAX)
+        for (int i = 0; i < sk_X509_num(all); i++)
+            expiry_us = earlier(expiry_us, renewed_expiry_us(all, sk_X509_value(all, i)));
+    sk_X509_pop_free(all, X509_free);
+    return expiry_us;
 }
 
 /* Verifies our certificate as a client that connects to `address` would. Returns X509_V_OK or an X509_V_ERR_* code. */
@@ -271,10 +312,15 @@ static bool set_peer_name(SSL *ssl, const char *name)
            SSL_set1_host(ssl, name) == 1;
 }
 
-void tls_share_ca_store(struct tls *t, void *ssl_ctx)
+void tls_refresh(struct tls *t)
 {
     if (poll_file_changes(t))
         (void)load(t, NULL);
+}
+
+void tls_share_ca_store(struct tls *t, void *ssl_ctx)
+{
+    tls_refresh(t);
     SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
 }
 
@@ -297,8 +343,8 @@ static bool set_role(SSL *ssl, int fd, const char *name)
 
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
-    if (!t->is_resp && poll_file_changes(t))
-        (void)load(t, NULL);
+    if (!t->is_resp)
+        tls_refresh(t);
     struct tls_conn *c = calloc(1, sizeof(*c));
     if (c == NULL)
         return ERR_NOMEM;

@@ -31,10 +31,15 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx);
  * without secure renegotiation (RFC 5746) and, if it does not verify the certificate, those that sign with SHA-1. */
 void tls_accept_old_servers(void *ssl_ctx, bool is_insecure);
 
-/* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
-uint64_t tls_certificate_expiry_us(const char *pem);
-/* Returns the expiry time of the certificate of `t` in microseconds since the Unix epoch, or 0 if it has none. */
+/* Reloads the files if they have changed, as tls_open does. If they are invalid, the previous contents stay in use. */
+void tls_refresh(struct tls *t);
+
+/* Returns when the first certificate of the own chain of `t` expires, in microseconds since the Unix epoch, or 0 if it
+ * has none. */
 uint64_t tls_expiry_us(const struct tls *t);
+/* The same for the CA file. Skips a CA if the file has a later one with the same subject. Returns 0 for the system
+ * trust store and for a similar bundle, most of whose CAs have nothing to do with this server. */
+uint64_t tls_ca_expiry_us(const struct tls *t);
 /* Checks that the certificate of `t` is valid now. With an IP `address`, also checks that a client with the CAs of `t`
  * would accept it from that address. Returns 0 or ERR_BADARG. */
 int tls_check(const struct tls *t, const char *address, struct err *e) MUST_CHECK;
@@ -58,6 +63,8 @@ ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *
 /* Continues the handshake. Returns 1 once it is complete, 0 if it must be called again when the socket is ready (see
  * tls_wants_write), ERR_MORE if the peer has closed the connection cleanly, or ERR_IO. */
 int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK;
+/* Like tls_expiry_us, for the verified chain of the server, including its CA. Requires a completed handshake. */
+uint64_t tls_server_expiry_us(const struct tls_conn *c);
 /* Returns true if the latest call that had to be retried needs a writable socket, and not a readable one. */
 bool tls_wants_write(const struct tls_conn *c);
 

@@ -8,6 +8,8 @@ libnotify_a_SOURCES = \
 	src/notify/alert_line.h \
 	src/notify/alerts.c \
 	src/notify/alerts.h \
+	src/notify/certificates.c \
+	src/notify/certificates.h \
 	src/notify/compose.c \
 	src/notify/formats.c \
 	src/notify/history.c \

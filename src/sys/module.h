@@ -27,7 +27,7 @@ enum module_event {
     MODULE_UPSTREAMS_CHANGED, /* The forwarding options changed without a reload. */
     MODULE_NODES_CHANGED,     /* The list of cluster nodes has a new version. */
     MODULE_SELF_CHECK,        /* Raise or resolve alerts about the server itself. */
-    MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; twice a day and on reload. */
+    MODULE_CERTIFICATE_CHECK, /* Call alerting_check_certificate for each certificate in use. */
 
     /* The host's network has changed; see net/hostnet/module.h. */
     MODULE_ADDRESSES_CHANGED,       /* An address has appeared, disappeared or become usable. */

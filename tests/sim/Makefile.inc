@@ -41,7 +41,7 @@ tests_sim_test_cluster_node_SOURCES = tests/sim/test_cluster_node.c tests/sim/lo
 	tests/sim/transcript.h tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h $(heap)
 tests_sim_test_cluster_node_LDADD = $(IO_LIBS)
 tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
-	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_read_certificate_expiry,--wrap=peers_new \
+	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_client_check_certificates,--wrap=peers_new \
 	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_counts,--wrap=random_u64 \
 	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=main_loop_wake \
 	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=log_event,--wrap=pthread_create \

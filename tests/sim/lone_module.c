@@ -53,9 +53,9 @@ FAKE(void, etcd_client_free, struct etcd *e)
     has_etcd_client = false;
 }
 
-FAKE(void, etcd_read_certificate_expiry, const struct config_etcd *c, uint64_t *expiry_us)
+FAKE(void, etcd_client_check_certificates, struct etcd *e, etcd_certificate_fn *report, void *arg)
 {
-    *expiry_us = 42;
+    report(arg, "etcd client certificate", 42);
 }
 
 FAKE(int, peers_new, const struct peers_options *o, struct peers **out)
@@ -220,7 +220,7 @@ FAKE(void, alerting_report, struct alerting *a, const struct condition *c)
           c->reason != NULL ? c->reason : "ok");
 }
 
-FAKE(void, alerting_check_certificate, struct alerting *a, const char *subject, uint64_t expiry_us)
+FAKE(void, alerting_check_certificate, void *arg, const char *subject, uint64_t expiry_us)
 {
     TRACE(TOPIC_ALERT, "%s expires at %" PRIu64, subject, expiry_us);
 }

@@ -413,8 +413,7 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_SELF_CHECK) {
         node_self_check(n);
     } else if (event == MODULE_CERTIFICATE_CHECK) {
-        etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
-        alerting_check_certificate(n->late.alerting, "etcd client certificate", n->certificate_expiry_us);
+        etcd_client_check_certificates(n->etcd, alerting_check_certificate, n->late.alerting);
     } else if (event == MODULE_ADDRESSES_CHANGED) {
         read_own_addresses(n);
     } else if (event == MODULE_RETAKE) { /* An upgrade has failed, so this process continues. */

@@ -61,7 +61,6 @@ struct local_node {
     uint64_t loaded_ms; /* When the initial load from etcd completed, or 0 before that. */
     uint64_t stale_since_ms;
     enum answer_db_view view;
-    uint64_t certificate_expiry_us;
     bool is_stale, is_leaving;
     struct outage_reporter reporter;
     struct local_snapshot snapshot;

@@ -127,11 +127,9 @@ static void on_closed(void *arg, int code, const char *reason)
         etcd_client_schedule(c, 0);
 }
 
-int etcd_endpoint_connect(struct etcd_endpoint *p)
+int etcd_endpoint_open(const struct etcd_endpoint *p, const struct grpc_callbacks *callbacks, struct grpc **out)
 {
     struct etcd_client *c = p->client;
-    if (p->grpc != NULL)
-        return 0;
     return grpc_new(&(struct grpc_options){.loop = c->loop,
                                            .host = p->host,
                                            .port = p->port,
@@ -140,7 +138,15 @@ int etcd_endpoint_connect(struct etcd_endpoint *p)
                                            .open_ms = CONNECT_MS,
                                            .buffer_max = BUFFERED_MAX,
                                            .pings = true},
-                    &(struct grpc_callbacks){.arg = p, .opened = on_opened, .closed = on_closed}, &p->grpc);
+                    callbacks, out);
+}
+
+int etcd_endpoint_connect(struct etcd_endpoint *p)
+{
+    if (p->grpc != NULL)
+        return 0;
+    const struct grpc_callbacks callbacks = {.arg = p, .opened = on_opened, .closed = on_closed};
+    return etcd_endpoint_open(p, &callbacks, &p->grpc);
 }
 
 void etcd_endpoint_succeeded(struct etcd_endpoint *p)
@@ -313,8 +319,10 @@ void etcd_client_free(struct etcd *e)
     etcd_rpc_free_all(c);
     ev_timer_stop(c->loop, &c->dispatch);
     ev_timer_stop(c->loop, &c->reject);
-    for (size_t i = 0; i < c->n_endpoints; i++)
+    for (size_t i = 0; i < c->n_endpoints; i++) {
         grpc_free(c->endpoints[i].grpc);
+        grpc_free(c->endpoints[i].probe);
+    }
     free(c->endpoints);
     tls_free(c->tls);
     arena_fini(&c->in);

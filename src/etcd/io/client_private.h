@@ -18,10 +18,12 @@ struct etcd_endpoint {
     struct etcd_client *client;
     char host[GRPC_HOST_MAX + 1], text[GRPC_HOST_MAX + 10]; /* `text` is "host:port", for messages. */
     uint16_t port;
-    struct grpc *grpc;   /* NULL while disconnected. */
-    unsigned failures;   /* Failures since the member last proved that it has a leader. */
-    uint64_t retry_ms;   /* The member is not used before this time (backoff). */
-    uint64_t healthy_ms; /* When the member was selected or last proved that it has a leader. */
+    struct grpc *grpc;              /* NULL while disconnected. */
+    unsigned failures;              /* Failures since the member last proved that it has a leader. */
+    uint64_t retry_ms;              /* The member is not used before this time (backoff). */
+    uint64_t healthy_ms;            /* When the member was selected or last proved that it has a leader. */
+    struct grpc *probe;             /* The connection that fetches the member's certificate, or NULL. */
+    uint64_t certificate_expiry_us; /* 0 until the first such connection has opened. */
 };
 
 struct etcd_caller { /* The completion callback of a call, with its context. */
@@ -52,6 +54,8 @@ struct etcd_client {
     struct ev_loop *loop;
     struct tls *tls;
     char *server_name;
+    etcd_certificate_fn *report_certificate;
+    void *report_arg;
     struct rng rng;
 
     struct etcd_endpoint *endpoints;
@@ -83,6 +87,9 @@ struct etcd_client {
 void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms);
 /* Connects to the endpoint unless it already has a connection. Returns 0, ERR_NOMEM or ERR_IO. */
 int etcd_endpoint_connect(struct etcd_endpoint *p) MUST_CHECK;
+/* Starts a connection to the member that belongs to the caller. Fails like grpc_new. */
+int etcd_endpoint_open(const struct etcd_endpoint *p, const struct grpc_callbacks *callbacks,
+                       struct grpc **out) MUST_CHECK;
 /* Records that a request that needs the etcd leader has succeeded, which resets the member's backoff. */
 void etcd_endpoint_succeeded(struct etcd_endpoint *p);
 /* Records that a request that needs the etcd leader has failed. Fails over to another member if `p` is the current one

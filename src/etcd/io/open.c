@@ -6,8 +6,6 @@
 #include "sys/random.h"
 #include "sys/secret.h"
 
-#define CERTIFICATE_FILE_MAX (1024 * 1024)
-
 int etcd_load_credentials(const struct config_etcd *c, void **password, struct err *e)
 {
     char *text = NULL;
@@ -19,18 +17,6 @@ int etcd_load_credentials(const struct config_etcd *c, void **password, struct e
     rc = tls_new(&(struct tls_files){.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file}, &tls, e);
     tls_free(tls);
     return rc;
-}
-
-void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_us)
-{
-    char *pem;
-    size_t len;
-    if (!c->has_tls || c->cert_file == NULL)
-        return;
-    if (secret_load(c->cert_file, "cert_file", CERTIFICATE_FILE_MAX, false, &pem, &len, NULL) != 0)
-        return;
-    *expiry_us = tls_certificate_expiry_us(pem);
-    secret_free(pem);
 }
 
 int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out, struct err *e)

@@ -13,7 +13,5 @@ int etcd_load_credentials(const struct config_etcd *c, void **password, struct e
 /* Creates a client, which etcd_client_free frees. Borrows `c` and `password`. Fails like etcd_load_credentials. */
 int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out,
               struct err *e) MUST_CHECK;
-/* Stores the expiry of the client certificate (wall clock), unless there is none or its file is unreadable. */
-void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_us);
 
 #endif

@@ -13,7 +13,6 @@ struct etcdsync {
     struct etcd *etcd;
     struct imports *imports; /* NULL if no import is configured. */
     struct exports *exports; /* NULL if no export is configured. */
-    uint64_t certificate_expiry_us;
 };
 
 static bool is_enabled(const struct config *c)
@@ -47,14 +46,12 @@ int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps 
 static void on_event(void *self, enum module_event event)
 {
     struct etcdsync *s = self;
-    if (event == MODULE_BEFORE_CORE) {
+    if (event == MODULE_BEFORE_CORE)
         imports_tick(s->imports);
-    } else if (event == MODULE_FLUSH) {
+    else if (event == MODULE_FLUSH)
         exports_tick(s->exports);
-    } else if (event == MODULE_CERTIFICATE_CHECK && !s->deps.is_cluster) {
-        etcd_read_certificate_expiry(s->config, &s->certificate_expiry_us);
-        alerting_check_certificate(s->deps.alerting, "etcd client certificate", s->certificate_expiry_us);
-    }
+    else if (event == MODULE_CERTIFICATE_CHECK && !s->deps.is_cluster)
+        etcd_client_check_certificates(s->etcd, alerting_check_certificate, s->deps.alerting);
 }
 
 static void on_change(void *self, const struct effect *change)

@@ -94,6 +94,13 @@ static void on_address_changed(struct http_state *s)
     httpd_nodes_changed(s->httpd);
 }
 
+static void check_certificates(struct http_state *s)
+{
+    alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
+    if (s->tls->requires_client_cert)
+        alerting_check_certificate(s->deps.alerting, "HTTPS client CA certificate", tls_ca_expiry_us(s->tls->parsed));
+}
+
 /* Passes a daemon event on to the HTTP server. For the periodic certificate check, reports the certificate's expiry
  * time to the alerting module instead. */
 static void on_event(void *self, enum module_event event)
@@ -112,7 +119,7 @@ static void on_event(void *self, enum module_event event)
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
     else if (event == MODULE_CERTIFICATE_CHECK && s->tls != NULL)
-        alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
+        check_certificates(s);
 }
 
 static void on_setting(void *self, const struct registry_setting *setting)

@@ -26,7 +26,7 @@ struct httpd;
 /* The HTTPS certificate, key and client CAs. Each connection holds a reference, so a reload can replace them. */
 struct httpd_tls {
     unsigned refs;
-    struct tls *parsed; /* for tls_check and tls_expiry_us */
+    struct tls *parsed; /* for tls_check and the expiry times */
     struct gnutls_certificate_credentials_st *credentials;
     bool requires_client_cert;
 };

@@ -22,8 +22,8 @@
 
 #define HISTORY              1000 /* number of alert events kept in memory */
 #define SELF_CHECK_MS        100  /* minimum interval between self-checks */
-#define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
-#define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
+#define CERTIFICATE_CHECK_MS (3600 * 1000)
+#define RENEWAL_CHECK_MS     (60 * 1000) /* the same while one expires; etcd's is renewed without a reload */
 
 #define STATE_VERSION    "1" /* covers the formats of history.h, state.c and silence.c */
 #define VERSION_LINE     "version " STATE_VERSION "\n"
@@ -231,16 +231,33 @@ void alerting_report(struct alerting *n, const struct condition *c)
     alert_tracker_condition(n->tracker, c, n->deps.time->wall_us);
 }
 
-void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us)
+/* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own. */
+static void report_certificate(void *arg, const struct condition *c)
 {
-    char reason[64], date[CLOCK_TEXT_MAX];
-    if (expiry_us == 0)
-        return;
-    snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
-    bool expires_soon = n->deps.time->wall_us + EXPIRY_WARNING_US > expiry_us;
-    const struct condition c = {
-        .subject = subject, .severity = SEVERITY_WARNING, .reason = expires_soon ? reason : NULL};
-    alerting_report(n, &c);
+    struct alerting *n = arg;
+    char subject[CERTIFICATE_NAME_MAX + sizeof(" of node ") + NODE_NAME_MAX];
+    struct condition named = *c;
+    if (current_store(n)->vtable->is_shared) {
+        snprintf(subject, sizeof(subject), "%s of node %s", c->subject, n->deps.node_name);
+        named.subject = subject;
+    }
+    alerting_report(n, &named);
+}
+
+void alerting_check_certificate(void *alerting, const char *name, uint64_t expiry_us)
+{
+    struct alerting *n = alerting;
+    certificates_report(&n->certificates, name, expiry_us, n->deps.time->wall_us);
+    if (certificates_expiring(&n->certificates, n->deps.time->wall_us) > 0)
+        n->certificate_check_ms = clock_earlier(n->certificate_check_ms, n->deps.time->mono_ms + RENEWAL_CHECK_MS);
+}
+
+static void check_certificates(struct alerting *n)
+{
+    n->certificate_check_ms = n->deps.time->mono_ms + CERTIFICATE_CHECK_MS;
+    certificates_begin_round(&n->certificates);
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_CERTIFICATE_CHECK);
+    certificates_end_round(&n->certificates);
 }
 
 /* Raises an alert while the local store is failing, and another while it reports damage. Does nothing for a shared
@@ -270,10 +287,8 @@ static void run_self_checks(struct alerting *n)
     n->check_ms = now_ms + SELF_CHECK_MS;
     check_local_store(n);
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SELF_CHECK);
-    if (now_ms >= n->certificate_check_ms) {
-        n->certificate_check_ms = now_ms + CERTIFICATE_CHECK_MS;
-        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_CERTIFICATE_CHECK);
-    }
+    if (now_ms >= n->certificate_check_ms)
+        check_certificates(n);
 }
 
 /* ── module ── */
@@ -322,6 +337,8 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     const struct notify_callbacks callbacks = {.arg = n, .send = on_send, .save = on_save, .minute = on_minute};
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
+    n->certificates.report = report_certificate;
+    n->certificates.arg = n;
     int rc = notifiers_new(&notifiers, &n->notifiers);
     if (rc != 0)
         return rc;
@@ -344,6 +361,12 @@ static int configure(void *self, const struct module_settings *settings, struct 
     if (rc == 0)
         notify_configure(n->notify, notify_config(c), notify_config_count(c), n->deps.time);
     return rc;
+}
+
+/* Has the certificates checked, which the reload may have replaced. */
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    ((struct alerting *)self)->certificate_check_ms = 0;
 }
 
 /* Returns false while this node is still joining its cluster, and once an upgrade has handed the registry to a new
@@ -414,6 +437,7 @@ static void collect(const void *self, struct metric_sink *sink)
 {
     const struct alerting *n = self;
     notify_collect(n->notify, n->is_leader, sink);
+    certificates_collect(&n->certificates, n->deps.time->wall_us, sink);
 }
 
 /* Frees the notifiers, which cancels their deliveries. With a local store, then saves the alert state; a cluster node
@@ -438,6 +462,7 @@ const struct module notify_module = {
     .load = load,
     .unload = unload,
     .configure = configure,
+    .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
     .next_ms = next_ms,

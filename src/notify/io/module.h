@@ -8,6 +8,7 @@
 #define NOTIFY_IO_MODULE_H
 
 #include "core/core.h"
+#include "notify/certificates.h"
 #include "notify/history.h"
 #include "notify/io/notifiers.h"
 #include "notify/notify.h"
@@ -40,6 +41,7 @@ struct alerting {
     /* The remaining members are private to the module. Times are monotonic. */
     struct notify_module_deps deps;
     struct history history;
+    struct certificates certificates;
     bool has_begun, is_leader;
     bool has_unknown_state;        /* the store has alerts or events of another format version, so none may be saved */
     bool is_check_pending;         /* a self-check was postponed until check_ms */
@@ -54,7 +56,7 @@ struct alerting {
 void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
-/* Raises an alert if `expiry_us` (wall clock) is less than 14 days away, and resolves it otherwise. Ignores 0. */
-void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us);
+/* See certificates_report. `alerting` is a struct alerting; it is untyped so that this can serve as a callback. */
+void alerting_check_certificate(void *alerting, const char *name, uint64_t expiry_us);
 
 #endif

@@ -245,6 +245,12 @@ struct tls *protocol_module_node_tls(const struct protocol_state *p)
     return p->node_tls;
 }
 
+static void check_certificates(struct protocol_state *p)
+{
+    alerting_check_certificate(p->deps.alerting, "registry certificate", tls_expiry_us(p->tls));
+    alerting_check_certificate(p->deps.alerting, "registry CA certificate", tls_ca_expiry_us(p->tls));
+}
+
 /* Passes a daemon event on to the protocol server. For the periodic certificate check, reports the certificate's expiry
  * time to the alerting module instead. */
 static void on_event(void *self, enum module_event event)
@@ -263,7 +269,7 @@ static void on_event(void *self, enum module_event event)
     else if (event == MODULE_FINISH)
         protocol_server_finish(p->server);
     else if (event == MODULE_CERTIFICATE_CHECK && p->tls != NULL)
-        alerting_check_certificate(p->deps.alerting, "registry certificate", tls_expiry_us(p->tls));
+        check_certificates(p);
 }
 
 /* After the handover of a graceful upgrade, reports whether this process still has open connections. */

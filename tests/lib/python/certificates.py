@@ -31,10 +31,10 @@ def reload(server, outcome="reloaded"):
 
 
 class Authority:
-    def __init__(self, directory, name):
+    def __init__(self, directory, name, days=400):
         self.pem, self.key = directory / f"{name}.pem", directory / f"{name}.key"
         openssl("req", "-x509", "-newkey", *EC, "-nodes", "-keyout", self.key, "-out", self.pem, "-subj", f"/CN={name}",
-                "-addext", "keyUsage=keyCertSign", "-days", 400)
+                "-addext", "keyUsage=keyCertSign", "-days", days)
         self._context = self.context()
 
     def issue(self, stem, names="IP:127.0.0.1", days=365, key_type=EC, usage=None):

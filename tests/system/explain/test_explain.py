@@ -209,9 +209,11 @@ def test_rules_fire_on_the_servers_metrics(server, tmp_path):
     series = [{"series": f'rollcall_{name}{{instance="{node}",{labels}}}',
                "values": f"{n}+0x10 {1 - int(n) if name in faults and node == 'a' else n}+0x10"}
               for name, labels, n in samples for node in "ab"]
+    series.append({"series": 'rollcall_certificate_expiry_timestamp_seconds{certificate="registry certificate"}',
+                   "values": f"{31 * 86400}+0x10 {30 * 86400}+0x10"})
     services = ['{alertname="RollcallServiceDown",service="web"}',
                 '{alertname="RollcallServiceDegraded",service="half"}']
-    servers = [f'{{alertname="Rollcall{name}"}}' for name in faults.values()]
+    servers = [f'{{alertname="Rollcall{name}"}}' for name in (*faults.values(), "CertificateExpiring")]
     expected = [{"expr": 'count by (alertname, service) (ALERTS{alertstate="firing"})', "eval_time": time,
                  "exp_samples": [{"labels": labels, "value": 1} for labels in alerts]}
                 for time, alerts in (("0m", []), ("9m", services), ("20m", services + servers))]
