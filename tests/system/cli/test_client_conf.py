@@ -91,6 +91,14 @@ def test_token_is_not_sent_to_an_unrelated_server(server, secured, tmp_path):
     assert rollcall(config, "-s", address(other), "--token-file", tmp_path / "token", "ls").returncode == 0
     write_config(config, server=f"127.0.0.1:1, {address(other)}", token_file="token", tls_ca="ca.pem", tls="no")
     assert rollcall(config, "-s", address(other), "ls").returncode == 0
+    assert "no token was sent" in rollcall(config, "-s", f"localhost:{other.registry_port}", "ls").stderr
+
+    # A public CA vouches for anyone who owns a name.
+    trusting = {"SSL_CERT_FILE": f"{tmp_path}/ca.pem"}
+    write_config(config, server=address(secured), token_file="token", tls="yes")
+    assert rollcall(config, "ls", env=trusting).returncode == 0
+    write_config(config, server="127.0.0.1:1", token_file="token", tls="yes")
+    assert "no token was sent" in rollcall(config, "-s", address(secured), "ls", env=trusting).stderr
 
     write_config(config, server="127.0.0.1:1", token_file="token", tls_ca="ca.pem")
     assert rollcall(config, "-s", address(secured), "ls").returncode == 0
