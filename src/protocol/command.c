@@ -39,6 +39,8 @@ static const struct command table[] = {
      "overrides a weight, a priority or a service's answer mode; without a value, lists overrides", command_override},
     {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<address> [DRAIN [reason]|OFF]",
      "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
+    {"AGENT", 2, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<suffix>",
+     "lists the instances of one agent, whose IDs end with a hyphen and the suffix", command_agent},
     {"REPORT", 4, 7, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service> [TAG t] [PORT name]",

@@ -297,6 +297,17 @@ static enum command_outcome list_host(struct command_call *call)
     return command_start_listing(call, listing_of_host(&context, &host));
 }
 
+/* AGENT <suffix>: starts the reply that lists the readable instances of that agent, or replies with an error. */
+enum command_outcome command_agent(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct err e;
+
+    if (instance_id_check(call->argv[1].text, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
+}
+
 /* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
  * The registry stores a host drain as an override without a service. */
 enum command_outcome command_host(struct command_call *call)

@@ -28,6 +28,7 @@ struct listing {
     uint64_t remaining; /* array items still to be written */
     bool has_header;    /* the array length has been written */
     struct override_host host;
+    char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
     struct event_cursor events;
     uint64_t override_cursor;
     char service[SERVICE_NAME_MAX + 1]; /* folded name of the service whose overrides are listed, or "" for all */
@@ -64,7 +65,15 @@ static enum step step_instances(struct listing *l, struct writer *w)
     return STEP_ITEM;
 }
 
-/* Advances by one instance or service in the search for the readable instances on l->host. Only such an instance yields
+static bool is_on_host(const struct listing *l, const struct instance *i)
+{
+    if (l->id_suffix[0] == '\0')
+        return override_host_has(&l->host, i);
+    const char *hyphen = strrchr(i->spec->id, '-');
+    return hyphen != NULL && strcasecmp(hyphen + 1, l->id_suffix) == 0;
+}
+
+/* Advances by one instance or service in the search for the readable instances of a host. Only such an instance yields
  * STEP_ITEM, and it is written unless `w` is NULL. */
 static enum step step_host(struct listing *l, struct writer *w)
 {
@@ -78,7 +87,7 @@ static enum step step_host(struct listing *l, struct writer *w)
             registry_walk_skip(&l->cursor);
         return STEP_SKIPPED;
     }
-    if (!override_host_has(&l->host, i))
+    if (!is_on_host(l, i))
         return STEP_SKIPPED;
     if (w != NULL)
         render_host_instance(w, &l->context, i);
@@ -167,6 +176,17 @@ struct listing *listing_of_host(const struct render_context *context, const stru
     if (l == NULL)
         return NULL;
     l->host = *host;
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix)
+{
+    struct listing *l = listing_new(context, step_host, NULL);
+
+    if (l == NULL)
+        return NULL;
+    strcpy(l->id_suffix, id_suffix);
     l->remaining = count_items(l);
     return l;
 }

@@ -1,5 +1,5 @@
-/* Writes the reply to LIST, HOST, OVERRIDE, EVENTS or AUDIT incrementally, because it may exceed a connection's output
- * limit. Performs no I/O; control thread only.
+/* Writes the reply to LIST, HOST, AGENT, OVERRIDE, EVENTS or AUDIT incrementally, because it may exceed a connection's
+ * output limit. Performs no I/O; control thread only.
  *
  * Each item appears in its state at the time it is written. Every item that exists throughout the listing appears
  * once. The array length is fixed at the start, so the array is padded with nulls if items were removed. */
@@ -23,6 +23,8 @@ struct listing *listing_of_services(const struct render_context *context);
 struct listing *listing_of_instances(const struct render_context *context, const char *service);
 /* Creates a listing of the instances on `host` that the client may read. Returns NULL if out of memory. */
 struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
+/* The same for the instances whose ID ends with a hyphen and `id_suffix`, which must be valid as an instance ID. */
+struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix);
 /* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
  * drains if it is NULL. Returns NULL if out of memory. */
 struct listing *listing_of_overrides(const struct render_context *context, const char *service);

@@ -52,8 +52,9 @@ struct registry_options {
     uint32_t max_services, max_instances; /* max_instances applies per service. */
     uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
     bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
-    uint32_t lease_slack_ms;              /* In a cluster, extra time before the owning node expires a lease. */
-    uint32_t flap_changes; /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
+    bool is_partial;         /* It holds only one host's instances, so every service counts as able to spare one. */
+    uint32_t lease_slack_ms; /* In a cluster, extra time before the owning node expires a lease. */
+    uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
     uint32_t flap_window_ms, flap_hold_ms;
 };
 

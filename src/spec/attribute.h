@@ -11,7 +11,8 @@
 #include "base/err.h"
 #include "spec/address.h"
 
-#define SOURCE_MAX 200 /* bytes */
+#define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
+#define SOURCE_MAX            200  /* bytes */
 
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *

@@ -544,11 +544,24 @@ static int parse_script(const char *word, const char *name, char **storage, stru
     return 0;
 }
 
+/* Parses the first word of "agent:NAME". The name only describes the check to people. */
+static int parse_delegated(const char *word, struct check_spec *s, struct err *e)
+{
+    const char *name = word + strlen(CHECK_DELEGATED);
+    if (name[0] == '\0' || name[strspn(name, CHECK_DELEGATED_CHARS)] != '\0')
+        return err_set(e, ERR_BADARG, "invalid check: expected agent:NAME, with letters, digits and -._:/[]");
+    s->type = CHECK_TTL;
+    s->is_delegated = true;
+    return 0;
+}
+
 /* Parses the first word of a spec: the type, and the target if the type has one. */
 static int parse_type(const char *word, char **storage, struct check_spec *s, struct err *e)
 {
     char printable[CHECK_LABEL_MAX];
     size_t len = strcspn(word, ":");
+    if (strncmp(word, CHECK_DELEGATED, strlen(CHECK_DELEGATED)) == 0)
+        return parse_delegated(word, s, e);
     for (s->type = 0; s->type < N_TYPES; s->type++) {
         const struct check_type_row *row = &type_rows[s->type];
         if (strncmp(word, row->name, len) != 0 || row->name[len] != '\0')
@@ -626,6 +639,8 @@ size_t check_strings_size(const char *text)
 /* Sets the defaults that depend on the type or on other options. */
 static void set_derived_defaults(struct check_spec *s)
 {
+    if (s->is_delegated)
+        s->interval_ms = CHECK_INTERVAL_MAX_MS;
     if (s->timeout_ms == 0 && s->type != CHECK_SCRIPT)
         s->timeout_ms = MIN(s->interval_ms, DEFAULT_TIMEOUT_MS);
     /* In Consul, a URL with a host but no port has the scheme's port, and not the instance's. */
@@ -653,10 +668,11 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     if (rc != 0)
         return rc;
     const char *options = next_word(out->text);
-    if (out->type == CHECK_TTL) /* Its second word is the duration. */
+    bool has_duration = out->type == CHECK_TTL && !out->is_delegated; /* as its second word */
+    if (has_duration)
         options = next_word(options);
     rc = parse_options(options, out, e);
-    if (rc == 0 && out->type == CHECK_TTL)
+    if (rc == 0 && has_duration)
         rc = parse_ttl(strtok_r(NULL, " ", &rest), out, e);
     if (rc != 0)
         return rc;
@@ -668,6 +684,8 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
  * of the output. */
 static char *redact_target(const struct check_spec *s, char *out)
 {
+    if (s->is_delegated) /* Its name cannot hold credentials or a query. */
+        return out + sprintf(out, "%.*s", (int)word_len(s->text), s->text);
     const struct check_type_row *type = &type_rows[s->type];
     const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
     out += sprintf(out, "%s%s", type->name, type->delimiter);

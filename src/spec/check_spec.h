@@ -21,6 +21,8 @@
 #define CHECK_EXCERPT_MAX     255 /* Maximum bytes of a response body in check output. */
 #define CHECK_LABEL_MAX       81
 #define CHECK_SCRIPT_NAME_MAX 63
+#define CHECK_DELEGATED       "agent:" /* followed by CHECK_DELEGATED_CHARS; see check_spec.is_delegated */
+#define CHECK_DELEGATED_CHARS "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._:/[]"
 #define CHECK_PROBE_HEADER    "Rollcall-Probe" /* marks every HTTP probe, so that the HTTP API can reject its writes */
 #define CHECK_REMOVE_MAX_MS   (49U * 24 * 3600 * 1000)
 #define CHECK_INTERVAL_MIN_MS 100
@@ -71,6 +73,9 @@ struct check_spec {
     /* A network check that leaves its timing to the server: it sets none of interval, timeout, rise and fall, and is
      * neither UDP nor in Consul's mode. See check_step and health/scheduler.h. */
     bool is_adaptive;
+    /* "agent:NAME", a TTL check that stands for one that the client runs itself. It relies on the lease and on
+     * RENEW_TIMEOUT to notice a silent client, so its own time limit is the longest possible. */
+    bool is_delegated;
     bool has_tag; /* The check decides a tag (check_tag) instead of the instance's health. */
 };
 

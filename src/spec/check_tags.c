@@ -87,59 +87,72 @@ bool spec_has_health_check(const struct instance_spec *d, const struct check_spe
     return false;
 }
 
-/* Builds a copy of `d` that has this address and the check tags `tags`, which may be NULL. `attributes` is the result
- * of spec_text_write for `d`, and is parsed in place. */
-static int rebuild_spec(const struct instance_spec *d, char *attributes, const char *address, const char *tags,
-                        struct instance_spec **out)
+bool spec_is_checked_by_server(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    if (d->n_checks == 0)
+        return spec_has_health_check(d, fallback);
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (!d->more->checks[k].has_tag && !d->more->checks[k].is_delegated)
+            return true;
+    return false;
+}
+
+int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg, struct instance_spec **out,
+              struct err *e)
 {
     static const struct spec_limits unlimited = {
         .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
-    char port[sizeof("65535")];
+    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
     struct attribute_item weight, priority;
     struct spec_text text = {0};
+    struct buf attributes = {0};
     *decimal_put(port, d->port) = '\0';
     attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
     attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);
     struct spec_input in = {.id = d->id,
-                            .address = address,
+                            .address = spec_address(d, address),
                             .port = port,
                             .weight = weight.value,
                             .priority = priority.value,
-                            .lease_ms = d->lease_ms,
-                            .check_tags = tags};
-    int rc = spec_text_read(&text, attributes, &in, NULL);
-    if (rc == 0)
-        rc = spec_new(&in, &unlimited, out, NULL);
-    spec_text_fini(&text);
-    return rc;
-}
-
-static int copy_spec(const struct instance_spec *d, const char *address, const char *tags, struct instance_spec **out)
-{
-    struct buf attributes;
-    buf_init(&attributes, 0);
+                            .lease_ms = d->lease_ms};
     spec_text_write(d, &attributes);
     buf_putc(&attributes, '\0');
-    int rc = ERR_NOMEM;
-    if (!attributes.failed)
-        rc = rebuild_spec(d, (char *)attributes.data, address, tags, out);
+    int rc;
+    if (attributes.failed)
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    else
+        rc = spec_text_read(&text, (char *)attributes.data, &in, e);
+    if (rc == 0) {
+        edit(&in, arg);
+        rc = spec_new(&in, &unlimited, out, e);
+    }
+    spec_text_fini(&text);
     buf_fini(&attributes);
     return rc;
 }
 
+static void set_check_tags(struct spec_input *in, const void *tags)
+{
+    in->check_tags = tags;
+}
+
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
 {
-    char address[ADDRESS_TEXT_MAX];
     if (spec_check_tags_are(d, tags)) {
         *out = spec_ref(d);
         return 0;
     }
-    return copy_spec(d, spec_address(d, address), tags, out);
+    return spec_edit(d, set_check_tags, tags, out, NULL);
+}
+
+static void set_address(struct spec_input *in, const void *address)
+{
+    in->address = address;
 }
 
 int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out)
 {
-    return copy_spec(d, address, NULL, out);
+    return spec_edit(d, set_address, address, out, NULL);
 }
 
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing)

@@ -150,6 +150,11 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
              struct err *e) MUST_CHECK;
 /* Builds a copy of `d` with another address and no check tags. The caller owns it. Errors are those of spec_new. */
 int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out) MUST_CHECK;
+/* Builds a spec from the input that `d` had, without its check tags, after `edit` has changed that input. No size
+ * limits apply. The caller owns the result. Errors are those of spec_new. */
+typedef void spec_edit_fn(struct spec_input *in, const void *arg);
+int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg, struct instance_spec **out,
+              struct err *e) MUST_CHECK;
 /* Adds a reference and returns `d`. */
 struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
@@ -222,6 +227,8 @@ int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CH
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
 /* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
 bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
+/* Like spec_has_health_check, but disregards delegated checks, which cannot notice that the client has died. */
+bool spec_is_checked_by_server(const struct instance_spec *d, const struct check_spec *fallback);
 
 /* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */
 char *decimal_put(char *out, uint16_t n);

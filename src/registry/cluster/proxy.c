@@ -79,7 +79,7 @@ static bool needs_rewrite(const struct op *op)
 static bool keeps_owner(const struct op *op, uint64_t now_ms)
 {
     const struct instance *i = &op->entry->pub;
-    bool has_checks = spec_has_health_check(i->spec, i->service->policy.check);
+    bool has_checks = spec_is_checked_by_server(i->spec, i->service->policy.check);
     if (i->owner == NULL || !i->owner->is_live || !has_checks)
         return false;
     if (op->must_take_over || op->binding != NULL || op->cause == OP_REPORT)

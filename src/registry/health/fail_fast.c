@@ -3,6 +3,7 @@
 #include "registry/health/fail_fast.h"
 
 #include "registry/entry.h"
+#include "registry/private.h"
 #include "registry/write/op.h"
 
 /* Returns whether enough of the service remains if `n_excluded` healthy instances leave, in addition to those with a
@@ -20,7 +21,7 @@ bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
 {
     const struct entry *e = const_entry_of(i);
     bool is_leaving = e->pending != NULL && e->pending->is_leaving;
-    if (!instance_is_healthy(i) || is_leaving)
+    if (!instance_is_healthy(i) || is_leaving || service_of(e)->registry->options.is_partial)
         return true;
     return service_has_margin(i->service, 1, kind);
 }

@@ -23,8 +23,10 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     int worst = find_worst(checks);
     out[0] = '\0';
-    if (checks != NULL && checks->is_overdue)
+    if (checks != NULL && checks->is_overdue) {
         (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
+        return out;
+    }
     if (worst < 0)
         return out;
     check_label(&checks->specs[worst], label);

@@ -81,7 +81,7 @@ void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t
 struct ttl_selection {
     size_t first, end;
     uint64_t until_ms;
-    bool skips_tags;
+    bool skips_tags, skips_delegated;
 };
 
 /* Returns whether check `i` is a TTL check that `s` selects. A check whose status the registration states never is. */
@@ -92,6 +92,8 @@ static bool is_selected(const struct entry *e, size_t i, struct ttl_selection s)
     if (spec->type != CHECK_TTL || state->is_external)
         return false;
     if (s.skips_tags && spec->has_tag)
+        return false;
+    if (s.skips_delegated && spec->is_delegated)
         return false;
     return i >= s.first && i < s.end && state->expiry_ms <= s.until_ms;
 }
@@ -111,10 +113,10 @@ static struct ttl_selection select_one(size_t i)
 }
 
 /* Selects the TTL checks for a REPORT that names no check. A heartbeat must not also claim a tag, so a tag check is
- * selected only if it is the instance's only TTL check. */
+ * selected only if it is the instance's only TTL check. Nor must it overrule a check that an agent runs. */
 static struct ttl_selection select_unnamed(const struct entry *e)
 {
-    struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX};
+    struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX, .skips_delegated = true};
     s.skips_tags = count_selected(e, s) > 1;
     return s;
 }

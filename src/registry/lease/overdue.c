@@ -1,4 +1,4 @@
-/* RENEW_TIMEOUT: an instance without health checks is critical while its renewal is overdue, before its lease expires.
+/* RENEW_TIMEOUT: an instance that the server does not check is critical while its renewal is overdue.
  *
  * The client opts in, because only it knows how often it renews. A missing renewal counts as a timeout, so it applies
  * only while the service can spare the instance. Time in which the client could not have renewed does not count: the
@@ -22,7 +22,7 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     struct instance_checks *c = e->pub.checks;
     if (c == NULL)
         return false;
-    if (c->n > 0 && spec_has_health_check(c->owner, NULL))
+    if (c->n > 0 && spec_is_checked_by_server(c->owner, NULL))
         return false;
     bool was_running = c->renew_by_ms != 0;
     c->renew_timeout_ms = renew_timeout_ms(e->pub.spec);

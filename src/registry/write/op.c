@@ -117,7 +117,7 @@ static bool is_timed_renewal(const struct op *op)
 {
     if (op->cause != OP_REGISTER || renew_timeout_ms(op->spec) == 0)
         return false;
-    return !spec_has_health_check(op->spec, op->entry->pub.service->policy.check);
+    return !spec_is_checked_by_server(op->spec, op->entry->pub.service->policy.check);
 }
 
 /* Fills in the cluster fields of a write: the data that other nodes need, and the compare-and-swap revision. */
