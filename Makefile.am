@@ -34,8 +34,12 @@ include src/config/Makefile.inc
 include src/net/Makefile.inc
 include src/servicefile/Makefile.inc
 include src/cli/Makefile.inc
-if WITH_SERVER
+if WITH_AGENT
 include src/sys/Makefile.inc
+include src/health/Makefile.inc
+include src/agent/Makefile.inc
+endif
+if WITH_SERVER
 include src/etcd/Makefile.inc
 include src/store/Makefile.inc
 include src/querylog/Makefile.inc
@@ -43,7 +47,6 @@ include src/answer/Makefile.inc
 include src/publish/Makefile.inc
 include src/resolver/Makefile.inc
 include src/forward/Makefile.inc
-include src/health/Makefile.inc
 include src/core/Makefile.inc
 include src/nameserver/Makefile.inc
 include src/notify/Makefile.inc
@@ -69,8 +72,9 @@ endif
 PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
 	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
-IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
-	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libquerylog_io.a libstore_io.a \
+IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libprotocol_io.a libnotify_io.a \
+	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
+	libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
 	$(SECCOMP_LIBS) $(FSTRM_LIBS)

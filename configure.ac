@@ -16,20 +16,24 @@ PKG_PROG_PKG_CONFIG
 
 # ── optional parts ──
 AC_ARG_ENABLE([server], [AS_HELP_STRING([--disable-server], [build only the client, rollcall])], [], [enable_server=yes])
+AC_ARG_ENABLE([agent], [AS_HELP_STRING([--enable-agent], [with --disable-server, also build rollcall-agent])],
+  [], [enable_agent=$enable_server])
 AC_ARG_WITH([etcd], [AS_HELP_STRING([--without-etcd], [build rollcalld without clustering and etcd import and export])],
   [], [with_etcd=yes])
 AC_ARG_WITH([http], [AS_HELP_STRING([--without-http],
   [build rollcalld without the HTTP API, /metrics and the web page (HTTP health checks still work)])],
   [], [with_http=yes])
-for switch in "--enable-server=$enable_server" "--with-etcd=$with_etcd" "--with-http=$with_http"; do
+for switch in "--enable-server=$enable_server" "--enable-agent=$enable_agent" "--with-etcd=$with_etcd" "--with-http=$with_http"; do
   AS_CASE([$switch], [*=yes|*=no], [], [AC_MSG_ERROR([invalid option $switch: the value must be yes or no])])
 done
+AS_IF([test $enable_server = yes && test $enable_agent = no], [AC_MSG_ERROR([--disable-agent needs --disable-server])])
 AS_IF([test $enable_server = no], [with_etcd=no with_http=no with_seccomp=no with_dnstap=no])
 AS_IF([test $with_etcd = yes], [has_etcd=1], [has_etcd=0])
 AS_IF([test $with_http = yes], [has_http=1], [has_http=0])
 AC_DEFINE_UNQUOTED([WITH_ETCD], [$has_etcd], [1: the server supports etcd])
 AC_DEFINE_UNQUOTED([WITH_HTTP], [$has_http], [1: the server has the HTTP interface])
 AM_CONDITIONAL([WITH_SERVER], [test $enable_server = yes])
+AM_CONDITIONAL([WITH_AGENT], [test $enable_agent = yes])
 AM_CONDITIONAL([WITH_ETCD], [test $with_etcd = yes])
 AM_CONDITIONAL([WITH_HTTP], [test $with_http = yes])
 AS_IF([test $with_etcd = yes && test $with_http = yes], [is_full=yes], [is_full=no enable_tests=no])
@@ -48,11 +52,11 @@ RC_PKG([LDNS], [ldns], [libldns-dev])
 RC_PKG([INIH], [inih], [libinih-dev])
 RC_PKG([JANSSON], [jansson >= 2.11], [libjansson-dev])
 RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
-AS_IF([test $enable_server = yes], [
+AS_IF([test $enable_server = yes], [RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])])
+AS_IF([test $enable_agent = yes], [
   RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
   RC_PKG([CURL], [libcurl], [libcurl4-openssl-dev])
   RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
-  RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])
   RC_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
   RC_PKG([PROTOBUF_C], [libprotobuf-c], [libprotobuf-c-dev])
   AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])

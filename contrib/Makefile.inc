@@ -12,6 +12,7 @@ EXTRA_DIST += \
 	contrib/packages.sh \
 	contrib/setup-cluster \
 	contrib/stage.sh \
+	contrib/systemd/rollcall-agent.service.in \
 	contrib/systemd/rollcalld.service.in \
 	contrib/systemd/rollcall.sysusers \
 	contrib/test \
@@ -28,10 +29,20 @@ check-packages:
 check-container:
 	$(srcdir)/tests/install/container
 
-if WITH_SERVER
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
-nodist_systemdunit_DATA = contrib/systemd/rollcalld.service
+nodist_systemdunit_DATA =
+
+if WITH_AGENT
+nodist_systemdunit_DATA += contrib/systemd/rollcall-agent.service
+CLEANFILES += contrib/systemd/rollcall-agent.service
+contrib/systemd/rollcall-agent.service: contrib/systemd/rollcall-agent.service.in Makefile
+	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
+	sed -e 's|@bindir[@]|$(bindir)|g' $(srcdir)/contrib/systemd/rollcall-agent.service.in > $@
+endif
+
+if WITH_SERVER
+nodist_systemdunit_DATA += contrib/systemd/rollcalld.service
 CLEANFILES += contrib/systemd/rollcalld.service
 contrib/systemd/rollcalld.service: contrib/systemd/rollcalld.service.in Makefile
 	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \

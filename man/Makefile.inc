@@ -1,4 +1,7 @@
 dist_man_MANS += man/rollcall.1 man/rollcall-client.conf.5 man/rollcall-protocol.7 man/rollcall-services.5
+if WITH_AGENT
+dist_man_MANS += man/rollcall-agent.8
+endif
 if WITH_SERVER
 dist_man_MANS += man/rollcalld.8 man/rollcalld.conf.5
 endif

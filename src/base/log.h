@@ -43,6 +43,7 @@ bool log_flush(void);
 bool log_admit(const char *key, const char *client) MUST_CHECK;
 
 struct log_counts {
+    uint64_t errors;     /* events at LOG_LEVEL_ERROR */
     uint64_t dropped;    /* lines that the destination did not accept */
     uint64_t suppressed; /* events that log_admit has refused */
 };

@@ -115,19 +115,14 @@ static void print_registered(const struct keepalive *k, int64_t lease_s, int64_t
     buf_fini(&out);
 }
 
-/* Returns a third of the lease, but at most a quarter of any renew timeout. A permanent instance (`lease_s` 0) is
- * registered again every PERMANENT_RENEW_MS. */
-static uint64_t renew_interval_ms(const struct registration *r, uint64_t lease_s)
+uint64_t keepalive_interval_ms(uint64_t lease_s, uint64_t renew_timeout_s)
 {
     if (lease_s == 0)
         return PERMANENT_RENEW_MS;
     uint64_t interval_ms = lease_s * 1000 / 3;
-    uint64_t timeout_s = 0;
-    if (r->renew_timeout != NULL)
-        timeout_s = strtoull(r->renew_timeout, NULL, 10); /* The server has validated it. */
-    if (timeout_s == 0)
+    if (renew_timeout_s == 0)
         return interval_ms;
-    return clock_earlier(interval_ms, timeout_s * 1000 / 4);
+    return clock_earlier(interval_ms, renew_timeout_s * 1000 / 4);
 }
 
 /* Applies the reply to REGISTER: the instance ID, the lease in seconds and the revision. Schedules the renewal, and
@@ -137,7 +132,10 @@ static void on_registered(struct keepalive *k, struct reply *r)
     bool is_new = !k->is_registered;
     snprintf(k->id, sizeof(k->id), "%s", r->items[0].text);
     k->has_lease = r->items[1].number > 0;
-    k->renew_ms = renew_interval_ms(k->registration, (uint64_t)r->items[1].number);
+    uint64_t timeout_s = 0;
+    if (k->registration->renew_timeout != NULL)
+        timeout_s = strtoull(k->registration->renew_timeout, NULL, 10); /* The server has validated it. */
+    k->renew_ms = keepalive_interval_ms((uint64_t)r->items[1].number, timeout_s);
     k->is_registered = true;
     k->backoff.ms = 0;
     k->next_ms = clock_mono_ms() + k->renew_ms;

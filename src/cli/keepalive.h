@@ -39,6 +39,10 @@ struct keepalive {
     struct own_address *own_address; /* if the registration's address is its `text`: is kept up to date */
 };
 
+/* Returns the time between renewals: a third of the lease, but at most a quarter of a RENEW_TIMEOUT that is not 0. A
+ * permanent instance (`lease_s` 0) is registered again every 10 s. */
+uint64_t keepalive_interval_ms(uint64_t lease_s, uint64_t renew_timeout_s);
+
 /* Prepares to register at the first keepalive_step. Borrows the arguments and does not connect yet. */
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages);
 /* Registers or renews if k->next_ms has been reached, and sets the next such time. Returns CLI_OK, also after a failure

@@ -79,8 +79,8 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
     client_server_address(c, server);
     if (!is_registered)
         strcpy(a->text, local);
-    bool is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
-    if (is_server_local)
+    a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
+    if (a->is_server_local)
         return ask_server(a, c, e);
     if (!is_on_this_host(a->text))
         strcpy(a->text, local);

@@ -9,8 +9,9 @@
 
 struct own_address {
     char text[ADDRESS_TEXT_MAX];
-    const char *port; /* the program's TCP port, or NULL if it must not be probed */
-    bool has_warned;  /* The user knows that the program does not listen on the default address. */
+    const char *port;     /* the program's TCP port, or NULL if it must not be probed */
+    bool is_server_local; /* The server of the last update is on this host. */
+    bool has_warned;      /* The user knows that the program does not listen on the default address. */
 };
 
 /* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the

@@ -14,12 +14,11 @@
 #include "base/minmax.h"
 #include "cli/overrides.h"
 #include "cli/own_address.h"
+#include "cli/registration.h"
 #include "cli/screen.h"
 
-#define FILE_MAX         (UINT64_C(256) << 20)
-#define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
-#define FIXED_ARGS       8    /* fixed arguments: REGISTER service address port ID id TTL duration */
-#define REPORTED_MAX     20   /* rejected instances that are reported individually */
+#define FILE_MAX     (UINT64_C(256) << 20)
+#define REPORTED_MAX 20 /* rejected instances that are reported individually */
 
 #define BATCH_MAX (CLIENT_PIPELINE / 2) /* instances, each with up to two requests: REGISTER and DRAIN */
 
@@ -122,10 +121,7 @@ static int verify_items(const struct registrar *r)
         for (size_t k = 0; k < d->n_checks; k++)
             if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
                 return cli_fail(CLI_REFUSED, "%s:%u: %s", r->label, item->line, e.text);
-        size_t n = FIXED_ARGS + 2; /* build_request may add NODE */
-        ATTRIBUTE_FOREACH (id)     /* Each value takes a keyword and the value, and in a map also a key. */
-            n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
-        if (n > REQUEST_ARGS_MAX)
+        if (!registration_fits(d))
             return cli_fail(
                 CLI_REFUSED,
                 "%s:%u: %s %s: too many tags, metadata entries, ports and checks (REGISTER is limited to %d arguments)",
@@ -150,49 +146,14 @@ void registrar_fini(struct registrar *r)
 
 /* ── building a REGISTER request ── */
 
-struct registrar_request {
-    const char *items[REQUEST_ARGS_MAX];
-    size_t n;
-    struct attribute_item values[REQUEST_ARGS_MAX / 2];
-    char port[sizeof("65535")], ttl[DURATION_TEXT_MAX], address[ADDRESS_TEXT_MAX];
-};
-
-static void put_pair(struct registrar_request *w, const char *a, const char *b)
+/* Appends the REGISTER request for an instance of the file. r->ttl overrides its lease. */
+static void encode_request(struct buf *requests, const struct registrar *r, const struct service_file_item *item)
 {
-    w->items[w->n++] = a;
-    w->items[w->n++] = b;
-}
-
-/* Appends the REGISTER arguments for each attribute value: the keyword, the key of a map, and the value unless it is a
- * flag. The arguments may point into w->values. */
-static void put_attributes(struct registrar_request *w, const struct instance_spec *d)
-{
-    struct attribute_item *item = w->values;
-    ATTRIBUTE_FOREACH (id) {
-        for (size_t i = 0; i < attribute_count(d, id); i++, item++) {
-            attribute_get(d, id, i, item);
-            w->items[w->n++] = attribute_table[id].keyword;
-            if (item->key != NULL)
-                w->items[w->n++] = item->key;
-            if (attribute_table[id].type != ATTR_FLAG)
-                w->items[w->n++] = item->value;
-        }
-    }
-}
-
-/* Replaces the contents of `w` with the REGISTER request for an instance of the file. r->ttl overrides its lease. */
-static void build_request(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
-{
-    const struct instance_spec *d = item->spec;
-    w->n = 0;
-    snprintf(w->port, sizeof(w->port), "%u", d->port);
-    put_pair(w, "REGISTER", item->service);
-    put_pair(w, spec_address(d, w->address), w->port);
-    put_pair(w, "ID", d->id);
-    put_pair(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
-    put_attributes(w, d);
-    if (r->file.backup.registry[0] != '\0' && attribute_count(d, ATTRIBUTE_NODE) == 0)
-        put_pair(w, "NODE", ""); /* The node that restores a backup is not the one at which the instance registered. */
+    char lease[DURATION_TEXT_MAX];
+    const char *ttl = r->ttl != NULL ? r->ttl : duration_format(item->spec->lease_ms, lease);
+    bool is_backup = r->file.backup.registry[0] != '\0';
+    /* The node that restores a backup is not the one at which the instance registered. */
+    registration_encode(requests, item->service, item->spec, ttl, is_backup);
 }
 
 /* ── sending the requests ── */
@@ -396,14 +357,11 @@ static void report_unconfirmed_drains(const struct registrar *r, const struct ba
 /* Sends the outstanding requests of `n` instances in one pipeline. Prints any error and returns an exit status. */
 static int send_batch(const struct registrar *r, struct client *c, const struct batch_item *batch, size_t n)
 {
-    struct registrar_request w;
     struct buf requests = {0};
     for (size_t i = 0; i < n; i++) {
         const struct service_file_item *item = batch[i].item;
-        if (!batch[i].is_registered) {
-            build_request(&w, r, item);
-            client_encode(&requests, w.items, w.n);
-        }
+        if (!batch[i].is_registered)
+            encode_request(&requests, r, item);
         if (item->is_draining)
             client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->spec->id}, 3);
     }

@@ -31,6 +31,7 @@
 extern const uint32_t health_late_ms[HEALTH_LATE_BUCKETS]; /* ascending thresholds for counting delayed probes */
 
 struct health;
+struct program;
 
 struct probe_job {
     uint64_t probe;                      /* probe ID, to be passed to health_done */
@@ -48,6 +49,9 @@ struct probe_job {
     bool must_reconnect;  /* The probe must close an idle connection instead of using it. */
     bool has_large_token; /* Its token has more checks than the average token. */
     bool fills_share;     /* Further probes of this service and token must wait. */
+    /* Only the agent sets the remaining members. */
+    bool is_local;                 /* The instance is on this host, whatever its address. */
+    const struct program *program; /* Runs instead of a [script NAME] section; used only during prober_start. */
 };
 
 /* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */

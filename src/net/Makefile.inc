@@ -6,7 +6,7 @@ libnet_tls_a_SOURCES = \
 	src/net/tls.c \
 	src/net/tls.h
 
-if WITH_SERVER
+if WITH_AGENT
 noinst_LIBRARIES += libnet.a
 libnet_a_SOURCES = \
 	src/net/accept.c \

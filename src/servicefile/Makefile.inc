@@ -14,12 +14,15 @@ libservicefile_a_SOURCES = \
 	src/servicefile/reconcile.c \
 	src/servicefile/reconcile.h
 
+if WITH_AGENT
+noinst_LIBRARIES += libservicefile_watch.a
+libservicefile_watch_a_SOURCES = src/servicefile/io/watch.c src/servicefile/io/watch.h
+endif
+
 if WITH_SERVER
 noinst_LIBRARIES += libservicefile_io.a
 libservicefile_io_a_SOURCES = \
 	src/servicefile/io/metrics.c \
 	src/servicefile/io/module.c \
-	src/servicefile/io/module.h \
-	src/servicefile/io/watch.c \
-	src/servicefile/io/watch.h
+	src/servicefile/io/module.h
 endif

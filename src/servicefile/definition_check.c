@@ -141,6 +141,30 @@ static int store_h2ping_tls(struct decoder *d, const struct field_value *v, void
     return rc;
 }
 
+static bool is_command(const json_t *args)
+{
+    for (size_t i = 0; i < json_array_size(args); i++)
+        if (!json_is_string(json_array_get(args, i)))
+            return false;
+    return json_string_length(json_array_get(args, 0)) > 0;
+}
+
+/* Stores the "args" field, which makes the check a script check if the decoder accepts commands. */
+static int store_command(struct decoder *d, const struct field_value *v, void *target)
+{
+    struct field_value script = *v;
+    if (field_is_blank(&v->pos))
+        return 0;
+    if (d->add_command == NULL)
+        return decoder_error(d, &v->pos, NO_COMMAND);
+    if (!is_command(v->pos.value))
+        return decoder_error(d, &v->pos, "expected a list of strings, such as [\"/usr/local/bin/check\", \"-q\"]");
+    int rc = d->add_command(d, v->pos.value, &script.text);
+    if (rc != 0)
+        return rc;
+    return store_target(d, &script, target);
+}
+
 static const struct field check_rows[] = {
     {"h2ping", FIELD_STRING, store_h2ping, .arg = CHECK_TCP},
     {"h2ping_use_tls", FIELD_ANY, .store = store_h2ping_tls},
@@ -149,6 +173,8 @@ static const struct field check_rows[] = {
     {"udp", FIELD_STRING, store_target, .arg = CHECK_UDP},
     {"grpc", FIELD_STRING, store_target, .arg = CHECK_GRPC},
     {"ttl", FIELD_DURATION, store_target, .arg = CHECK_TTL},
+    {"args", FIELD_ANY, store_command, .arg = CHECK_SCRIPT},
+    {"script_args", FIELD_ANY, store_command, .arg = CHECK_SCRIPT},
 
     /* A row without `option` changes the check type to `arg`, so it must precede the option rows. */
     {"grpc_use_tls", FIELD_FLAG, store_option, .arg = CHECK_GRPCS, .check_types = TYPE(GRPC)},
@@ -179,8 +205,6 @@ static const struct field check_rows[] = {
     {"service_id", FIELD_STRING, .arg = offsetof(struct check_fields, service_id)},
     {"name", FIELD_STRING, .arg = offsetof(struct check_fields, name)},
 
-    {"args", FIELD_REJECTED, .hint = NO_COMMAND},
-    {"script_args", FIELD_REJECTED, .hint = NO_COMMAND},
     {"script", FIELD_REJECTED, .hint = NO_COMMAND},
     {"shell", FIELD_REJECTED, .hint = NO_COMMAND},
     {"docker_container_id", FIELD_REJECTED, .hint = NO_TYPE},
@@ -223,7 +247,12 @@ static void write_url(struct buf *out, const char *url)
 static void write_target(struct buf *out, const struct check_fields *c)
 {
     buf_puts(out, check_type_name(c->type));
-    buf_puts(out, c->type == CHECK_TTL ? " " : "://");
+    if (c->type == CHECK_TTL)
+        buf_putc(out, ' ');
+    else if (c->type == CHECK_SCRIPT)
+        buf_putc(out, ':');
+    else
+        buf_puts(out, "://");
     if (c->type == CHECK_HTTP || c->type == CHECK_HTTPS)
         write_url(out, c->target);
     else
@@ -296,6 +325,14 @@ static size_t apply_type_fields(struct decoder *d, struct check_fields *c)
     return n;
 }
 
+static bool has_option(const struct check_fields *c, const char *key)
+{
+    for (size_t i = 0; i < c->n_options; i++)
+        if (strcmp(c->options[i].field->key, key) == 0)
+            return true;
+    return false;
+}
+
 /* Writes the options from index `first` on, and mode=consul. Like Consul, it ignores those that do not apply to the
  * check type, with a warning. */
 static int write_options(struct decoder *d, const struct check_fields *c, size_t first, struct buf *out)
@@ -310,6 +347,8 @@ static int write_options(struct decoder *d, const struct check_fields *c, size_t
         else
             write_option(out, v->field->option, v->text);
     }
+    if (c->type == CHECK_SCRIPT && !has_option(c, "timeout"))
+        write_option(out, "timeout", "30s");   /* Consul allows scripts more time than other checks. */
     if (c->type != CHECK_TTL || c->has_remove) /* For a TTL check, the mode affects only the removal. */
         write_option(out, "mode", "consul");
     return rc;

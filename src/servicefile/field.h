@@ -19,7 +19,11 @@ struct decoder {
     struct arena arena; /* decoded values point into this or into the JSON; the caller frees both */
     bool is_lenient;
     bool (*skips_unknown)(struct decoder *d, const struct json_pos *p); /* exempts unknown keys; may be NULL */
-    const struct field *warned[FIELDS_MAX];                             /* each ignored field is reported only once */
+    /* Stores the command of a script check, a list of strings, and returns the script's name, which lives at least as
+     * long as the arena. If this is NULL, commands are rejected. */
+    int (*add_command)(struct decoder *d, const json_t *args, const char **name);
+    void *command_arg;                      /* for add_command */
+    const struct field *warned[FIELDS_MAX]; /* each ignored field is reported only once */
     size_t n_warned;
 };
 

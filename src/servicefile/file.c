@@ -2,11 +2,13 @@
  * and unique instances. definition.c decodes each definition, in strict mode. */
 #include "servicefile/file.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
+#include "base/hash.h"
 #include "base/must.h"
 #include "servicefile/backup.h"
 #include "servicefile/definition.h"
@@ -23,6 +25,41 @@ struct service_reader {
     struct decoder check_decoder;
     struct definition top;
 };
+
+/* ── commands ── */
+
+/* The decoder's add_command. Adds a copy of `args` to the file in d->command_arg. */
+static int add_command(struct decoder *d, const json_t *args, const char **name)
+{
+    struct service_file *file = d->command_arg;
+    size_t n = json_array_size(args);
+    size_t text_size = 0;
+    for (size_t i = 0; i < n; i++)
+        text_size += json_string_length(json_array_get(args, i)) + 1;
+    struct service_command *c = calloc(1, sizeof(*c) + (n + 1) * sizeof(*c->argv) + text_size);
+    if (c == NULL)
+        return decoder_nomem(d);
+    char *text = (char *)&c->argv[n + 1];
+    for (size_t i = 0; i < n; i++) {
+        c->argv[i] = strcpy(text, json_string_value(json_array_get(args, i)));
+        text += strlen(text) + 1;
+    }
+    snprintf(c->name, sizeof(c->name), "args.%016" PRIx64, hash_bytes(c->argv[0], text_size, 0));
+    c->next = file->commands;
+    file->commands = c;
+    *name = c->name;
+    return 0;
+}
+
+const struct service_command *service_file_command(const struct service_file *f, const struct check_spec *check)
+{
+    if (check->type != CHECK_SCRIPT)
+        return NULL;
+    const struct service_command *c = f->commands;
+    while (c != NULL && strcmp(c->name, check->script) != 0)
+        c = c->next;
+    return c;
+}
 
 /* ── one instance ── */
 
@@ -480,7 +517,12 @@ static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
  * checks a backup's version, on which everything else depends. A check whose service is not in the file is ignored. */
 static int read_root(struct service_reader *r, const struct json_pos *root)
 {
-    r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
+    if (r->options->allows_commands) {
+        r->decoder.add_command = add_command;
+        r->decoder.command_arg = r->file;
+    }
+    r->check_decoder = r->decoder;
+    r->check_decoder.skips_unknown = is_top_level;
     r->decoder.skips_unknown = skips_agent_setting;
     int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
     if (rc == 0)
@@ -582,6 +624,11 @@ void service_file_fini(struct service_file *f)
 {
     for (size_t i = 0; i < f->n; i++)
         spec_unref(f->items[i].spec);
+    while (f->commands != NULL) {
+        struct service_command *next = f->commands->next;
+        free(f->commands);
+        f->commands = next;
+    }
     free(f->items);
     free(f->overrides);
     *f = (struct service_file){.n = 0};

@@ -41,6 +41,7 @@ struct service_file_options {
     bool allows_leases;
     bool rejects_hcl;          /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
     bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */
+    bool allows_commands;      /* If false, a check with "args" is an error. */
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
 };
 
@@ -57,8 +58,16 @@ struct service_file_backup {
     char time[BACKUP_TEXT_MAX];
 };
 
+/* The "args" of a check, which has become "script:NAME". */
+struct service_command {
+    struct service_command *next;
+    char name[sizeof("args.0123456789abcdef")]; /* derived from the arguments */
+    char *argv[];                               /* NULL-terminated; the strings follow in the same block */
+};
+
 struct service_file {
-    struct service_file_item *items; /* owned array, in file order */
+    struct service_command *commands; /* owned list */
+    struct service_file_item *items;  /* owned array, in file order */
     size_t n;
     struct service_file_backup backup;
     struct override *overrides; /* owned array of the overrides in a backup */
@@ -72,6 +81,9 @@ struct service_file {
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e) MUST_CHECK;
 void service_file_fini(struct service_file *f);
+
+/* Returns the command of a check, or NULL if it is no script check or names a [script NAME] section. */
+const struct service_command *service_file_command(const struct service_file *f, const struct check_spec *check);
 
 /* Orders items by service and ID, ignoring case and treating '_' as '-'. Returns 0 for the same instance. */
 int service_file_compare(const struct service_file_item *a, const struct service_file_item *b);

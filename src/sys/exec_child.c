@@ -113,6 +113,17 @@ static void set_user(const struct program *p)
         fail("switch to the configured user", "");
 }
 
+/* Exits if the child, which has its final user, has access to one of the program's private paths. */
+static void verify_private_paths(const struct program *p)
+{
+    for (const char *const *path = p->private_paths; path != NULL && *path != NULL; path++) {
+        if (access(*path, R_OK) != 0 && access(*path, W_OK) != 0)
+            continue;
+        errno = EPERM;
+        fail("run a script as a user who has access to ", *path);
+    }
+}
+
 /* Restores the default action of every signal, and unblocks them all. */
 static void set_signals(void)
 {
@@ -144,6 +155,7 @@ static _Noreturn void child_main(const struct program *p, char *const *env, int 
         fail("create a session (setsid)", "");
     set_limits();
     set_user(p);
+    verify_private_paths(p);
     if (chdir("/") != 0)
         fail("change directory to /", "");
     umask(022);

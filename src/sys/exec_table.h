@@ -19,6 +19,8 @@ struct program {
     gid_t gid;
     gid_t *groups; /* supplementary groups; owned */
     int n_groups;
+    /* Borrowed and NULL-terminated, or NULL. The program does not run if its user can read or write one of them. */
+    const char *const *private_paths;
     uint32_t timeout_ms; /* maximum run time; a health check may set a shorter one */
 };
 

@@ -32,6 +32,7 @@ for directory in ("../lib/python", "../lib/fakes"):
     sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), directory))
 pytest.register_assert_rewrite("http_client", "saturation", "store_kills", "upgrade")
 
+import agent_process  # noqa: E402
 import cluster as real_cluster  # noqa: E402
 import outcomes  # noqa: E402
 import rollcall_server  # noqa: E402
@@ -190,6 +191,23 @@ def server(request):
 def module_server(request):
     """Starts servers that are shared by the read-only tests of a module."""
     yield from server_factory(request.node)
+
+
+@pytest.fixture
+def start_agent(request, server, tmp_path):
+    """start_agent(server, *args) runs `rollcall agent`; see tests/lib/python/agent_process.py. Agents stop before the
+    servers do."""
+    agents = []
+
+    def make(target, *args, **kw):
+        agents.append(agent_process.Agent(target, tmp_path, *args, **kw))
+        return agents[-1].start()
+
+    yield make
+    for agent in agents:
+        print(f"log of {' '.join(agent.command)}:\n{agent.log()[-4000:]}")
+    statuses = [agent.stop() for agent in agents]
+    assert not any(statuses), f"exit statuses of the agents: {statuses}"
 
 
 @pytest.fixture

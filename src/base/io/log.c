@@ -439,6 +439,8 @@ void log_event(enum log_level level, const char *event, ...)
     line_end(&l);
 
     pthread_mutex_lock(&log_lock);
+    if (level == LOG_LEVEL_ERROR)
+        log_totals.errors++;
     flush_locked(); /* This may make room. */
     if (backlog_add(&l))
         flush_locked();

@@ -78,7 +78,9 @@ static int report_invalid(struct prober *p, const struct probe_job *job, struct 
  * makes its own connections, so the guard can judge only the instance's address and port. */
 static int start_script(struct prober *p, const struct probe_job *job, const struct probe_target *t, struct err *e)
 {
-    const struct program *s = program_table_find(p->scripts, job->check_spec->script);
+    const struct program *s = job->program;
+    if (s == NULL)
+        s = program_table_find(p->scripts, job->check_spec->script);
     const char *denial = target_denial(t, t->instance, t->port);
     if (s == NULL) {
         (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->check_spec->script);

@@ -58,7 +58,7 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
         host = spec_target(job->spec, NULL, registered);
     snprintf(t->host, sizeof(t->host), "%s", host);
     spec_target(job->spec, job->resolved, t->instance);
-    t->replaces_loopback = check->is_consul && !is_own(t, t->instance);
+    t->replaces_loopback = check->is_consul && !job->is_local && !is_own(t, t->instance);
 
     if (is_configured(t, job))
         t->reach = REACH_SERVERS;

@@ -32,8 +32,9 @@ struct services {
     void (*report)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
     unsigned n_errors;                /* number of errors reported */
     bool has_dir;
-    struct static_counts counts; /* as of the last completed scan */
-    bool is_due, is_reload_due;  /* another scan must follow the current one */
+    char dir_id[SERVICES_DIR_ID_SIZE]; /* of the directory that the last completed scan has read */
+    struct static_counts counts;       /* as of the last completed scan */
+    bool is_due, is_reload_due;        /* another scan must follow the current one */
 
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
     enum scan_stage stage;
@@ -91,7 +92,7 @@ static void log_warnings(struct buf *warnings)
 /* ── one file ── */
 
 /* Parses a service file on behalf of an administrator. An instance without an address gets this host's default
- * address. */
+ * address. A file with commands is the agent's, and counts as empty. */
 static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
                  struct buf *warnings, struct err *e)
 {
@@ -101,8 +102,15 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
         .address = v->address,
         .host_name = v->deps.host_name,
         .author = AUTHOR_ADMIN,
+        .allows_commands = true,
     };
-    return service_file_parse(text, len, &o, out, warnings, e);
+    int rc = service_file_parse(text, len, &o, out, warnings, e);
+    if (out->commands == NULL)
+        return rc;
+    service_file_fini(out);
+    buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
+               name);
+    return 0;
 }
 
 /* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
@@ -150,14 +158,16 @@ static int add_name(struct dir_scan *r, const char *name)
 
 /* Called for each file of the directory. Notes its name and loads it. An unreadable file (`text` is NULL) keeps its
  * last valid contents, and its error is reported if it is new or the scan is forced. Returns 0 or ERR_NOMEM. */
-static int on_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
+static int on_file(void *arg, const struct services_file *f)
 {
     struct dir_scan *r = arg;
+    const char *name = f->name;
+    const struct err *error = &f->error;
     int rc = add_name(r, name);
     if (rc != 0)
         return rc;
-    if (text != NULL)
-        return load_file(r, name, text, len, hash_bytes(text, len, 0));
+    if (f->text != NULL)
+        return load_file(r, name, f->text, f->len, hash_bytes(f->text, f->len, 0));
     uint64_t hash = hash_bytes(error->text, strlen(error->text), 1); /* hash the error so that a new one is logged */
     if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
         report_file_error(r->v, name, error->text);
@@ -305,6 +315,7 @@ static void end_scan(struct services *v)
     v->stage = STAGE_IDLE;
     v->is_forced = false;
     static_set_counts(v->set, &v->counts);
+    services_dir_id(v->dir, v->dir_id);
     if (v->rc == ERR_NOMEM && v->watch != NULL) {
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
                   "loading the service files will be retried shortly", NULL);
@@ -435,25 +446,21 @@ static bool is_enabled(const struct config *c)
     return !config_is_cluster(c);
 }
 
-/* A services_file_fn that fails for any file. `arg` is the struct err. */
-static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
+/* A services_file_fn that ends the scan at the first file. */
+static int warn_ignored(void *dir, const struct services_file *f)
 {
-    return err_set(arg, ERR_BADARG,
-                   "%s: service files are not supported in a cluster; register its instances with `rollcall import "
-                   "FILE`, then remove it from the directory",
-                   name);
+    log_event(LOG_LEVEL_WARN, "services_dir", "path", (const char *)dir, "reason",
+              "a cluster node does not load service files", "remedy", "run `rollcall agent` on this host", NULL);
+    return ERR_BADARG;
 }
 
-/* Returns an error if the server is a cluster node and its services directory contains a service file or cannot be
- * listed. A cluster node does not read service files, so it rejects them instead of ignoring them. */
+/* Warns if the server is a cluster node and its services directory contains a service file. */
 static int load(struct config *c, void **files, struct err *e)
 {
     if (is_enabled(c) || c->registry.services_dir == NULL)
         return 0;
-    int rc = services_dir_read(c->registry.services_dir, reject_file, e, e);
-    if (rc == ERR_NOTFOUND)
-        return 0;
-    return rc;
+    int rc = services_dir_read(c->registry.services_dir, warn_ignored, c->registry.services_dir, e);
+    return rc == ERR_NOMEM ? rc : 0;
 }
 
 int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
@@ -490,7 +497,7 @@ static void collect(const void *self, struct metric_sink *sink)
 {
     const struct services *v = self;
     if (v->config != NULL)
-        services_collect(&v->counts, v->config->registry.services_dir, sink);
+        services_collect(&v->counts, v->config->registry.services_dir, v->dir_id, sink);
 }
 
 static void stop(void *self)

@@ -14,6 +14,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/hash.h"
 #include "base/list.h"
 #include "servicefile/file.h"
 
@@ -56,12 +58,11 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
 }
 
 /* Reads a file up to the buffer's limit. Rejects non-regular files, such as FIFOs, which could block. */
-static int read_all(int fd, struct buf *out, struct err *e)
+static int read_all(int fd, struct stat *st, struct buf *out, struct err *e)
 {
-    struct stat st;
-    if (fstat(fd, &st) != 0)
+    if (fstat(fd, st) != 0)
         return err_set(e, ERR_IO, "%s", strerror(errno));
-    if (!S_ISREG(st.st_mode))
+    if (!S_ISREG(st->st_mode))
         return err_set(e, ERR_IO, "not a regular file");
     for (;;) {
         uint8_t *buffer = buf_reserve(out, READ_BYTES);
@@ -82,7 +83,8 @@ static int read_all(int fd, struct buf *out, struct err *e)
 /* Reads one file and passes its contents or error to `each`. Returns ERR_NOTFOUND if the file no longer exists. */
 static int visit_file(int dir, const char *name, services_file_fn *each, void *arg)
 {
-    struct err e, error;
+    struct services_file f = {.name = name};
+    struct err e;
     struct buf text;
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
@@ -92,7 +94,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     if (fd < 0) {
         rc = err_set(&e, ERR_IO, "%s", strerror(errno));
     } else {
-        rc = read_all(fd, &text, &e);
+        rc = read_all(fd, &f.stat, &text, &e);
         close(fd);
     }
     if (rc == ERR_NOMEM) {
@@ -100,12 +102,12 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
         return rc;
     }
     if (rc != 0) {
-        err_set(&error, rc, "%.180s: %.50s", name, e.text);
-        rc = each(arg, name, NULL, 0, &error);
+        err_set(&f.error, rc, "%.180s: %.50s", name, e.text);
     } else {
-        const char *contents = text.len > 0 ? (const char *)text.data : "";
-        rc = each(arg, name, contents, text.len, NULL);
+        f.text = text.len > 0 ? (const char *)text.data : "";
+        f.len = text.len;
     }
+    rc = each(arg, &f);
     buf_fini(&text);
     return rc;
 }
@@ -162,6 +164,25 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     if (rc == ERR_NOMEM)
         return err_set(e, rc, "out of memory");
     return rc;
+}
+
+char *services_dir_id(const char *path, char out[SERVICES_DIR_ID_SIZE])
+{
+    char boot_id[64];
+    struct stat st;
+    out[0] = '\0';
+    if (path == NULL || stat(path, &st) != 0)
+        return out;
+    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return out;
+    ssize_t len = read(fd, boot_id, sizeof(boot_id));
+    close(fd);
+    if (len <= 0)
+        return out;
+    const uint64_t parts[] = {hash_bytes(boot_id, (size_t)len, 0), st.st_dev, st.st_ino};
+    snprintf(out, SERVICES_DIR_ID_SIZE, "%016" PRIx64, hash_bytes(parts, sizeof(parts), 0));
+    return out;
 }
 
 /* Returns the size of a service file, or 0 for another entry or on error. */

@@ -8,13 +8,20 @@
 #include <ev.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/stat.h>
 
 #include "base/err.h"
 
 #define SERVICES_FILES_MAX 4096
 
-/* Receives the contents of a file. For an unreadable file, `text` is NULL and `error` is set. */
-typedef int services_file_fn(void *arg, const char *name, const char *text, size_t len, const struct err *error);
+struct services_file {
+    const char *name;
+    const char *text; /* NULL if the file is unreadable */
+    size_t len;
+    struct stat stat; /* of the file that `text` was read from */
+    struct err error; /* why the file is unreadable */
+};
+typedef int services_file_fn(void *arg, const struct services_file *f);
 /* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
  * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, ERR_IO or ERR_LIMIT if it
  * cannot be listed, or ERR_NOMEM. */
@@ -22,6 +29,11 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
 /* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
  * cannot be opened counts as small. */
 bool services_dir_is_small(const char *path);
+
+#define SERVICES_DIR_ID_SIZE 17
+/* Formats a value that identifies the directory among all hosts until the next boot, under any path and in any mount
+ * namespace. It is "" if `path` is NULL or does not exist. Returns `out`. */
+char *services_dir_id(const char *path, char out[SERVICES_DIR_ID_SIZE]);
 
 /* ── change detection ── */
 

@@ -394,17 +394,16 @@ def registers(node, service):
         return None
 
 
-def test_service_files_are_rejected_in_a_cluster():
+def test_a_node_leaves_service_files_to_the_agent():
     s = Server(options={"store.type": "etcd", "registry.services_dir": "{directory}/services"})
     try:
         os.mkdir(s.path("services"))
         s.write("services/db.json", '{"services": {"db": ["10.0.0.20:5432"]}}')
-        done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, check=False)
-        assert done.returncode == 1
-        assert "db.json: service files are not supported in a cluster" in done.stderr
-        assert "rollcall import" in done.stderr
+        done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, check=True)
+        assert "a cluster node does not load service files" in done.stderr
+        assert "rollcall agent" in done.stderr
         os.unlink(s.path("services/db.json"))
-        assert subprocess.run([*s.command, "-t"], capture_output=True, check=False).returncode == 0
+        assert "service files" not in subprocess.run([*s.command, "-t"], capture_output=True, text=True).stderr
     finally:
         s.clean()
 

@@ -1,0 +1,458 @@
+/* The checks run on the server's own scheduler and health logic. For that, each instance with checks is a static
+ * instance in a private registry. Its service and its ID there are both its key in hexadecimal digits, so instances
+ * cannot conflict, and a probe leads back to its instance. */
+#include "agent/inventory.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "agent/local.h"
+#include "base/clock.h"
+#include "base/hash.h"
+
+#define PROBES_MAX   512 /* concurrent probes, within the usual limit of 1024 descriptors */
+#define RETRY_MS     1000
+#define EXPIRY_SLICE 256
+
+/* The instances under one key of a source. */
+struct source_group {
+    struct map_node node; /* in source->groups */
+    struct source *source;
+    struct list instances;
+    bool is_stale; /* The current listing has not named it yet. */
+    char key[];
+};
+
+struct source {
+    struct list link;
+    struct inventory *inventory;
+    struct map groups;
+    bool has_listed;
+};
+
+struct inventory {
+    struct inventory_options options;
+    struct agent_host host;
+    struct list sources;
+    struct map instances;
+    struct registry *registry;
+    struct health *health;
+    struct effects effects;
+    uint64_t now_ms;    /* of the latest call that passed the time */
+    uint64_t repair_ms; /* when to derive and schedule all instances again because memory ran out, or UINT64_MAX */
+    bool has_changed;
+};
+
+/* ── checks ── */
+
+static struct local_instance *find_instance(const struct inventory *v, uint64_t key)
+{
+    return map_entry(map_first(&v->instances, key), offsetof(struct local_instance, node));
+}
+
+static struct local_instance *instance_of_probe(const struct inventory *v, const char *id)
+{
+    return find_instance(v, strtoull(id, NULL, 16));
+}
+
+/* Returns the state of the checks that the agent runs for an instance, or NULL if they are not scheduled. */
+static const struct instance_checks *checks_of(const struct inventory *v, const struct local_instance *i)
+{
+    if (i->probed == NULL)
+        return NULL;
+    const struct instance *scheduled = registry_find(v->registry, i->probed->id, i->probed->id);
+    if (scheduled == NULL || !spec_same_checks(scheduled->spec, i->probed))
+        return NULL;
+    return scheduled->checks;
+}
+
+/* Passes the effects of a registry call that has returned `rc` to the scheduler. */
+static void apply_effects(struct inventory *v, int rc)
+{
+    for (size_t i = 0; i < v->effects.n; i++)
+        if (health_effect(v->health, &v->effects.items[i], v->now_ms) != 0)
+            rc = ERR_NOMEM;
+    effects_clear(&v->effects);
+    if (rc == ERR_NOMEM)
+        v->repair_ms = v->now_ms + RETRY_MS;
+}
+
+static void unschedule(struct inventory *v, const struct local_instance *i)
+{
+    char name[INSTANCE_ID_MAX + 1];
+    snprintf(name, sizeof(name), "%016" PRIx64, i->node.hash);
+    apply_effects(v, registry_remove_static(v->registry, name, name, v->now_ms, &v->effects));
+}
+
+/* Makes the scheduled checks those of the instance. Checks that have not changed keep their state. */
+static void schedule(struct inventory *v, const struct local_instance *i)
+{
+    struct err e;
+    if (i->probed == NULL)
+        unschedule(v, i);
+    else
+        apply_effects(v, registry_add_static(v->registry, i->probed->id, i->probed, "", v->now_ms, &v->effects, &e));
+}
+
+static void derive_all(struct inventory *v)
+{
+    v->repair_ms = UINT64_MAX;
+    MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
+        if (local_derive(i, &v->host, NULL) == ERR_NOMEM)
+            v->repair_ms = v->now_ms + RETRY_MS;
+        schedule(v, i);
+    }
+    apply_effects(v, health_resync(v->health, v->registry));
+    v->has_changed = true;
+}
+
+bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out)
+{
+    v->now_ms = now_ms;
+    if (v->repair_ms <= now_ms)
+        derive_all(v);
+    if (registry_next_ms(v->registry) <= now_ms)
+        apply_effects(v, registry_step(v->registry, &(struct event){.type = EVENT_TIME}, now_ms, &v->effects));
+    if (health_due(v->health, now_ms, &out->job, 1) == 0)
+        return false;
+    const struct local_instance *i = instance_of_probe(v, out->job.id);
+    if (i == NULL || checks_of(v, i) == NULL) { /* The registry lags behind, because memory ran out. */
+        inventory_done(v, out->job.probe, CHECK_NONE, "", now_ms);
+        return false;
+    }
+    out->job.is_local = true;
+    out->argv = i->commands[local_stated_index(i, out->job.check)];
+    if (out->argv != NULL) { /* for the script's environment, which is built at once */
+        out->job.service = i->stated.service;
+        out->job.id = i->registered->id;
+    }
+    return true;
+}
+
+/* Returns the status to report. An assumed status is none: after a restart, it would overwrite a real one. */
+static enum check_status reported_status(const struct check_state *c)
+{
+    bool has_result = c->rise > 0 || c->fall > 0;
+    return has_result ? c->status : CHECK_NONE;
+}
+
+void inventory_done(struct inventory *v, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms)
+{
+    struct event ev;
+    v->now_ms = now_ms;
+    if (!health_done(v->health, probe, status, output, now_ms, &ev))
+        return;
+    const struct local_instance *i = instance_of_probe(v, ev.id);
+    if (i == NULL || checks_of(v, i) == NULL)
+        return;
+    const struct check_state *state = &checks_of(v, i)->states[ev.u.probe.check];
+    const struct service *service = registry_service(v->registry, ev.service);
+    enum check_status old_status = reported_status(state);
+    uint64_t old_changes = service->check_changes;
+    apply_effects(v, registry_step(v->registry, &ev, now_ms, &v->effects));
+    bool has_new_status = state->status != old_status;
+    if (has_new_status || service->check_changes != old_changes)
+        v->has_changed = true;
+    if (has_new_status)
+        v->options.on_status(i->stated.service, i->registered, local_stated_index(i, ev.u.probe.check), state->status,
+                             state->output);
+}
+
+uint64_t inventory_next_ms(const struct inventory *v)
+{
+    uint64_t next_ms = clock_earlier(health_next_ms(v->health), registry_next_ms(v->registry));
+    return clock_earlier(next_ms, v->repair_ms);
+}
+
+struct health *inventory_scheduler(const struct inventory *v)
+{
+    return v->health;
+}
+
+/* ── sources ── */
+
+int inventory_add_source(struct inventory *inventory, struct source **out)
+{
+    struct source *s = calloc(1, sizeof(*s));
+    if (s == NULL || map_init(&s->groups) != 0) {
+        free(s);
+        return ERR_NOMEM;
+    }
+    s->inventory = inventory;
+    list_push(&inventory->sources, &s->link);
+    *out = s;
+    return 0;
+}
+
+const char *source_host_address(const struct source *s)
+{
+    return s->inventory->host.address;
+}
+
+static struct source_group *find_group(const struct source *s, const char *key)
+{
+    MAP_FOR_EACH_HASH (struct source_group, g, &s->groups, node, hash_bytes(key, strlen(key), 0))
+        if (strcmp(g->key, key) == 0)
+            return g;
+    return NULL;
+}
+
+/* Returns the group of `key`, which is created if necessary, or NULL if memory ran out. */
+static struct source_group *get_group(struct source *s, const char *key)
+{
+    struct source_group *g = find_group(s, key);
+    if (g != NULL)
+        return g;
+    g = calloc(1, sizeof(*g) + strlen(key) + 1);
+    if (g == NULL)
+        return NULL;
+    g->source = s;
+    list_init(&g->instances);
+    strcpy(g->key, key);
+    map_insert(&s->groups, &g->node, hash_bytes(key, strlen(key), 0));
+    return g;
+}
+
+static void drop_instance(struct inventory *v, struct local_instance *i)
+{
+    map_remove(&v->instances, &i->node);
+    list_remove(&i->link);
+    local_free(i);
+    v->has_changed = true;
+}
+
+static void remove_instances(struct inventory *v, struct list *instances)
+{
+    LIST_FOR_EACH_SAFE (struct local_instance, i, instances, link) {
+        unschedule(v, i);
+        drop_instance(v, i);
+    }
+}
+
+static void remove_group(struct source_group *g)
+{
+    remove_instances(g->source->inventory, &g->instances);
+    map_remove(&g->source->groups, &g->node);
+    free(g);
+}
+
+/* Copies an instance for the group and appends it to `batch`. It may take the place of one that the current listing has
+ * not named yet, so that a definition can move between files without a gap. */
+static int prepare(struct source_group *g, const struct source_instance *in, struct list *batch, struct err *e)
+{
+    struct inventory *v = g->source->inventory;
+    struct local_instance *i;
+    int rc = local_new(in, &i, e);
+    if (rc != 0)
+        return rc;
+    list_push(batch, &i->link);
+    const struct local_instance *old = find_instance(v, manifest_key(in->service, in->spec->id));
+    if (old != NULL && old->group != g) {
+        bool may_move = old->group->source == g->source && old->group->is_stale;
+        if (!may_move)
+            return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.80s", in->spec->id,
+                           in->service, old->stated.origin);
+    }
+    if (v->host.address[0] == '\0')
+        return 0;
+    return local_derive(i, &v->host, e);
+}
+
+/* Adds a prepared instance to the group, in place of any with the same name. */
+static void install(struct source_group *g, struct local_instance *i)
+{
+    struct inventory *v = g->source->inventory;
+    uint64_t key = manifest_key(i->stated.service, i->stated.spec->id);
+    struct local_instance *old = find_instance(v, key);
+    if (old != NULL) {
+        /* The server has a result already, and a report cannot take it back. */
+        if (i->stated.health == CHECK_NONE && old->stated.health != CHECK_NONE)
+            i->stated.health = CHECK_CRITICAL;
+        drop_instance(v, old);
+    }
+    i->group = g;
+    list_remove(&i->link);
+    list_push(&g->instances, &i->link);
+    map_insert(&v->instances, &i->node, key);
+    schedule(v, i);
+    v->has_changed = true;
+}
+
+int source_put(struct source *s, const char *key, const struct source_instance *instances, size_t n, struct err *e)
+{
+    struct list batch, replaced;
+    struct source_group *g = get_group(s, key);
+    if (g == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    g->is_stale = false;
+    list_init(&batch);
+    int rc = 0;
+    for (size_t k = 0; k < n && rc == 0; k++)
+        rc = prepare(g, &instances[k], &batch, e);
+    if (rc != 0) {
+        LIST_FOR_EACH_SAFE (struct local_instance, i, &batch, link)
+            local_free(i);
+        return rc;
+    }
+    list_init(&replaced);
+    list_splice(&replaced, &g->instances);
+    LIST_FOR_EACH_SAFE (struct local_instance, i, &batch, link)
+        install(g, i);
+    remove_instances(s->inventory, &replaced);
+    return 0;
+}
+
+void source_remove(struct source *s, const char *key)
+{
+    struct source_group *g = find_group(s, key);
+    if (g != NULL)
+        remove_group(g);
+}
+
+void source_begin_listing(struct source *s)
+{
+    MAP_FOR_EACH (struct source_group, g, &s->groups, node)
+        g->is_stale = true;
+}
+
+void source_keep(struct source *s, const char *key)
+{
+    struct source_group *g = find_group(s, key);
+    if (g != NULL)
+        g->is_stale = false;
+}
+
+void source_end_listing(struct source *s)
+{
+    MAP_FOR_EACH_SAFE (struct source_group, g, &s->groups, node)
+        if (g->is_stale)
+            remove_group(g);
+    if (!s->has_listed)
+        s->inventory->has_changed = true;
+    s->has_listed = true;
+}
+
+/* ── the manifest ── */
+
+bool inventory_is_complete(const struct inventory *v)
+{
+    LIST_FOR_EACH (struct source, s, &v->sources, link)
+        if (!s->has_listed)
+            return false;
+    return true;
+}
+
+bool inventory_has_changed(const struct inventory *v)
+{
+    return v->has_changed;
+}
+
+static int set_report(struct manifest_report *report, enum check_status status, const char *output)
+{
+    report->status = status;
+    return check_output_copy(output, &report->output);
+}
+
+static int fill_reports(const struct inventory *v, const struct local_instance *i, struct manifest_item *item)
+{
+    const struct instance_checks *checks = checks_of(v, i);
+    int rc = 0;
+    for (size_t k = 0; checks != NULL && k < checks->n && rc == 0; k++) {
+        enum check_status status = reported_status(&checks->states[k]);
+        item->awaits_probe |= status == CHECK_NONE;
+        rc = set_report(&item->reports[local_stated_index(i, k)], status, checks->states[k].output);
+    }
+    if (rc == 0 && i->stated.has_health)
+        rc = set_report(&item->reports[i->stated.spec->n_checks], i->stated.health, i->stated.output);
+    return rc;
+}
+
+static int add_item(const struct inventory *v, const struct local_instance *i, struct manifest *m)
+{
+    struct manifest_item *item = &m->items[m->n];
+    item->reports = calloc(i->registered->n_checks + 1U, sizeof(*item->reports));
+    if (item->reports == NULL)
+        return ERR_NOMEM;
+    m->n++;
+    strcpy(item->service, i->stated.service);
+    item->spec = spec_ref(i->registered);
+    item->is_draining = i->stated.is_draining;
+    return fill_reports(v, i, item);
+}
+
+struct manifest *inventory_manifest(struct inventory *v)
+{
+    struct manifest *m = calloc(1, sizeof(*m) + v->instances.len * sizeof(m->items[0]));
+    if (m == NULL)
+        return NULL;
+    strcpy(m->suffix, v->host.suffix);
+    m->is_complete = inventory_is_complete(v);
+    MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
+        if (i->registered != NULL && add_item(v, i, m) != 0) {
+            manifest_free(m);
+            return NULL;
+        }
+    }
+    v->has_changed = false;
+    return m;
+}
+
+/* ── life cycle ── */
+
+void inventory_set_address(struct inventory *v, const char *address)
+{
+    static const char digits[] = "0123456789bcdfghjklmnpqrstvwxyza"; /* Few vowels make few words. */
+    if (strcmp(v->host.address, address) == 0)
+        return;
+    snprintf(v->host.address, sizeof(v->host.address), "%s", address);
+    uint64_t hash = hash_bytes(address, strlen(address), v->options.identity);
+    for (size_t k = 0; k < AGENT_SUFFIX_LEN; k++, hash /= strlen(digits))
+        v->host.suffix[k] = digits[hash % strlen(digits)];
+    derive_all(v);
+}
+
+int inventory_new(const struct inventory_options *o, uint64_t now_ms, struct inventory **out)
+{
+    static const struct registry_options limits = {.allow_permanent = true,
+                                                   .max_services = UINT32_MAX,
+                                                   .max_instances = 1,
+                                                   .expiry_slice = EXPIRY_SLICE,
+                                                   .is_partial = true};
+    struct inventory *v = calloc(1, sizeof(*v));
+    if (v == NULL)
+        return ERR_NOMEM;
+    *v = (struct inventory){.options = *o, .now_ms = now_ms, .repair_ms = UINT64_MAX};
+    snprintf(v->host.name, sizeof(v->host.name), "%s", o->host_name);
+    list_init(&v->sources);
+    effects_init(&v->effects);
+    int rc = map_init(&v->instances);
+    if (rc == 0)
+        rc = registry_new(&limits, &(struct service_policy){.ttl_s = 1}, 0, o->seed, now_ms, &v->registry);
+    if (rc == 0)
+        rc = health_new(PROBES_MAX, o->seed, now_ms, &v->health);
+    if (rc != 0) {
+        inventory_free(v);
+        return rc;
+    }
+    *out = v;
+    return 0;
+}
+
+void inventory_free(struct inventory *v)
+{
+    if (v == NULL)
+        return;
+    LIST_FOR_EACH_SAFE (struct source, s, &v->sources, link) {
+        MAP_FOR_EACH_SAFE (struct source_group, g, &s->groups, node)
+            remove_group(g);
+        map_fini(&s->groups);
+        free(s);
+    }
+    health_free(v->health);
+    registry_free(v->registry);
+    effects_fini(&v->effects);
+    map_fini(&v->instances);
+    free(v);
+}

@@ -1,0 +1,49 @@
+/* The inventory holds the instances of all sources and the state of their checks. Performs no I/O.
+ *
+ *     source_put ──► inventory ──► inventory_manifest ──► uplink ──► server
+ *                     │     ▲
+ *          inventory_due   inventory_done
+ *                     └► prober ┘
+ *
+ * Use only on the event loop's thread. Times are monotonic. */
+#ifndef AGENT_INVENTORY_H
+#define AGENT_INVENTORY_H
+
+#include "agent/manifest.h"
+#include "agent/source.h"
+#include "health/scheduler.h"
+
+struct inventory_options {
+    const char *host_name;
+    uint64_t identity; /* With the host's address, it determines the suffix of the IDs. */
+    uint64_t seed;
+    /* Called when the status of a check changes. `output` may be NULL. */
+    void (*on_status)(const char *service, const struct instance_spec *registered, size_t check,
+                      enum check_status status, const char *output);
+};
+
+/* Returns 0 or ERR_NOMEM. */
+int inventory_new(const struct inventory_options *o, uint64_t now_ms, struct inventory **out) MUST_CHECK;
+void inventory_free(struct inventory *v); /* also frees its sources; accepts NULL */
+/* Sets the host's address, which must be valid for an instance. Until then nothing is checked or listed. */
+void inventory_set_address(struct inventory *v, const char *address);
+
+/* Returns whether every source has ended a listing. */
+bool inventory_is_complete(const struct inventory *v);
+/* Returns whether the manifest may differ from the last one that was built. */
+bool inventory_has_changed(const struct inventory *v);
+/* Builds a manifest, which the caller frees. Returns NULL if memory ran out. */
+struct manifest *inventory_manifest(struct inventory *v);
+
+struct inventory_probe {
+    struct probe_job job;
+    char *const *argv; /* the command of a script check, or NULL; valid until the inventory changes */
+};
+/* Returns false if no probe is due. Otherwise fills in one, which the caller must end with inventory_done. */
+bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out);
+void inventory_done(struct inventory *v, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms);
+/* Returns when to call inventory_due next, or UINT64_MAX. */
+uint64_t inventory_next_ms(const struct inventory *v);
+struct health *inventory_scheduler(const struct inventory *v); /* for what else the prober reports */
+
+#endif

@@ -1,0 +1,252 @@
+/* rollcall-agent: connects the sources, the inventory, the checker and the uplink, and runs the event loop. See
+ * docs/design/agent.md. */
+#include "config.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "agent/io/checker.h"
+#include "agent/io/directory.h"
+#include "agent/io/preview.h"
+#include "agent/io/uplink.h"
+#include "base/hash.h"
+#include "base/io/clock.h"
+#include "base/log.h"
+#include "registry/check.h"
+#include "sys/random.h"
+#include "sys/sd_notify.h"
+
+struct agent {
+    struct cli cli;
+    struct agent_options options;
+    char host_name[HOST_NAME_LEN_MAX + 1];
+    struct ev_loop *loop;
+    struct inventory *inventory;
+    struct checker checker;
+    struct directory *directory;
+    struct uplink *uplink;
+    ev_prepare before_wait;
+    ev_signal on_term, on_int, on_hup;
+    bool has_facts, has_new_facts;
+    bool must_leave; /* Deregister before exiting. */
+};
+
+/* ── identity ── */
+
+/* Returns a value that stays the same when this agent restarts, and that differs from that of any other agent. Hosts
+ * that are clones of each other still differ in their addresses, which the inventory adds. */
+static uint64_t find_identity(const struct agent *a)
+{
+    char machine_id[64] = "";
+    FILE *file = fopen("/etc/machine-id", "re");
+    if (file != NULL) {
+        if (fgets(machine_id, sizeof(machine_id), file) == NULL)
+            machine_id[0] = '\0';
+        fclose(file);
+    }
+    uint64_t hash = hash_bytes(machine_id, strlen(machine_id), geteuid());
+    hash = hash_bytes(a->host_name, strlen(a->host_name), hash);
+    size_t len = strlen(a->options.services);
+    while (len > 0 && a->options.services[len - 1] == '/')
+        len--;
+    return hash_bytes(a->options.services, len, hash);
+}
+
+static void find_host_name(struct agent *a)
+{
+    if (gethostname(a->host_name, sizeof(a->host_name) - 1) != 0 || a->host_name[0] == '\0')
+        strcpy(a->host_name, "localhost");
+    a->host_name[strcspn(a->host_name, ".")] = '\0';
+}
+
+/* ── callbacks ── */
+
+static void log_status(const char *service, const struct instance_spec *registered, size_t check,
+                       enum check_status status, const char *output)
+{
+    char text[CHECK_OUTPUT_MAX];
+    const struct check_spec *spec = &registered->more->checks[check];
+    bool is_normal = status == CHECK_PASSING || spec->has_tag;
+    log_event(is_normal ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", service, "id", registered->id, "check",
+              spec->text + strlen(CHECK_DELEGATED), "status", check_status_name(status), "output",
+              check_output_public(output, text), NULL);
+}
+
+static void on_facts(void *arg, const struct agent_facts *facts)
+{
+    struct agent *a = arg;
+    strcpy(a->checker.token_file, facts->token_file);
+    directory_set_facts(a->directory, facts);
+    inventory_set_address(a->inventory, facts->own.text);
+    a->has_facts = a->has_new_facts = true;
+}
+
+/* Ends each iteration, so that all of its changes reach the uplink as one manifest. */
+static void before_wait(struct ev_loop *loop, ev_prepare *watcher, int revents)
+{
+    struct agent *a = watcher->data;
+    checker_run(&a->checker);
+    bool has_news = a->has_new_facts || inventory_has_changed(a->inventory);
+    if (!a->has_facts || !has_news)
+        return;
+    struct manifest *m = inventory_manifest(a->inventory);
+    if (m == NULL)
+        return; /* The next iteration tries again. */
+    a->has_new_facts = false;
+    uplink_submit(a->uplink, m, directory_is_shared(a->directory));
+}
+
+static void on_signal(struct ev_loop *loop, ev_signal *watcher, int revents)
+{
+    struct agent *a = watcher->data;
+    if (watcher->signum == SIGHUP) {
+        log_event(LOG_LEVEL_INFO, "reload", NULL);
+        directory_reload(a->directory);
+        uplink_reload(a->uplink);
+        return;
+    }
+    a->must_leave |= watcher->signum == SIGINT;
+    ev_break(loop, EVBREAK_ALL);
+}
+
+/* ── startup ── */
+
+static int start_sources(struct agent *a, struct err *e)
+{
+    /* A dry run must not change the saved copies of a running agent. */
+    const struct directory_options files = {.path = a->options.services,
+                                            .state_path = a->options.is_dry_run ? NULL : getenv("STATE_DIRECTORY"),
+                                            .host_name = a->host_name,
+                                            .script_refusal = a->checker.script_refusal};
+    if (directory_start(a->loop, a->inventory, &files, &a->directory) != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
+}
+
+static int start(struct agent *a, struct err *e)
+{
+    find_host_name(a);
+    const struct inventory_options o = {
+        .host_name = a->host_name, .identity = find_identity(a), .seed = random_u64(), .on_status = log_status};
+    a->loop = ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV);
+    if (a->loop == NULL || inventory_new(&o, clock_mono_ms(), &a->inventory) != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    int rc = checker_init(&a->checker, a->loop, a->inventory, &a->options, e);
+    if (rc != 0)
+        return rc;
+    return start_sources(a, e);
+}
+
+static void stop(struct agent *a)
+{
+    directory_free(a->directory);
+    checker_fini(&a->checker);
+    inventory_free(a->inventory);
+    if (a->loop != NULL)
+        ev_loop_destroy(a->loop);
+}
+
+static void watch_signal(struct agent *a, ev_signal *watcher, int number)
+{
+    ev_signal_init(watcher, on_signal, number);
+    watcher->data = a;
+    ev_signal_start(a->loop, watcher);
+}
+
+/* Every check may keep a connection open. */
+static void raise_file_limit(void)
+{
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) != 0)
+        return;
+    files.rlim_cur = files.rlim_max;
+    (void)setrlimit(RLIMIT_NOFILE, &files);
+}
+
+static int serve(struct agent *a)
+{
+    const struct uplink_options o = {
+        .loop = a->loop, .cli = &a->cli, .address = a->options.address, .on_facts = on_facts, .arg = a};
+    struct err e;
+    raise_file_limit();
+    log_unblock_stderr();
+    watch_signal(a, &a->on_term, SIGTERM);
+    watch_signal(a, &a->on_int, SIGINT);
+    watch_signal(a, &a->on_hup, SIGHUP);
+    log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "services", a->options.services, "server",
+              a->cli.client.server, NULL);
+    if (uplink_start(&o, &a->uplink, &e) != 0)
+        return cli_fail(CLI_REFUSED, "%s", e.text);
+    ev_prepare_init(&a->before_wait, before_wait);
+    a->before_wait.data = a;
+    ev_prepare_start(a->loop, &a->before_wait);
+    sd_notify_send("READY=1"); /* A server that is down must not delay the host's boot. */
+    ev_run(a->loop, 0);
+    sd_notify_send("STOPPING=1");
+    log_event(LOG_LEVEL_INFO, "stopping", "instances", a->must_leave ? "deregistered" : "kept for a restart", NULL);
+    uplink_stop(a->uplink, a->must_leave);
+    return CLI_OK;
+}
+
+/* ── --dry-run ── */
+
+/* Asks the server for the facts. Without a server, the files can still be validated. */
+static void fetch_facts(struct agent *a)
+{
+    struct agent_facts facts = {.server_files_hash = 0};
+    struct client c;
+    struct err e;
+    client_init(&c, &a->cli.client);
+    int rc = client_open(&c, &e);
+    if (rc == 0)
+        rc = facts_update(&facts, a->options.address, &c, &e);
+    client_close(&c);
+    if (rc != 0) {
+        strcpy(facts.own.text, a->options.address != NULL ? a->options.address : SOURCE_HOST_ADDRESS);
+        log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "address", facts.own.text, NULL);
+    }
+    on_facts(a, &facts);
+}
+
+static int dry_run(struct agent *a)
+{
+    struct buf out = {0};
+    fetch_facts(a);
+    /* A directory that cannot be listed would never be complete. */
+    while (!inventory_is_complete(a->inventory) && !directory_has_failed(a->directory))
+        ev_run(a->loop, EVRUN_ONCE);
+    struct manifest *m = inventory_manifest(a->inventory);
+    if (m == NULL)
+        return cli_fail(CLI_REFUSED, "%s", err_string(ERR_NOMEM));
+    preview_write(m, a->cli.is_json, &out);
+    manifest_free(m);
+    int status = cli_print(&out);
+    return log_counts().errors > 0 ? CLI_REFUSED : status;
+}
+
+static int run(struct agent *a, int argc, char **argv)
+{
+    struct err e;
+    int status = agent_options_parse(&a->cli, argc - 1, argv + 1, &a->options);
+    if (status != CLI_OK)
+        return status;
+    signal(SIGPIPE, SIG_IGN);
+    log_open_stderr();
+    if (start(a, &e) != 0)
+        return cli_fail(e.code == ERR_BADARG ? CLI_USAGE : CLI_REFUSED, "%s", e.text);
+    return a->options.is_dry_run ? dry_run(a) : serve(a);
+}
+
+int main(int argc, char **argv)
+{
+    struct agent a = {.loop = NULL};
+    cli_init(&a.cli);
+    int status = run(&a, argc, argv);
+    stop(&a);
+    cli_fini(&a.cli);
+    (void)log_flush();
+    return status;
+}

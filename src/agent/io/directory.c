@@ -1,0 +1,377 @@
+/* Every scan reads all files, parses those that have changed, and hands the last valid contents of each to the
+ * inventory. A problem with a file is logged when it appears or changes.
+ *
+ * A file that the server on this host loads too is left to it. Files are compared by their inodes, so paths and links
+ * do not matter. The server ignores a file with commands, which is therefore always the agent's. */
+#include "agent/io/directory.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "agent/io/trust.h"
+#include "base/hash.h"
+#include "base/log.h"
+#include "base/map.h"
+#include "servicefile/file.h"
+
+struct agent_file {
+    struct map_node node;        /* in directory->files */
+    struct service_file content; /* the last valid contents */
+    uint64_t text_hash;          /* of the text from which `content` was parsed */
+    uint64_t problem_hash;       /* of the error that was last logged, or 0 */
+    bool has_content;
+    bool is_present; /* The current scan has found it. */
+    char name[];
+};
+
+struct file_id {
+    dev_t device;
+    ino_t inode;
+};
+
+struct directory {
+    struct directory_options options;
+    struct source *source;
+    struct services_watch *watch;
+    struct map files;
+    struct agent_facts facts;
+    struct buf server_files; /* of struct file_id: what the server loads */
+    size_t n_left;           /* files that the last scan has left to the server */
+    bool is_same_dir;        /* The server loads this very directory. */
+    uint64_t problem_hash;   /* like that of a file */
+};
+
+/* Logs an error unless *problem_hash shows that it was the last one. */
+static void report(uint64_t *problem_hash, const char *reason, const char *impact)
+{
+    uint64_t hash = hash_bytes(reason, strlen(reason), 0);
+    if (hash != *problem_hash)
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", reason, "impact", impact, NULL);
+    *problem_hash = hash;
+}
+
+static bool join_path(const char *dir, const char *name, char out[PATH_MAX])
+{
+    return dir != NULL && snprintf(out, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
+}
+
+/* ── the files of the server ── */
+
+static int add_server_file(void *arg, const struct services_file *f)
+{
+    struct directory *d = arg;
+    const struct file_id id = {f->stat.st_dev, f->stat.st_ino};
+    buf_append(&d->server_files, &id, sizeof(id));
+    return 0;
+}
+
+static bool is_server_dir(const struct directory *d, const char *path)
+{
+    char id[SERVICES_DIR_ID_SIZE];
+    return d->facts.server_dir_id[0] != '\0' && strcmp(services_dir_id(path, id), d->facts.server_dir_id) == 0;
+}
+
+static void find_server_files(struct directory *d)
+{
+    struct err e;
+    buf_reset(&d->server_files);
+    d->is_same_dir = is_server_dir(d, d->options.path);
+    if (d->is_same_dir || !is_server_dir(d, d->facts.server_dir))
+        return;
+    if (services_dir_read(d->facts.server_dir, add_server_file, d, &e) != 0)
+        buf_reset(&d->server_files); /* A second registration does less harm than none. */
+}
+
+static bool is_left_to_server(const struct directory *d, const struct agent_file *file, const struct stat *st)
+{
+    const struct file_id *ids = (const void *)d->server_files.data;
+    if (file->content.commands != NULL)
+        return false;
+    for (size_t i = 0; i < d->server_files.len / sizeof(*ids); i++)
+        if (ids[i].device == st->st_dev && ids[i].inode == st->st_ino)
+            return true;
+    return d->is_same_dir;
+}
+
+/* ── the last valid contents ── */
+
+/* Saves a valid file for an agent that finds it invalid at startup. */
+static void save_copy(const struct directory *d, const struct services_file *f)
+{
+    char path[PATH_MAX], temporary[PATH_MAX];
+    if (!join_path(d->options.state_path, f->name, path) || !join_path(d->options.state_path, ".new", temporary))
+        return;
+    int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    bool is_saved = fd >= 0 && write(fd, f->text, f->len) == (ssize_t)f->len && rename(temporary, path) == 0;
+    if (!is_saved)
+        log_event(LOG_LEVEL_WARN, "state_not_saved", "path", path, "reason", strerror(errno), NULL);
+    if (fd >= 0)
+        close(fd);
+}
+
+static void remove_copy(const struct directory *d, const char *name)
+{
+    char path[PATH_MAX];
+    if (join_path(d->options.state_path, name, path))
+        (void)unlink(path);
+}
+
+/* ── one file ── */
+
+static struct agent_file *find_file(const struct directory *d, const char *name)
+{
+    MAP_FOR_EACH_HASH (struct agent_file, file, &d->files, node, hash_bytes(name, strlen(name), 0))
+        if (strcmp(file->name, name) == 0)
+            return file;
+    return NULL;
+}
+
+/* Returns the record of a file, which is created if necessary, or NULL if memory ran out. */
+static struct agent_file *get_file(struct directory *d, const char *name)
+{
+    struct agent_file *file = find_file(d, name);
+    if (file != NULL)
+        return file;
+    file = calloc(1, sizeof(*file) + strlen(name) + 1);
+    if (file == NULL)
+        return NULL;
+    strcpy(file->name, name);
+    map_insert(&d->files, &file->node, hash_bytes(name, strlen(name), 0));
+    return file;
+}
+
+static void free_file(struct directory *d, struct agent_file *file)
+{
+    map_remove(&d->files, &file->node);
+    service_file_fini(&file->content);
+    free(file);
+}
+
+/* Returns ERR_BADARG if a file of `dir` has commands that must not run. */
+static int verify_commands(const struct directory *d, const char *dir, const struct services_file *f,
+                           const struct service_file *content, struct err *e)
+{
+    char path[PATH_MAX] = "";
+    struct err cause;
+    if (content->commands == NULL)
+        return 0;
+    if (d->options.script_refusal != NULL)
+        return err_set(e, ERR_BADARG, "%.64s: cannot run script checks: %s", f->name, d->options.script_refusal);
+    (void)join_path(dir, f->name, path);
+    if (trust_verify(path, &f->stat, &cause) != 0)
+        return err_set(e, ERR_BADARG, "%.64s: script checks must come from a file that only root can change, but %s",
+                       f->name, cause.text);
+    return 0;
+}
+
+static void log_warnings(struct buf *warnings)
+{
+    char *rest = NULL;
+    buf_putc(warnings, '\0');
+    if (warnings->failed)
+        return;
+    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+        log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
+}
+
+/* Makes a file of `dir` the last valid contents, unless it is invalid. Returns 0 or the error. */
+static int load(struct directory *d, struct agent_file *file, const char *dir, const struct services_file *f,
+                struct err *e)
+{
+    const struct service_file_options o = {.label = f->name,
+                                           .limits = &spec_default_limits,
+                                           .address = SOURCE_HOST_ADDRESS,
+                                           .host_name = d->options.host_name,
+                                           .allows_commands = true};
+    struct service_file content;
+    struct buf warnings = {0};
+    if (f->text == NULL) {
+        *e = f->error;
+        return e->code;
+    }
+    uint64_t hash = hash_bytes(f->text, f->len, 0);
+    if (file->has_content && hash == file->text_hash)
+        return verify_commands(d, dir, f, &file->content, e);
+    int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
+    if (rc == 0)
+        rc = verify_commands(d, dir, f, &content, e);
+    if (rc == 0) {
+        log_warnings(&warnings);
+        service_file_fini(&file->content);
+        file->content = content;
+        file->text_hash = hash;
+        file->has_content = true;
+        save_copy(d, f);
+    } else {
+        service_file_fini(&content);
+    }
+    buf_fini(&warnings);
+    return rc;
+}
+
+/* Hands the last valid contents of a file to the inventory. */
+static int put(struct directory *d, const struct agent_file *file, struct err *e)
+{
+    char origin[sizeof("file ") + NAME_MAX];
+    struct err cause;
+    struct source_instance *instances = calloc(file->content.n + 1, sizeof(*instances));
+    if (instances == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    snprintf(origin, sizeof(origin), "file %s", file->name);
+    for (size_t i = 0; i < file->content.n; i++) {
+        const struct service_file_item *item = &file->content.items[i];
+        instances[i] = (struct source_instance){
+            .service = item->service, .spec = item->spec, .origin = origin, .file = &file->content};
+    }
+    int rc = source_put(d->source, file->name, instances, file->content.n, &cause);
+    free(instances);
+    if (rc != 0)
+        return err_set(e, rc, "%.64s: %s", file->name, cause.text);
+    return 0;
+}
+
+/* Called for each file of the directory. Returns 0 or ERR_NOMEM. */
+static int on_file(void *arg, const struct services_file *f)
+{
+    struct directory *d = arg;
+    struct err e;
+    struct agent_file *file = get_file(d, f->name);
+    if (file == NULL)
+        return ERR_NOMEM;
+    file->is_present = true;
+    int rc = load(d, file, d->options.path, f, &e);
+    int put_rc = 0;
+    if (is_left_to_server(d, file, &f->stat)) {
+        source_remove(d->source, file->name);
+        d->n_left++;
+    } else {
+        put_rc = put(d, file, &e);
+    }
+    if (rc == ERR_NOMEM || put_rc == ERR_NOMEM)
+        return ERR_NOMEM;
+    if (put_rc != 0)
+        report(&file->problem_hash, e.text, "the file is not applied");
+    else if (rc != 0 && file->has_content)
+        report(&file->problem_hash, e.text, "the file's last valid contents remain in effect");
+    else if (rc != 0)
+        report(&file->problem_hash, e.text, "the file is ignored");
+    else
+        file->problem_hash = 0;
+    return 0;
+}
+
+/* Called at startup for each saved copy. It stays in effect if the scan that follows finds the file invalid. */
+static int on_copy(void *arg, const struct services_file *f)
+{
+    struct directory *d = arg;
+    struct err e;
+    struct agent_file *file = get_file(d, f->name);
+    if (file == NULL)
+        return ERR_NOMEM;
+    if (load(d, file, d->options.state_path, f, &e) != 0)
+        remove_copy(d, f->name);
+    return 0;
+}
+
+/* ── the directory ── */
+
+static void log_sharing(const struct directory *d, size_t n_left_before)
+{
+    if (d->n_left > 0 && n_left_before == 0)
+        log_event(LOG_LEVEL_INFO, "files_left_to_server", "path", d->options.path, "files", LOG_NUM(d->n_left),
+                  "reason", "the server on this host loads these files itself", NULL);
+    if (d->n_left == 0 && n_left_before > 0)
+        log_event(LOG_LEVEL_INFO, "files_taken_over", "path", d->options.path, "reason",
+                  "the server no longer loads any of these files", NULL);
+}
+
+static void scan(void *self)
+{
+    struct directory *d = self;
+    struct err e;
+    size_t n_left_before = d->n_left;
+    services_watch_set(d->watch, d->options.path);
+    find_server_files(d);
+    MAP_FOR_EACH (struct agent_file, file, &d->files, node)
+        file->is_present = false;
+    d->n_left = 0;
+    source_begin_listing(d->source);
+    int rc = services_dir_read(d->options.path, on_file, d, &e);
+    if (rc != 0 && rc != ERR_NOTFOUND) {
+        report(&d->problem_hash, e.text, "the previously loaded service files remain in effect");
+        services_watch_retry(d->watch);
+        return;
+    }
+    d->problem_hash = 0;
+    source_end_listing(d->source);
+    MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node) {
+        if (file->is_present)
+            continue;
+        remove_copy(d, file->name);
+        free_file(d, file);
+    }
+    log_sharing(d, n_left_before);
+}
+
+void directory_set_facts(struct directory *d, const struct agent_facts *facts)
+{
+    d->facts = *facts;
+    scan(d);
+}
+
+void directory_reload(struct directory *d)
+{
+    MAP_FOR_EACH (struct agent_file, file, &d->files, node)
+        file->problem_hash = 0;
+    d->problem_hash = 0;
+    scan(d);
+}
+
+bool directory_has_failed(const struct directory *d)
+{
+    return d->problem_hash != 0;
+}
+
+bool directory_is_shared(const struct directory *d)
+{
+    return d->n_left > 0;
+}
+
+int directory_start(struct ev_loop *loop, struct inventory *inventory, const struct directory_options *o,
+                    struct directory **out)
+{
+    struct directory *d = calloc(1, sizeof(*d));
+    if (d == NULL)
+        return ERR_NOMEM;
+    d->options = *o;
+    int rc = map_init(&d->files);
+    if (rc == 0)
+        rc = inventory_add_source(inventory, &d->source);
+    if (rc == 0)
+        rc = services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch);
+    if (rc == 0 && o->state_path != NULL && services_dir_read(o->state_path, on_copy, d, NULL) == ERR_NOMEM)
+        rc = ERR_NOMEM;
+    if (rc != 0) {
+        directory_free(d);
+        return rc;
+    }
+    scan(d);
+    *out = d;
+    return 0;
+}
+
+void directory_free(struct directory *d)
+{
+    if (d == NULL)
+        return;
+    MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node)
+        free_file(d, file);
+    map_fini(&d->files);
+    buf_fini(&d->server_files);
+    services_watch_free(d->watch);
+    free(d);
+}

@@ -1,0 +1,45 @@
+#include "agent/io/facts.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "cli/server_info.h"
+
+static int update_directory(struct agent_facts *f, struct client *c, struct err *e)
+{
+    struct reply info;
+    int rc = client_call(c, (const char *const[]){"INFO", "services"}, 2, &info, e);
+    if (rc != 0)
+        return rc;
+    bool has_no_section = reply_is_error(&info, "BADARG"); /* A cluster node loads no files. */
+    if (info.type == REPLY_ERROR && !has_no_section) {
+        rc = err_set(e, ERR_UNAVAILABLE, "%s", info.text);
+    } else {
+        const char *text = reply_text(&info, "");
+        server_info_field(text, "services_dir", f->server_dir, sizeof(f->server_dir));
+        server_info_field(text, "services_dir_id", f->server_dir_id, sizeof(f->server_dir_id));
+        f->server_files_hash = hash_bytes(text, strlen(text), 0);
+    }
+    reply_fini(&info);
+    return rc;
+}
+
+int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e)
+{
+    const char *token_file = c->options->password_file;
+    snprintf(f->token_file, sizeof(f->token_file), "%s", token_file != NULL ? token_file : "");
+    int rc = update_directory(f, c, e);
+    if (rc == 0)
+        rc = own_address_update(&f->own, c, f->own.text[0] != '\0', e);
+    if (address != NULL)
+        snprintf(f->own.text, sizeof(f->own.text), "%s", address);
+    return rc;
+}
+
+bool facts_equal(const struct agent_facts *a, const struct agent_facts *b)
+{
+    if (strcmp(a->token_file, b->token_file) != 0)
+        return false;
+    return strcmp(a->own.text, b->own.text) == 0 && a->server_files_hash == b->server_files_hash;
+}

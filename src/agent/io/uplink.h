@@ -1,0 +1,37 @@
+/* The uplink keeps the server's registrations equal to the latest manifest. It has a thread of its own, because the
+ * client blocks, and a server that hangs must not delay checks or engine events.
+ *
+ *     event loop ── uplink_submit(manifest) ──► thread ──► server
+ *                ◄────── on_facts ─────────────
+ *
+ * Call all functions on the event loop's thread. */
+#ifndef AGENT_IO_UPLINK_H
+#define AGENT_IO_UPLINK_H
+
+#include <ev.h>
+
+#include "agent/io/facts.h"
+#include "agent/manifest.h"
+#include "cli/cli.h"
+
+struct uplink;
+
+struct uplink_options {
+    struct ev_loop *loop;
+    struct cli *cli;     /* Only the uplink may use it until uplink_stop returns. */
+    const char *address; /* borrowed; the host's address, or NULL to find it */
+    /* Called after the first connection and whenever the facts change. Nothing is sent until the next uplink_submit. */
+    void (*on_facts)(void *arg, const struct agent_facts *facts);
+    void *arg;
+};
+
+/* Starts the thread. Returns 0, ERR_NOMEM or ERR_IO. */
+int uplink_start(const struct uplink_options *o, struct uplink **out, struct err *e) MUST_CHECK;
+/* Hands over a manifest. With `shares_files`, the agent leaves files to the server, which is then watched closely. */
+void uplink_submit(struct uplink *u, struct manifest *m, bool shares_files);
+/* Reads client.conf, the token and the CA again, and reconnects. */
+void uplink_reload(struct uplink *u);
+/* Ends the thread and frees the uplink. With `must_leave`, first tries to deregister everything. Accepts NULL. */
+void uplink_stop(struct uplink *u, bool must_leave);
+
+#endif

@@ -1,0 +1,38 @@
+/* One instance of this host, and the two specs that are derived from what its source has stated: the one that the
+ * server gets, and the one whose checks the agent runs. */
+#ifndef AGENT_LOCAL_H
+#define AGENT_LOCAL_H
+
+#include "agent/manifest.h"
+#include "agent/source.h"
+#include "base/list.h"
+#include "base/map.h"
+
+struct agent_host {
+    char name[NODE_NAME_MAX + 1];
+    char address[ADDRESS_TEXT_MAX]; /* "" while it is unknown */
+    char suffix[AGENT_SUFFIX_LEN + 1];
+};
+
+struct local_instance {
+    struct map_node node; /* in the inventory; the hash is manifest_key of the service and the source's ID */
+    struct list link;     /* in `group` */
+    struct source_group *group;
+    struct source_instance stated;    /* holds a reference to its spec; `file` is NULL */
+    char ***commands;                 /* for each check of the stated spec, its argv or NULL */
+    struct instance_spec *registered; /* NULL until local_derive succeeds */
+    struct instance_spec *probed;     /* has only the checks that the agent runs; NULL if there are none */
+    char strings[];                   /* those of `stated` */
+};
+
+/* Validates and copies an instance. Returns 0, ERR_BADARG or ERR_NOMEM. */
+int local_new(const struct source_instance *in, struct local_instance **out, struct err *e) MUST_CHECK;
+void local_free(struct local_instance *i);
+/* Replaces i->registered and i->probed. The host's address must be known. Returns 0 or an error of spec_new. */
+int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e) MUST_CHECK;
+/* Returns whether the agent runs check `k` of the stated spec. */
+bool local_runs_check(const struct local_instance *i, size_t k);
+/* Returns the index in the stated spec of check `k` of i->probed. */
+size_t local_stated_index(const struct local_instance *i, size_t k);
+
+#endif

@@ -1,0 +1,41 @@
+/* A manifest states what the server should have from this agent. It is a copy, so that the thread that talks to the
+ * server shares nothing with the inventory but immutable specs. */
+#ifndef AGENT_MANIFEST_H
+#define AGENT_MANIFEST_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "spec/spec.h"
+
+#define AGENT_SUFFIX_LEN 8
+/* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
+#define SOURCE_STOPPING "stopping "
+
+struct manifest_report {
+    enum check_status status; /* CHECK_NONE if there is nothing to report */
+    char *output;             /* owned; may be NULL */
+};
+
+struct manifest_item {
+    char service[SERVICE_NAME_MAX + 1];
+    struct instance_spec *spec;      /* counted reference; exactly as it is registered */
+    struct manifest_report *reports; /* owned; one for each check of `spec` */
+    bool is_draining;
+    bool awaits_probe; /* A check that the agent runs has no result yet. */
+};
+
+struct manifest {
+    char suffix[AGENT_SUFFIX_LEN + 1]; /* ends every ID, after a hyphen */
+    bool is_complete;                  /* Every source has ended a listing. */
+    size_t n;
+    struct manifest_item items[];
+};
+
+void manifest_free(struct manifest *m); /* accepts NULL */
+
+/* Returns a hash that identifies an instance, ignoring case and treating '_' as '-'. Both names must be valid. */
+uint64_t manifest_key(const char *service, const char *id);
+
+#endif

@@ -1,0 +1,75 @@
+/* The interface through which a source, such as the directory of service files or a container engine, hands its
+ * instances to the agent's inventory.
+ *
+ *     inventory_add_source(inventory, &s);     // before the event loop starts
+ *     source_put(s, key, instances, n, &e);    // whenever a file or container appears or changes
+ *     source_remove(s, key);
+ *
+ * A complete listing is enclosed in source_begin_listing and source_end_listing. A source that loses sight of its
+ * subject, for example during an engine restart, calls nothing: its instances stay as they are until its next listing.
+ *
+ * Use only on the event loop's thread. No function blocks or calls back. */
+#ifndef AGENT_SOURCE_H
+#define AGENT_SOURCE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/err.h"
+#include "spec/spec.h"
+
+#define SOURCE_HOST_ADDRESS "this-host.invalid" /* In a spec or check_address, stands for the host's address. */
+
+struct inventory;
+struct service_file;
+struct source;
+
+struct source_instance {
+    const char *service;
+    /* The inventory takes a reference. The ID must be unique for the service on this host, and the same after a restart
+     * of the agent; a suffix makes it unique among hosts. The agent runs all checks but those of the type ttl, and sets
+     * the lease and the SOURCE attribute. */
+    struct instance_spec *spec;
+    const char *origin; /* such as "container shop-web-1"; SOURCE is this text, " on " and the host's name */
+
+    /* Health that the source knows, such as that of a HEALTHCHECK. CHECK_NONE means that there is no result yet, so a
+     * new instance is not served. Changing `has_health` registers the instance again; changing `health` does not. */
+    bool has_health;
+    enum check_status health;
+    const char *output; /* explains `health`; may be NULL */
+    bool is_draining;   /* The instance is registered but not served. */
+
+    /* Replace the spec's address and port in its checks, unless they are NULL and 0. The address is an IP address. */
+    const char *check_address;
+    uint16_t check_port;
+    /* The checks are untrusted, and connect only to the instance's address or `check_address`. source_put rejects
+     * scripts, ttl checks, redirects and checks that name another host. The source restricts the ports if it must. */
+    bool is_confined;
+    /* Holds the commands of script checks, or is NULL. A script check without a command is left to the server. */
+    const struct service_file *file;
+};
+
+/* Adds a source, which the inventory owns. Returns 0 or ERR_NOMEM. */
+int inventory_add_source(struct inventory *inventory, struct source **out) MUST_CHECK;
+
+/* Replaces the instances under `key`, such as a file name or a container ID, and copies what it needs. Repeating a call
+ * changes nothing. Returns 0, ERR_NOMEM, or ERR_BADARG for a forbidden check or an ID that another key has. After an
+ * error, which the caller reports, the key keeps its instances. */
+int source_put(struct source *s, const char *key, const struct source_instance *instances, size_t n,
+               struct err *e) MUST_CHECK;
+/* Removes the instances under `key`. Ignores an unknown key. */
+void source_remove(struct source *s, const char *key);
+
+/* Returns what SOURCE_HOST_ADDRESS stands for now, or "" while that is unknown. */
+const char *source_host_address(const struct source *s);
+
+/* Starts a complete listing, which may take many iterations of the event loop, and may be abandoned or restarted. */
+void source_begin_listing(struct source *s);
+/* Counts `key` as listed, and leaves its instances as they are. Ignores an unknown key. */
+void source_keep(struct source *s, const char *key);
+/* Removes the keys that were neither put nor kept since source_begin_listing. Once every source has ended a listing,
+ * the agent deregisters what an earlier agent on this host has left behind. A source whose subject does not exist, such
+ * as an engine without a socket, therefore ends an empty listing at startup. */
+void source_end_listing(struct source *s);
+
+#endif

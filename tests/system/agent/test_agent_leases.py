@@ -1,0 +1,175 @@
+"""The agent's instances outlive its restarts and the server's failures, and do not outlive its host."""
+
+import signal
+
+import pytest
+
+from agent_site import catch_up, listener, port_of, put, served, tcp_check, wait_served, wait_states
+from certificates import Authority, reload, tls_options, write_secret
+from listing import listed, pairs
+from ports import free_port
+from scripted_target import ScriptedTarget
+from waiting import wait_until
+
+WEB = {"name": "web", "address": "127.0.0.2", "port": 80}
+ADMIN, OLD, NEW = "a" * 32, "b" * 32, "c" * 32
+
+
+@pytest.fixture
+def files(tmp_path):
+    return tmp_path / "services.d"
+
+
+def revisions(s, service):
+    return sorted(i["revision"] for i in listed(s, service))
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_a_restart_changes_nothing_but_removes_what_has_vanished(server, start_agent, files, number):
+    s = server()
+    with listener() as sock:
+        put(files, "web.json", [{**WEB, "id": "up", "check": tcp_check(port_of(sock))},
+                                {**WEB, "id": "down", "check": tcp_check(free_port(), status="passing")},
+                                {**WEB, "id": "drained"}])
+        put(files, "old.json", {**WEB, "name": "old"})
+        agent = start_agent(s)
+        drained = [i["id"] for i in wait_states(s, "web", "passing", "passing", "critical") if not i["checks"]]
+        s.call("DRAIN", "web", *drained)
+        wait_states(s, "old", "passing")
+        before = revisions(s, "web")
+        agent.stop(number)
+        (files / "old.json").unlink()
+        agent.start()
+        wait_states(s, "old")
+        agent.wait_log("event=check", 4)
+        catch_up(s, files, "marker")
+        assert revisions(s, "web") == before
+
+
+def test_sigint_deregisters(server, start_agent, files):
+    s = server()
+    put(files, "web.json", WEB)
+    agent = start_agent(s)
+    wait_served(s, "web", "127.0.0.2")
+    assert agent.stop(signal.SIGINT) == 0
+    assert listed(s, "web") == []
+
+
+def test_hosts_with_the_same_file_and_name_do_not_collide(server, start_agent, files):
+    s = server()
+    put(files, "web.json", {"name": "web", "id": "web-1", "port": 80})
+    one, two = (start_agent(s, "--address", address) for address in ("127.0.0.2", "127.0.0.3"))
+    wait_served(s, "web", "127.0.0.2", "127.0.0.3")
+    one.kill()
+    two.kill()
+    (files / "web.json").unlink()
+    one.start()
+    wait_served(s, "web", "127.0.0.3")
+
+
+def test_a_silent_agent_is_treated_like_a_silent_rollcall_run(server, start_agent, files, tmp_path):
+    """Its instances leave DNS after the renew timeout if others remain, and return only with new results."""
+    s = server()
+    target = ScriptedTarget()
+    s.call("REGISTER", "web", "127.0.0.3", 80)
+    short = {**WEB, "renew_timeout": 1}
+    check = {"http": f"http://{target.endpoint}/200", "interval": "1h"}
+    put(files, "web.json", [{**short, "check": check}, {**short, "name": "last", "check": check}])
+    put(files, "default.json", {**WEB, "name": "default"})
+    agent = start_agent(s)
+    assert wait_states(s, "default", "passing")[0]["renew_timeout"] == 10
+    wait_served(s, "web", "127.0.0.2", "127.0.0.3")
+    wait_served(s, "last", "127.0.0.2")
+    agent.kill()
+    wait_served(s, "web", "127.0.0.3")
+    assert "no renewal for 1s" in s.log()
+    assert served(s, "last") == ["127.0.0.2"]
+    before = revisions(s, "web")
+    failing = {"http": f"http://{target.endpoint}/200?delay=0.3", "expect": 204, "interval": "1h"}
+    put(files, "web.json", {**short, "check": failing})
+    agent.start()
+    wait_until(lambda: [pairs(c)["status"] for i in listed(s, "web") for c in i["checks"]] == ["critical"])
+    assert revisions(s, "web") == before
+    target.shutdown()
+
+
+def test_200_instances_return_after_the_server_has_lost_them(server, start_agent, files):
+    s = server(registry=f"127.0.0.1:{free_port()}")
+    with listener() as sock:
+        check = tcp_check(port_of(sock), interval="1h")
+        put(files, "web.json", [{**WEB, "port": 1000 + n, "check": check} for n in range(200)])
+        start_agent(s)
+        for _ in range(2):
+            wait_until(lambda: [i["served"] for i in listed(s)] == [200])
+            s.restart()
+
+
+def test_a_deregistered_instance_returns(server, start_agent, files):
+    s = server(options={"registry.lease_default": "1s"})
+    put(files, "web.json", WEB)
+    start_agent(s)
+    [web] = wait_states(s, "web", "passing")
+    s.call("DEREGISTER", "web", web["id"])
+    wait_states(s, "web", "passing")
+
+
+def test_a_hung_server_delays_no_check_and_is_replaced(server, start_agent, files):
+    first, second = server(), server()
+    with listener() as sock:
+        put(files, "web.json", {**WEB, "check": tcp_check(port_of(sock))})
+        agent = start_agent([first, second])
+        wait_states(first, "web", "passing")
+        first.signal(signal.SIGSTOP)
+        second.signal(signal.SIGSTOP)
+        try:
+            put(files, "new.json", {**WEB, "name": "new", "check": tcp_check(port_of(sock))})
+            agent.wait_log("service=new")
+            sock.close()
+            agent.wait_log("status=critical", 2)
+            second.signal(signal.SIGCONT)
+            wait_states(second, "web", "critical")
+        finally:
+            first.signal(signal.SIGCONT)
+            second.signal(signal.SIGCONT)
+
+
+def test_a_scoped_token_over_tls_from_client_conf_can_be_rotated(server, start_agent, files, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    tokens = write_secret(tmp_path / "tokens", f"admin {ADMIN} admin\nhost {OLD} write=web,marker*\n")
+    s = server(options={**tls_options(*ca.issue(tmp_path / "server"), ca.pem), "access.tokens": tokens,
+                        "registry.lease_default": "3s"})
+    admin = s.redis_unix(password=ADMIN)
+    admin.call = admin.execute_command
+    token = write_secret(tmp_path / "token", OLD)
+    conf = write_secret(tmp_path / "client.conf", f"[client]\nserver = 127.0.0.1:{s.registry_port}\n"
+                        f"tls_ca = {ca.pem}\ntoken_file = {token}\n")
+    put(files, "both.json", [WEB, {**WEB, "name": "db"}])
+    agent = start_agent(None, env={"ROLLCALL_CONFIG": str(conf)})
+    wait_served(s, "web", "127.0.0.2")
+    agent.wait_log("event=instance_rejected")
+    agent.signal(signal.SIGHUP)  # Another attempt follows.
+    catch_up(admin, files, "marker")
+    [line] = agent.wait_log("event=instance_rejected")
+    assert "service=db" in line and "NOPERM" in line and "file both.json" in line
+
+    write_secret(tokens, f"admin {ADMIN} admin\nhost {OLD} write=web,marker*\nnew {NEW} write=*\n")
+    reload(s)
+    write_secret(token, NEW)
+    wait_served(s, "db", "127.0.0.2")
+
+    write_secret(token, OLD)
+    write_secret(tokens, f"admin {ADMIN} admin\nhost {OLD} write=*\n")
+    reload(s)
+    catch_up(admin, files, "other")
+
+
+def test_a_cluster_node_fails(cluster, start_agent, files):
+    c = cluster(nodes=2, options={"registry.services_dir": files})
+    with listener() as sock:
+        put(files, "web.json", {**WEB, "check": tcp_check(port_of(sock))})
+        start_agent(c.nodes)
+        c.wait_answer("web", ["127.0.0.2"])
+        c[0].kill()
+        wait_until(lambda: [i["owner"] for i in listed(c[1], "web")] == [None], what="the other node owns the lease")
+        assert served(c[1], "web") == ["127.0.0.2"]
+    wait_states(c[1], "web", "critical")
