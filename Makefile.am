@@ -71,7 +71,7 @@ http_io_libs = libhttp_io.a
 endif
 PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
 	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
-	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
+	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libprotocol_io.a libnotify_io.a \
 	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
 	libquerylog_io.a libstore_io.a \

@@ -1,11 +1,12 @@
-/* Access control for the rollcall protocol and HTTP. Control thread only. The token file has one token per line:
+/* Access control for the rollcall protocol and HTTP. Control thread only. A token set combines the
+ * tokens in the registry (registry/token/token.h) with the configured ones. The token file has one token per line:
  *
  *     # name      token                                 rights
  *     operators   3f0e7a6c-51f3-4a0e-9a55-0d4f8c1c2b7e  admin
  *     ci          b1946ac92492d2347c6235b4d2611184      read=* write=web,api-* storage_quota=256m
  *
  * A pattern is a service name, or a prefix followed by '*'. Write implies read, and admin implies both for every
- * service. Tokens may share a name. The token '-' applies to clients without a token. */
+ * service. Tokens may share a name. */
 #ifndef ACCESS_ACCESS_H
 #define ACCESS_ACCESS_H
 
@@ -16,10 +17,8 @@
 #include "base/err.h"
 #include "registry/quota/quota.h"
 #include "registry/store.h"
+#include "registry/token/token.h"
 #include "spec/spec.h"
-
-#define TOKEN_NAME_MAX 63
-#define PASSWORD_NAME  "default" /* the password's token name, which is the default user of Redis clients */
 
 /* What an operation requires. No right is 0, so a table row without one is denied to every client. */
 enum access_right {
@@ -38,10 +37,13 @@ struct access_client {
     const struct access_token *token; /* points into the current token set; NULL if the client has no rights */
     bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
     bool is_local;                    /* The client is on this machine. */
+    bool is_operator;                 /* It is root or the server's user, on a Unix socket. */
     int fd;                           /* the connection's socket; borrowed */
     char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
     char actor[ACTOR_MAX];            /* set by access_login, for event.actor */
 };
+
+typedef void access_client_fn(void *arg, const struct access_client *c);
 
 /* Each source may be NULL. */
 struct access_sources {
@@ -51,9 +53,35 @@ struct access_sources {
     const char *anonymous; /* rights of clients without a token */
 };
 
-/* Builds a token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
+/* Builds the configured token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
 void access_tokens_free(struct access_tokens *t); /* accepts NULL */
+
+/* What clients without a token may do, unless the configuration gives them rights. */
+enum access_fallback {
+    FALLBACK_NOTHING,
+    FALLBACK_STATUS, /* RIGHT_ANY, but no service: for a node that does not know yet whether its cluster is closed */
+};
+/* Builds a set of copies of the `configured` tokens, which may be NULL, and of the registry's valid ones. A configured
+ * token takes precedence over a stored one with the same secret. A stored token with invalid rights is left out.
+ * Returns 0 or ERR_NOMEM. */
+int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
+                        struct access_tokens **out) MUST_CHECK;
+/* Returns whether a client can authenticate with any secret. `t` may be NULL. */
+bool access_has_tokens(const struct access_tokens *t);
+
+/* A token from the file or the password, for a list. */
+struct configured_token {
+    const char *name, *rights;
+    const char *source; /* "file" or "password" */
+};
+/* Gets the configured token after *cursor, which starts at 0. Returns false at the end. `t` may be NULL. */
+bool access_next_configured(const struct access_tokens *t, size_t *cursor, struct configured_token *out);
+
+/* Validates the rights of a new token, and finds out whether they include admin. Returns 0, ERR_BADARG or ERR_NOMEM. */
+int access_rights_check(const char *rights, bool *is_admin, struct err *e) MUST_CHECK;
+/* Computes the hash under which a secret is stored. Returns false if out of memory. */
+bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
 
 /* Gets the largest quotas of the tokens with this name, or the defaults for a name that only another node may know.
  * Returns false if one of them is an admin, or if `t` is NULL. */
@@ -71,6 +99,9 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
+
+/* Returns whether the server has no token, and the client may create the first one. */
+bool access_may_create_first(const struct access_client *c, const struct access_tokens *t);
 
 /* Returns the author (spec/author.h) to store with the client's registration; it decides what the checks may probe. An
  * admin gets the requested author `given`, or AUTHOR_ADMIN if that is NULL. Any other client gets its own token's name,

@@ -1,16 +1,20 @@
-/* The token file is parsed at startup and on reload. Lookup is a linear search, because servers have few tokens. */
+/* A token set is immutable, and is built again whenever a token changes. It holds hashes instead of secrets, and is
+ * sorted by them. The time of a lookup therefore reveals nothing about a secret. */
 #include "access/access.h"
 
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/size.h"
 #include "spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
 #define TOKEN_MAX 255
+#define LIST_MIN  8
 #define SPACES    " \t\r"
 
 struct pattern {
@@ -18,8 +22,14 @@ struct pattern {
     bool is_prefix, can_write;
 };
 
+/* Of the tokens with one secret, that of the first source applies. */
+enum token_source { SOURCE_PASSWORD, SOURCE_FILE, SOURCE_STORE, SOURCE_ANONYMOUS };
+
 struct access_token {
-    const char *name, *secret; /* `secret` is "" for the anonymous token */
+    char name[TOKEN_NAME_MAX + 1];
+    char hash[TOKEN_HASH_LEN + 1]; /* "" for the anonymous token */
+    enum token_source source;
+    char *rights; /* owned; the words, separated by single spaces */
     bool is_admin;
     struct quota quota;
     struct pattern *patterns;
@@ -27,16 +37,15 @@ struct access_token {
 };
 
 struct access_tokens {
-    struct access_token *list;
-    size_t n;
-    char text[]; /* The file, the password and the anonymous rights, each with a NUL. The tokens point into them. */
+    struct access_token *list; /* sorted by compare_tokens */
+    size_t n, cap;
 };
 
 static const struct quota default_quota = {.storage_bytes = QUOTA_STORAGE_DEFAULT, .bytes_per_s = QUOTA_RATE_DEFAULT};
 
 /* The line that is being parsed, for error messages. */
 struct token_position {
-    const char *label;
+    const char *label; /* NULL for the rights of a stored token */
     unsigned line;
     struct err *err;
 };
@@ -44,9 +53,12 @@ struct token_position {
 /* Sets an error for the line. `word` is quoted after the reason, and may be NULL. */
 static int parse_error(const struct token_position *p, const char *reason, const char *word)
 {
+    char place[128] = "invalid rights";
+    if (p->label != NULL)
+        snprintf(place, sizeof(place), "%.100s:%u", p->label, p->line);
     if (word == NULL)
-        return err_set(p->err, ERR_BADARG, "%.100s:%u: %s", p->label, p->line, reason);
-    return err_set(p->err, ERR_BADARG, "%.100s:%u: %s: \"%.64s\"", p->label, p->line, reason, word);
+        return err_set(p->err, ERR_BADARG, "%s: %s", place, reason);
+    return err_set(p->err, ERR_BADARG, "%s: %s: \"%.64s\"", place, reason, word);
 }
 
 static int nomem(const struct token_position *p)
@@ -145,34 +157,101 @@ static char *next_word(char **rest)
     return strsep(rest, SPACES);
 }
 
-/* Appends `token` to the set, with the rights that the words of `rights` grant. Modifies `rights`. */
-static int add_token(const struct token_position *p, struct access_tokens *all, struct access_token token, char *rights)
+static void token_fini(struct access_token *t)
 {
-    struct access_token *list = realloc(all->list, (all->n + 1) * sizeof(*list));
-    if (list == NULL)
-        return nomem(p);
-    all->list = list;
-    struct access_token *t = &list[all->n++];
-    *t = token;
+    free(t->rights);
+    free(t->patterns);
+}
+
+/* Gives a token without rights those that the words of `text` grant. Modifies `text`, which may be NULL. */
+static int parse_words(const struct token_position *p, struct access_token *t, char *text)
+{
     t->quota = default_quota;
-    for (char *word = next_word(&rights); word != NULL; word = next_word(&rights)) {
+    t->rights = calloc(1, strlen(empty_if_null(text)) + 1);
+    if (t->rights == NULL)
+        return nomem(p);
+    char *end = t->rights;
+    for (char *word = next_word(&text); word != NULL; word = next_word(&text)) {
+        if (end != t->rights)
+            *end++ = ' ';
+        end = stpcpy(end, word);
         int rc = add_rights(p, t, word);
         if (rc != 0)
             return rc;
     }
     if (t->n == 0 && !t->is_admin)
-        return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
+        return parse_error(p, p->label != NULL ? "expected NAME TOKEN RIGHTS" : "expected read=, write= or admin",
+                           NULL);
     return 0;
 }
 
-/* Returns the last token with this secret, or NULL. It compares all tokens, so its duration does not reveal which. */
-static const struct access_token *find(const struct access_tokens *t, const char *secret)
+/* Like parse_words, for `len` constant bytes. The caller calls token_fini, also after an error. */
+static int parse_rights(const struct token_position *p, struct access_token *t, const char *rights, size_t len)
 {
-    const struct access_token *found = NULL;
-    for (size_t i = 0; i < t->n; i++)
-        if (access_secret_equals(t->list[i].secret, secret))
-            found = &t->list[i];
-    return found;
+    char *text = malloc(len + 1);
+    if (text == NULL)
+        return nomem(p);
+    memcpy(text, rights, len);
+    text[len] = '\0';
+    int rc = parse_words(p, t, text);
+    free(text);
+    return rc;
+}
+
+/* Returns a token without rights. `hash` is "", or has TOKEN_HASH_LEN bytes. */
+static struct access_token token_of(const char *name, const char *hash, enum token_source source)
+{
+    struct access_token t = {.source = source};
+    snprintf(t.name, sizeof(t.name), "%s", name);
+    memcpy(t.hash, hash, strnlen(hash, TOKEN_HASH_LEN));
+    return t;
+}
+
+/* Appends a token. The set owns its memory unless the result is ERR_NOMEM. */
+static int append(struct access_tokens *all, const struct access_token *t)
+{
+    struct access_token *list = array_reserve(all->list, sizeof(*list), all->n, &all->cap, LIST_MIN);
+    if (list == NULL)
+        return ERR_NOMEM;
+    all->list = list;
+    list[all->n++] = *t;
+    return 0;
+}
+
+/* Appends `t` to the set, with the rights that the `len` bytes at `rights` grant. */
+static int add_token(const struct token_position *p, struct access_tokens *all, struct access_token t,
+                     const char *rights, size_t len)
+{
+    int rc = parse_rights(p, &t, rights, len);
+    if (rc == 0 && append(all, &t) != 0)
+        rc = nomem(p);
+    if (rc != 0)
+        token_fini(&t);
+    return rc;
+}
+
+int access_rights_check(const char *rights, bool *is_admin, struct err *e)
+{
+    const struct token_position p = {.err = e};
+    struct access_token t = {.is_admin = false};
+    int rc = parse_rights(&p, &t, rights, strlen(rights));
+    *is_admin = t.is_admin;
+    token_fini(&t);
+    return rc;
+}
+
+bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1])
+{
+    static const char digits[] = "0123456789abcdef";
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    if (SHA256((const unsigned char *)secret, strlen(secret), digest) == NULL)
+        return false;
+    for (size_t i = 0; i < sizeof(digest); i++) {
+        out[2 * i] = digits[digest[i] >> 4];
+        out[2 * i + 1] = digits[digest[i] & 0xf];
+    }
+    out[TOKEN_HASH_LEN] = '\0';
+    return true;
 }
 
 /* Returns whether a secret has an acceptable length. A word such as read=web is refused, because it means that the line
@@ -186,46 +265,99 @@ static bool is_valid_secret(const char *secret)
 /* Adds the token on one line of the file, if the line has one. Modifies `line`. */
 static int add_line(const struct token_position *p, struct access_tokens *all, char *line)
 {
-    struct access_token t = {.name = next_word(&line)};
-    if (t.name == NULL)
+    char hash[TOKEN_HASH_LEN + 1];
+    const char *name = next_word(&line);
+    if (name == NULL)
         return 0;
-    t.secret = next_word(&line);
-    if (t.secret == NULL)
+    const char *secret = next_word(&line);
+    if (secret == NULL)
         return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
-    if (strlen(t.name) > TOKEN_NAME_MAX)
+    if (strlen(name) > TOKEN_NAME_MAX)
         return parse_error(p, "the token name exceeds 63 characters", NULL);
-    if (strcmp(t.secret, "-") == 0)
+    if (strcmp(secret, "-") == 0)
         return parse_error(p, "\"-\" is not a token; set the rights of clients without one in [access] anonymous",
                            NULL);
-    if (!is_valid_secret(t.secret))
+    if (!is_valid_secret(secret))
         return parse_error(
             p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
-    const struct access_token *other = find(all, t.secret);
-    if (other != NULL)
-        return parse_error(p, "duplicate token, already used by", other->name);
-    return add_token(p, all, t, line);
+    if (!access_hash(secret, hash))
+        return nomem(p);
+    for (size_t i = 0; i < all->n; i++)
+        if (strcmp(all->list[i].hash, hash) == 0)
+            return parse_error(p, "duplicate token, already used by", all->list[i].name);
+    const char *rights = empty_if_null(line);
+    return add_token(p, all, token_of(name, hash, SOURCE_FILE), rights, strlen(rights));
 }
 
 /* ── the token set ── */
 
-/* Copies the token file to the start of t->text, and adds its tokens. */
+static int compare_tokens(const void *a, const void *b)
+{
+    const struct access_token *x = a;
+    const struct access_token *y = b;
+    int order = strcmp(x->hash, y->hash);
+    if (order != 0)
+        return order;
+    return (int)x->source - (int)y->source;
+}
+
+/* Returns the first token with this hash, or NULL. */
+static const struct access_token *find(const struct access_tokens *t, const char *hash)
+{
+    size_t low = 0;
+    size_t high = t->n;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (strcmp(t->list[middle].hash, hash) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == t->n || strcmp(t->list[low].hash, hash) != 0)
+        return NULL;
+    return &t->list[low];
+}
+
+/* Sorts a new set and stores it in *out, or frees it if `rc` is an error. Returns `rc`. */
+static int finish_set(struct access_tokens *t, int rc, struct access_tokens **out)
+{
+    if (rc != 0) {
+        access_tokens_free(t);
+        return rc;
+    }
+    if (t->n > 0)
+        qsort(t->list, t->n, sizeof(*t->list), compare_tokens);
+    *out = t;
+    return 0;
+}
+
 static int add_file(struct access_tokens *t, const struct access_sources *from, struct err *e)
 {
     struct token_position p = {.label = from->path, .err = e};
     size_t n_before = t->n;
-    memcpy(t->text, from->text, from->len);
-    if (strlen(t->text) != from->len)
+    if (memchr(from->text, '\0', from->len) != NULL)
         return err_set(e, ERR_BADARG, "%.100s: the token file contains a NUL byte", from->path);
-    char *rest = t->text;
-    while (rest != NULL) {
+    char *text = calloc(1, from->len + 1);
+    if (text == NULL)
+        return nomem(&p);
+    int rc = 0;
+    for (char *rest = memcpy(text, from->text, from->len); rest != NULL && rc == 0;) {
         p.line++;
-        int rc = add_line(&p, t, strsep(&rest, "\n"));
-        if (rc != 0)
-            return rc;
+        rc = add_line(&p, t, strsep(&rest, "\n"));
     }
-    if (t->n == n_before)
+    explicit_bzero(text, from->len);
+    free(text);
+    if (rc == 0 && t->n == n_before)
         return err_set(e, ERR_BADARG, "%.100s: the token file contains no tokens", from->path);
-    return 0;
+    return rc;
+}
+
+static int add_password(const struct token_position *p, struct access_tokens *t, const char *password)
+{
+    char hash[TOKEN_HASH_LEN + 1];
+    if (!access_hash(password, hash))
+        return nomem(p);
+    return add_token(p, t, token_of(PASSWORD_NAME, hash, SOURCE_PASSWORD), "admin", strlen("admin"));
 }
 
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e)
@@ -233,28 +365,62 @@ int access_tokens_new(const struct access_sources *from, struct access_tokens **
     const struct token_position p = {.label = "[access] anonymous", .line = 1, .err = e};
     const char *password = empty_if_null(from->password);
     const char *anonymous = empty_if_null(from->anonymous);
-    size_t file_size = from->len + 1;
-    size_t password_size = strlen(password) + 1;
     *out = NULL;
-    struct access_tokens *t = calloc(1, sizeof(*t) + file_size + password_size + strlen(anonymous) + 1);
+    struct access_tokens *t = calloc(1, sizeof(*t));
     if (t == NULL)
         return nomem(&p);
-    char *password_copy = strcpy(t->text + file_size, password);
-    char *anonymous_copy = strcpy(password_copy + password_size, anonymous);
-    char admin_rights[] = "admin";
     int rc = 0;
     if (anonymous[0] != '\0')
-        rc = add_token(&p, t, (struct access_token){.name = ACTOR_ANONYMOUS, .secret = ""}, anonymous_copy);
+        rc = add_token(&p, t, token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS), anonymous, strlen(anonymous));
     if (rc == 0 && from->text != NULL)
         rc = add_file(t, from, e);
-    if (rc == 0 && password[0] != '\0') /* last, so that it takes precedence over a token with the same secret */
-        rc = add_token(&p, t, (struct access_token){.name = PASSWORD_NAME, .secret = password_copy}, admin_rights);
-    if (rc != 0) {
-        access_tokens_free(t);
-        return rc;
+    if (rc == 0 && password[0] != '\0')
+        rc = add_password(&p, t, password);
+    return finish_set(t, rc, out);
+}
+
+static int add_configured(struct access_tokens *t, const struct access_tokens *configured)
+{
+    const struct token_position p = {.err = NULL};
+    for (size_t i = 0; i < configured->n; i++) {
+        const struct access_token *from = &configured->list[i];
+        int rc = add_token(&p, t, token_of(from->name, from->hash, from->source), from->rights, strlen(from->rights));
+        if (rc != 0)
+            return rc;
     }
-    *out = t;
     return 0;
+}
+
+static int add_stored(struct access_tokens *t, const struct registry *r)
+{
+    const struct token_position p = {.err = NULL};
+    uint64_t cursor = 0;
+    const struct stored_token *from;
+    while ((from = registry_next_token(r, &cursor)) != NULL) {
+        if (from->is_revoked)
+            continue;
+        int rc = add_token(&p, t, token_of(from->name, from->hash, SOURCE_STORE), from->rights, from->rights_len);
+        if (rc == ERR_NOMEM)
+            return rc;
+    }
+    return 0;
+}
+
+int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
+                        struct access_tokens **out)
+{
+    struct access_tokens *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return ERR_NOMEM;
+    int rc = add_stored(t, r);
+    if (rc == 0 && configured != NULL)
+        rc = add_configured(t, configured);
+    bool has_anonymous = configured != NULL && find(configured, "") != NULL;
+    if (rc == 0 && fallback == FALLBACK_STATUS && !has_anonymous) {
+        const struct access_token without_services = token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS);
+        rc = append(t, &without_services);
+    }
+    return finish_set(t, rc, out);
 }
 
 void access_tokens_free(struct access_tokens *t)
@@ -262,9 +428,30 @@ void access_tokens_free(struct access_tokens *t)
     if (t == NULL)
         return;
     for (size_t i = 0; i < t->n; i++)
-        free(t->list[i].patterns);
+        token_fini(&t->list[i]);
     free(t->list);
     free(t);
+}
+
+bool access_has_tokens(const struct access_tokens *t)
+{
+    if (t == NULL || t->n == 0)
+        return false;
+    return t->list[t->n - 1].source != SOURCE_ANONYMOUS; /* The anonymous token is the first. */
+}
+
+bool access_next_configured(const struct access_tokens *t, size_t *cursor, struct configured_token *out)
+{
+    while (t != NULL && *cursor < t->n) {
+        const struct access_token *token = &t->list[*cursor];
+        *cursor += 1;
+        if (token->source == SOURCE_STORE || token->source == SOURCE_ANONYMOUS)
+            continue;
+        const char *source = token->source == SOURCE_FILE ? "file" : "password";
+        *out = (struct configured_token){.name = token->name, .rights = token->rights, .source = source};
+        return true;
+    }
+    return false;
 }
 
 bool access_quota(const struct access_tokens *t, const char *name, struct quota *out)
@@ -289,7 +476,7 @@ bool access_quota(const struct access_tokens *t, const char *name, struct quota 
 /* ── clients ── */
 
 /* The token of every client while access control is off. */
-static const struct access_token unrestricted = {.name = ACTOR_ANONYMOUS, .secret = "", .is_admin = true};
+static const struct access_token unrestricted = {.name = ACTOR_ANONYMOUS, .source = SOURCE_ANONYMOUS, .is_admin = true};
 
 bool access_secret_equals(const char *secret, const char *candidate)
 {
@@ -302,13 +489,29 @@ bool access_secret_equals(const char *secret, const char *candidate)
     return differ == 0;
 }
 
-void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
+/* Like access_login, for the hash of a secret. "" selects the anonymous rights, and NULL no token. */
+static void login_by_hash(struct access_client *c, const struct access_tokens *t, const char *hash)
 {
     if (t == NULL)
         c->token = &unrestricted;
     else
-        c->token = find(t, empty_if_null(secret));
+        c->token = hash != NULL ? find(t, hash) : NULL;
     snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
+}
+
+void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
+{
+    char hash[TOKEN_HASH_LEN + 1] = "";
+    bool needs_hash = t != NULL && secret != NULL && secret[0] != '\0';
+    if (needs_hash && !access_hash(secret, hash))
+        login_by_hash(c, t, NULL);
+    else
+        login_by_hash(c, t, hash);
+}
+
+bool access_may_create_first(const struct access_client *c, const struct access_tokens *t)
+{
+    return c->is_operator && !access_has_tokens(t);
 }
 
 struct actor_fields actor_split(const char *actor)
@@ -330,7 +533,7 @@ bool access_reload(struct access_client *c, const struct access_tokens *t)
 {
     const struct access_token *old = c->token;
     if (old != NULL) {
-        access_login(c, t, old->secret);
+        login_by_hash(c, t, old->hash);
         if (c->token != NULL)
             return has_same_rights(old, c->token);
     }
@@ -340,7 +543,7 @@ bool access_reload(struct access_client *c, const struct access_tokens *t)
 
 bool access_is_authenticated(const struct access_client *c)
 {
-    return c->token != NULL && c->token->secret[0] != '\0';
+    return c->token != NULL && c->token->source != SOURCE_ANONYMOUS;
 }
 
 const char *access_name(const struct access_client *c)

@@ -99,7 +99,11 @@ libcli_a_SOURCES = \
 	src/cli/signals.c \
 	src/cli/signals.h \
 	src/cli/stream.c \
-	src/cli/stream.h
+	src/cli/stream.h \
+	src/cli/token/create.c \
+	src/cli/token/file.c \
+	src/cli/token/file.h \
+	src/cli/token/token.h
 # `rollcall` does not link libsys.a, which needs the event loop.
 libcli_a_SOURCES += src/sys/sd_notify.c
 

@@ -348,8 +348,8 @@ static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e
     return 0;
 }
 
-/* Sends AUTH with the password from the password file. Returns 0, ERR_NOAUTH for any error reply, or the error of
- * reading the file or of the request. */
+/* Sends AUTH with the password from the password file. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
+ * tokens, ERR_NOAUTH for any other error reply, or the error of reading the file or of the request. */
 static int authenticate(struct client *c, struct err *e)
 {
     char password[PASSWORD_MAX];
@@ -360,7 +360,7 @@ static int authenticate(struct client *c, struct err *e)
     if (rc != 0)
         return rc;
     if (r.type == REPLY_ERROR)
-        rc = err_set(e, ERR_NOAUTH, "%s", r.text);
+        rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s", r.text);
     reply_fini(&r);
     return rc;
 }

@@ -10,6 +10,7 @@
 #include "cli/reply.h"
 
 #define CLIENT_DEFAULT_SERVER "127.0.0.1:5380"
+#define CLIENT_DEFAULT_SOCKET "/run/rollcall/rollcall.sock"
 #define CLIENT_DEFAULT_PORT   "5380"
 #define CLIENT_ARGS_MAX       4096
 #define CLIENT_INTERRUPT_MS   250 /* grace period after an interrupt; enough for a healthy server to reply */

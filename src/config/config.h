@@ -15,7 +15,8 @@
 #include "registry/registry.h"
 #include "spec/check_spec.h"
 
-#define CONFIG_CPUS_MAX     1024 /* capacity of the kernel's cpu_set_t */
+#define CONFIG_CPUS_MAX     1024                /* capacity of the kernel's cpu_set_t */
+#define CONFIG_STATE_DIR    "/var/lib/rollcall" /* the default */
 #define CONFIG_LIST_MAX     32
 #define CONFIG_SUBNETS_MAX  256     /* subnets per region; about as many as fit on one line */
 #define CONFIG_HOST_MAX     255     /* maximum length of a host name, in bytes */
@@ -123,6 +124,7 @@ struct config {
     struct {
         char *tokens;    /* path of the token file, or NULL */
         char *anonymous; /* rights of clients without a token, or NULL */
+        bool is_closed;
     } access;
     struct {
         struct config_listen listen[CONFIG_LIST_MAX];
@@ -160,9 +162,10 @@ struct config_override {
 extern const struct config_section server_section, dns_section, registry_section, service_section, region_section,
     script_section, access_section;
 
-static inline bool config_has_credentials(const struct config *c)
+/* Returns whether the configuration closes the server, whatever its store contains. */
+static inline bool config_is_closed(const struct config *c)
 {
-    return c->access.tokens != NULL || c->registry.password_file != NULL;
+    return c->access.is_closed || c->access.tokens != NULL || c->registry.password_file != NULL;
 }
 
 struct config_source {

@@ -95,7 +95,7 @@ static const struct option server_options[] = {
              "sockets. With yes, a forbidden system call fails and the kernel logs it. With strict, the server logs "
              "the call and exits. The value no disables the sandbox. Check scripts have fewer restrictions, but cannot "
              "gain privileges through sudo or other setuid programs."},
-    {"server", "state_dir", &option_path, AT(server.state_dir), .value = "/var/lib/rollcall", .max = PATH_BYTES,
+    {"server", "state_dir", &option_path, AT(server.state_dir), .value = CONFIG_STATE_DIR, .max = PATH_BYTES,
      .is_fixed = true, .help = "Directory for persistent data, such as the SQLite database."},
     {"server", "log", &option_word, AT(server.log), .value = "stderr", .words = log_words, .is_fixed = true,
      .help = "Destination of log messages."},
@@ -112,11 +112,15 @@ const struct config_section server_section = {
     "server", OPTIONS(server_options), .help = "Settings of the server process: threads, privileges and logging."};
 
 static const struct option access_options[] = {
+    {"access", "closed", &option_yesno, AT(access.is_closed), .value = "no",
+     .help = "Whether clients need a token even while the server has none. Otherwise, every client has full access "
+             "until rollcall token create has stored the first token, or a token file, a password or anonymous rights "
+             "are configured. Only root and the server's user can create the first token, on a Unix socket."},
     {"access", "tokens", &option_path, AT(access.tokens), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/tokens",
-     .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create. A reload applies "
-             "changes to open connections too. Without tokens, a password or anonymous rights, every client has full "
-             "access."},
+     .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create --file. These "
+             "tokens are valid on this server, in addition to the stored ones. A reload applies changes to open "
+             "connections too."},
     {"access", "anonymous", &option_phrase, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
      .sharing = OPTION_SHARED,
      .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
@@ -134,9 +138,9 @@ static int verify_registry_listen(const struct ini_section *s, const struct conf
 {
     for (size_t i = 0; i < c->registry.n_listen; i++) {
         const struct config_listen *l = &c->registry.listen[i];
-        if (!config_listen_is_local(l) && !config_has_credentials(c) && !c->registry.insecure)
+        if (!config_listen_is_local(l) && !config_is_closed(c) && !c->registry.insecure)
             return ini_error(s, "listen", e,
-                             "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
+                             "%.120s can be reached from other machines: set [access] closed = yes, or insecure = yes",
                              l->text);
         for (size_t k = 0; k < c->dns.n_listen; k++)
             if (!l->is_unix && config_listen_is_same(l, &c->dns.listen[k]))
@@ -168,7 +172,8 @@ static const struct option registry_options[] = {
     {"registry", "listen", &option_listen, LIST_AT(registry.listen, registry.n_listen),
      .value = "127.0.0.1:5380, unix:/run/rollcall/rollcall.sock", .dev_value = "127.0.0.1:5380", .is_fixed = true,
      .help = "Addresses on which the server accepts rollcall protocol connections, as address:port, [v6]:port or "
-             "unix:/path. A non-loopback address requires [access] tokens or insecure = yes. The directory of a Unix "
+             "unix:/path. A non-loopback address requires [access] closed = yes, a token file or insecure = yes. The "
+             "directory of a Unix "
              "socket is created if its parent exists."},
     {"registry", "password_file", &option_text, AT(registry.password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/password",

@@ -21,6 +21,7 @@ libdaemon_a_SOURCES = \
 	src/daemon/shared.h \
 	src/daemon/shared_copy.c \
 	src/daemon/storage.c \
+	src/daemon/tokens.c \
 	src/daemon/upgrade/handover.c \
 	src/daemon/upgrade/handover.h \
 	src/daemon/upgrade/hosts.c \

@@ -10,7 +10,7 @@
 
 struct inputs {
     struct config *config;
-    struct access_tokens *tokens;
+    struct access_tokens *tokens; /* the configured ones, or NULL; modules use struct server_tokens */
     struct zones names;
     struct module_files files;
 };

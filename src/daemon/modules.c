@@ -9,8 +9,7 @@
 /* Returns the settings for the module at index `i` of module_table. */
 static struct module_settings settings_of(size_t i, const struct inputs *in, const struct connection_limits *limits)
 {
-    return (struct module_settings){
-        .config = in->config, .tokens = in->tokens, .limits = *limits, .files = in->files.of[i]};
+    return (struct module_settings){.config = in->config, .limits = *limits, .files = in->files.of[i]};
 }
 
 int modules_load(struct config *c, struct module_files *files, struct err *e)
@@ -58,6 +57,8 @@ int modules_start(struct server *s, enum module_stage stage, struct err *e)
         m->is_running[i] = true; /* also after a failure, so that `stop` cleans up */
         if (rc != 0)
             return rc;
+        if (module_table[i].module->on_tokens != NULL)
+            module_table[i].module->on_tokens(m->state[i], s->tokens.current);
     }
     return 0;
 }
@@ -123,6 +124,24 @@ void modules_setting(struct modules *m, const struct registry_setting *setting)
         const struct module *module = module_table[i].module;
         if (m->is_running[i] && module->on_setting != NULL)
             module->on_setting(m->state[i], setting);
+    }
+}
+
+void modules_tokens(struct modules *m, const struct access_tokens *tokens)
+{
+    for (size_t i = 0; i < n_modules; i++) {
+        const struct module *module = module_table[i].module;
+        if (m->is_running[i] && module->on_tokens != NULL)
+            module->on_tokens(m->state[i], tokens);
+    }
+}
+
+void modules_each_client(const struct modules *m, access_client_fn *visit, void *arg)
+{
+    for (size_t i = 0; i < n_modules; i++) {
+        const struct module *module = module_table[i].module;
+        if (m->is_running[i] && module->each_client != NULL)
+            module->each_client(m->state[i], visit, arg);
     }
 }
 

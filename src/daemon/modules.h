@@ -58,6 +58,10 @@ void modules_emit(struct modules *m, enum module_event event);
 void modules_change(struct modules *m, const struct effect *change);
 /* Passes a changed setting to each running module. */
 void modules_setting(struct modules *m, const struct registry_setting *setting);
+/* Passes a new token set to each running module. */
+void modules_tokens(struct modules *m, const struct access_tokens *tokens);
+/* Calls `visit` for each connection of a client to a running module. */
+void modules_each_client(const struct modules *m, access_client_fn *visit, void *arg);
 /* Returns the earliest monotonic time at which a running module has work, or UINT64_MAX. */
 uint64_t modules_next_ms(const struct modules *m);
 /* Returns the combined status of the running modules. */

@@ -66,6 +66,8 @@ int server_read_and_apply(struct server *s, struct err *e)
     if (s->inputs != s->initial && s->inputs != s->at_workers)
         inputs_free(s->inputs);
     s->inputs = next;
+    s->tokens.is_outdated = true;
+    server_tokens_update(s);
     return 0;
 }
 

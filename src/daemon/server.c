@@ -48,6 +48,8 @@ static void on_module_event(void *arg, enum module_event event)
     if (event == MODULE_SYNCED) {
         (void)server_shared_update(s); /* before the modules start to accept requests */
         server_restore_health(s);
+        s->tokens.is_outdated = true;
+        server_tokens_update(s);
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
     if (event == MODULE_ADDRESSES_CHANGED) {
@@ -75,6 +77,11 @@ static const char *not_ready(void *arg)
     return modules_status(&s->modules).not_ready;
 }
 
+static void each_client(void *arg, access_client_fn *visit, void *visit_arg)
+{
+    modules_each_client(&((struct server *)arg)->modules, visit, visit_arg);
+}
+
 struct daemon_callbacks server_callbacks(struct server *s)
 {
     return (struct daemon_callbacks){
@@ -83,6 +90,7 @@ struct daemon_callbacks server_callbacks(struct server *s)
         .shut_down = on_shut_down,
         .collect = server_collect,
         .not_ready = not_ready,
+        .each_client = each_client,
     };
 }
 
@@ -104,6 +112,8 @@ static void on_setting(void *arg, const struct registry_setting *setting)
     struct server *s = arg;
     if (setting->kind == SETTING_CONFIG)
         s->shared.may_differ = true; /* A reload must not run inside the core. */
+    if (setting->kind == SETTING_TOKEN)
+        s->tokens.is_outdated = true;
     modules_setting(&s->modules, setting);
 }
 
@@ -134,6 +144,7 @@ static void on_iteration_end(void *arg)
     core_tick(s->core, s->time);
     if (server_shared_update(s))
         core_tick(s->core, s->time); /* The reply to SHARED APPLY is sent only after its effect is published. */
+    server_tokens_update(s);         /* before a reply or a change reaches any client */
     modules_emit(&s->modules, MODULE_AFTER_CORE);
     server_reload_tick(s);
     old_process_tick(s);
@@ -215,7 +226,7 @@ static uint64_t first_revision(const struct server *s)
 static bool lookup_quota(void *arg, const char *token, struct quota *out)
 {
     const struct server *s = arg;
-    return access_quota(s->inputs->tokens, token, out);
+    return access_quota(s->tokens.current, token, out);
 }
 
 /* Creates the components that do no I/O. server_free frees them, also after a failure. */
@@ -388,6 +399,9 @@ static int start_core(struct server *s, struct err *e)
 static int restore_registry(struct server *s, struct err *e)
 {
     int rc = server_store_load(s, e);
+    if (rc != 0)
+        return rc;
+    rc = server_tokens_start(s);
     if (rc != 0)
         return rc;
     rc = modules_start(s, MODULE_STAGE_RESTORED, e);
@@ -573,6 +587,7 @@ void server_free(struct server *s)
     if (s->loop != NULL)
         ev_loop_destroy(s->loop);
     free(s->id);
+    access_tokens_free(s->tokens.current);
     server_store_free(s);
     server_shared_fini(s);
     if (s->at_workers != s->inputs && s->at_workers != s->initial)

@@ -18,6 +18,15 @@
 #include "net/hostnet/module.h"
 #include "net/sockets.h"
 
+struct server_tokens {
+    struct access_tokens *current; /* NULL while the server is open */
+    bool is_outdated;              /* One of the sources of `current` has changed. */
+    bool has_had_stored;           /* The store has or once had a token. */
+    bool needs_marker;             /* The state directory does not record that yet. */
+    uint64_t marker_retry_ms;
+    bool has_warned; /* The log says that there is no token. */
+};
+
 struct server {
     struct lifecycle lifecycle;
     struct config_source source; /* borrowed; read again on reload */
@@ -25,6 +34,7 @@ struct server {
     struct inputs *initial;      /* the startup configuration, for options that a reload cannot change */
     struct inputs *at_workers;   /* what the modules of MODULE_STAGE_DNS started with; kept like `initial` */
     struct shared_state shared;
+    struct server_tokens tokens;
     struct sockets sockets;
     struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */
     unsigned n_workers;
@@ -125,6 +135,14 @@ void server_reload_listen(struct server *s);
 /* Makes the server with this PID reload, and waits for the result. Returns 0, ERR_IO if there is no reply, or
  * ERR_BADARG with the server's reason if the reload has failed. */
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
+
+/* ── tokens.c ── */
+
+/* Builds the first token set, once a local store has been loaded. Returns 0 or ERR_NOMEM. */
+int server_tokens_start(struct server *s) MUST_CHECK;
+/* If tokens.is_outdated is set, builds the token set again and passes it to the modules. If memory runs out, the next
+ * call tries again. */
+void server_tokens_update(struct server *s);
 
 /* ── limits.c ── */
 

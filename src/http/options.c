@@ -33,18 +33,18 @@ static int set_own_subdomain(const struct ini_section *s, struct config *c, stru
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_http *http = s->values;
-    bool is_open = !config_has_credentials(c) && !http->insecure;
+    bool is_open = !config_is_closed(c) && !http->insecure;
     for (size_t i = 0; is_open && i < http->n_listen; i++) {
         if (!config_listen_is_local(&http->listen[i]))
             return ini_error(s, "listen", e,
-                             "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
+                             "%.120s can be reached from other machines: set [access] closed = yes, or insecure = yes",
                              http->listen[i].text);
     }
     for (size_t i = 0; is_open && http->tls_client_ca == NULL && i < http->n_tls_listen; i++) {
         if (!config_listen_is_local(&http->tls_listen[i]))
             return ini_error(
                 s, "tls_listen", e,
-                "%.120s can be reached from other machines: set [access] tokens or tls_client_ca, or insecure = yes",
+                "%.120s can be reached from other machines: set [access] closed = yes, tls_client_ca or insecure = yes",
                 http->tls_listen[i].text);
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
@@ -70,7 +70,8 @@ static const struct option_type option_datacenter = {"word", .set = datacenter_s
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
      .help = "Addresses on which the server accepts plain HTTP, as address:port, [v6]:port or unix:/path. An empty "
-             "value disables plain HTTP. A non-loopback address requires [access] tokens or insecure = yes."},
+             "value disables plain HTTP. A non-loopback address requires [access] closed = yes, a token file or "
+             "insecure = yes."},
     {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .sample = "0.0.0.0:8501", .is_fixed = true,
      .help =
          "Addresses on which the server accepts HTTPS. Requires tls_cert and tls_key. If empty, HTTPS is disabled."},

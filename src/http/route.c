@@ -198,6 +198,17 @@ bool http_is_allowed(const struct http_call *call, enum access_right right, cons
     return access_allows(&call->access, right, service);
 }
 
+static bool is_joining(const struct http_call *call)
+{
+    const bool *flag = call->server->app.is_joining;
+    return flag != NULL && *flag;
+}
+
+static enum http_outcome refuse_while_joining(struct http_call *call)
+{
+    return http_fail(call, 503, "this node has not loaded the registry from etcd yet; use another node");
+}
+
 bool http_call_authorize(struct http_call *call)
 {
     const char *secret = call->request->token;
@@ -205,7 +216,11 @@ bool http_call_authorize(struct http_call *call)
     if (http_is_allowed(call, call->route->right, call->args[0]))
         return true;
     bool is_unknown_token = secret != NULL && call->access.token == NULL;
-    if (call->stream == NULL)
+    if (call->stream != NULL)
+        return false;
+    if (is_joining(call) && !access_is_authenticated(&call->access)) /* The stored tokens are not loaded either. */
+        (void)refuse_while_joining(call);
+    else
         (void)http_fail(call, 403, is_unknown_token ? "ACL not found" : "Permission denied");
     return false;
 }
@@ -334,8 +349,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
 static bool lacks_registry(const struct http_call *call)
 {
     static const char status_prefix[] = "/v1/status/";
-    const bool *is_joining = call->server->app.is_joining;
-    if (is_joining == NULL || !*is_joining)
+    if (!is_joining(call))
         return false;
     if (call->route->can_wait)
         return true;
@@ -359,7 +373,7 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         result = NULL;
     }
     if (lacks_registry(call))
-        return http_fail(call, 503, "this node has not loaded the registry from etcd yet; use another node");
+        return refuse_while_joining(call);
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};
         return HTTP_EVENT;

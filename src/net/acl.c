@@ -8,6 +8,7 @@
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 void acl_init(struct acl *a)
 {
@@ -85,6 +86,8 @@ void acl_identify(int fd, struct access_client *out)
         (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &user, &(socklen_t){sizeof(user)});
         snprintf(out->address, sizeof(out->address), "unix:%u", (unsigned)user.uid);
         out->is_local = true;
+        /* A health check of this process could be aimed at its own socket. */
+        out->is_operator = (user.uid == 0 || user.uid == geteuid()) && user.pid != getpid();
         return;
     }
     struct cookie_client from = acl_client(&peer, NULL);

@@ -12,6 +12,7 @@ libprotocol_a_SOURCES = \
 	src/protocol/command_read.c \
 	src/protocol/command_reply.c \
 	src/protocol/command_shared.c \
+	src/protocol/command_token.c \
 	src/protocol/command_watch.c \
 	src/protocol/command_write.c \
 	src/protocol/listing.c \

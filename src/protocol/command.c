@@ -81,6 +81,9 @@ static const struct command table[] = {
     {"SHARED", 1, 5, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[SECRETS | DIFF|APPLY <name> <text> [FORCE]]",
      "returns the shared settings, compares them with a text, or replaces them", command_shared},
+    {"TOKEN", 2, 5, RIGHT_NONE, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "LIST [HASHES] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | CLIENTS",
+     "lists, creates or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
     {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
     {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, COMMAND_READS, "[2|3 [AUTH name token] [SETNAME name]]",
@@ -255,6 +258,18 @@ static void reply_denied(struct command_call *call, enum access_right right, con
         (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
 }
 
+static enum command_outcome reply_starting(struct command_call *call)
+{
+    return command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
+}
+
+enum command_outcome command_fail_auth(struct command_call *call, const char *message)
+{
+    if (call->server->is_starting)
+        return reply_starting(call);
+    return command_fail(call, ERR_NOAUTH, "%s", message);
+}
+
 bool command_authorize(struct command_call *call, enum access_right right, const char *service)
 {
     const struct access_client *c = &call->client->access;
@@ -264,7 +279,7 @@ bool command_authorize(struct command_call *call, enum access_right right, const
     if (access_is_authenticated(c))
         reply_denied(call, right, service);
     else
-        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <token>");
+        (void)command_fail_auth(call, "authentication required: send AUTH <token>");
     return false;
 }
 
@@ -291,7 +306,7 @@ static bool may_run(const struct command *cmd, struct command_call *call)
     if (!command_authorize(call, cmd->right, service))
         return false;
     if ((cmd->flags & COMMAND_NEEDS_REGISTRY) != 0 && call->server->is_starting) {
-        (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
+        (void)reply_starting(call);
         return false;
     }
     return true;

@@ -87,7 +87,8 @@ struct command_server {
     const char *version;
     const struct access_tokens *tokens; /* NULL if authentication is not required */
     metrics_collect_fn *collect;        /* emits all metrics of the server, for INFO */
-    void *collect_arg;
+    void (*each_client)(void *daemon, access_client_fn *visit, void *arg); /* of the protocol and HTTP; may be NULL */
+    void *daemon;                          /* the first argument of `collect` and `each_client` */
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct command_tasks *tasks;
     const struct command_shared *shared_settings;
@@ -164,9 +165,9 @@ bool command_takes_text(const struct command *cmd);
 
 /* Runs `cmd`, which is NULL for an unknown command. Requires argc >= 1. Errors are written as replies. */
 enum command_outcome command_run(const struct command *cmd, struct command_call *call);
-/* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, SHARED
- * with a text, and an OVERRIDE or HOST that writes, from a client that has some right and is not a cluster node. Reads
- * only server, client, argv and argc from `call`; the arguments need not be NUL-terminated. */
+/* Returns true if the caller must complete an EVENT_SYNC before running the command: for LIST ... CONSISTENT, and for
+ * a command that writes a setting, from a client that may have a right to it and is not a cluster node. Reads only
+ * server, client, argv and argc from `call`; the arguments need not be NUL-terminated. */
 bool command_must_sync(const struct command *cmd, const struct command_call *call);
 /* The result of NOTIFY TEST, which command_write_test writes as the reply. */
 struct command_test {

@@ -28,8 +28,9 @@ static bool authenticate(struct command_call *call, const struct resp_arg *user,
     }
     access_login(&candidate, call->server->tokens, secret->text);
     if (!access_is_authenticated(&candidate) || !is_name_of_token(user, &candidate)) {
-        call->client->auth_failures++;
-        (void)command_fail(call, ERR_NOAUTH, "invalid password, token or token name");
+        if (!call->server->is_starting)
+            call->client->auth_failures++;
+        (void)command_fail_auth(call, "invalid password, token or token name");
         return false;
     }
     call->client->access = candidate;
@@ -118,8 +119,9 @@ enum command_outcome command_hello(struct command_call *call)
         if (!authenticate(call, user, secret))
             return COMMAND_REPLIED;
     }
-    if (!access_allows(&call->client->access, RIGHT_ANY, NULL))
-        return command_fail(call, ERR_NOAUTH, "authentication required: send HELLO 3 AUTH default <token>");
+    const struct access_client *client = &call->client->access;
+    if (!access_allows(client, RIGHT_ANY, NULL) && !access_may_create_first(client, call->server->tokens))
+        return command_fail_auth(call, "authentication required: send HELLO 3 AUTH default <token>");
     if (name != NULL) {
         if (!set_name(call, name))
             return COMMAND_REPLIED;

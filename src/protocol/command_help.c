@@ -44,7 +44,7 @@ enum command_outcome command_info(struct command_call *call)
     buf_init(&text, INFO_TEXT_MAX);
     for (size_t i = 0; i < INFO_SECTIONS; i++)
         buf_init(&sections[i], INFO_TEXT_MAX);
-    call->server->collect(call->server->collect_arg, &(struct metric_sink){.sections = sections});
+    call->server->collect(call->server->daemon, &(struct metric_sink){.sections = sections});
     for (size_t i = 0; i < INFO_SECTIONS; i++) {
         if (!is_requested(call, info_section_names[i]))
             continue;

@@ -30,6 +30,8 @@ command_handler command_node, command_peer, command_forget;
 command_handler command_notify;
 /* command_shared.c */
 command_handler command_shared;
+/* command_token.c */
+command_handler command_token;
 /* command_flush.c */
 command_handler command_flush;
 /* command_help.c */
@@ -49,6 +51,10 @@ enum command_outcome command_bad_arg(struct command_call *call, size_t at, const
 /* Returns true if the client has `right` for `service`, or for all services if that is NULL. Otherwise writes a -NOPERM
  * reply, or -NOAUTH if the client has not authenticated. */
 bool command_authorize(struct command_call *call, enum access_right right, const char *service) MUST_CHECK;
+
+/* Rejects a client without a valid token: with -NOAUTH and `message`, or with -UNAVAILABLE while the node has not
+ * loaded the stored tokens. Returns COMMAND_REPLIED. */
+enum command_outcome command_fail_auth(struct command_call *call, const char *message);
 
 /* Returns true if `service` is a valid name that the client may read. Otherwise writes an error reply. */
 bool command_check_readable(struct command_call *call, const char *service) MUST_CHECK;

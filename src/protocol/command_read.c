@@ -82,23 +82,26 @@ enum command_outcome command_pick(struct command_call *call)
 
 #define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
-/* Returns true for LIST ... CONSISTENT, for SHARED with a text, and for an OVERRIDE or HOST that writes. An override is
- * decided on the registry's contents, so it must see the writes of all nodes. */
+/* Returns true for LIST ... CONSISTENT, and for a command that writes a setting. The write is decided on the
+ * registry's contents, so it must see the writes of all nodes. */
 static bool needs_current_registry(const struct command *cmd, const struct command_call *call)
 {
     if (cmd->run == command_list)
         return command_is(&call->argv[call->argc - 1], "CONSISTENT");
     if (cmd->run == command_shared)
         return call->argc > 2;
+    if (cmd->run == command_token)
+        return call->argc > 1 && !command_is(&call->argv[1], "LIST");
     bool can_override = cmd->run == command_override || cmd->run == command_host;
     return can_override && call->argc > 2;
 }
 
 bool command_must_sync(const struct command *cmd, const struct command_call *call)
 {
-    if (!needs_current_registry(cmd, call))
+    const struct access_client *client = &call->client->access;
+    if (call->client->is_node || !needs_current_registry(cmd, call))
         return false;
-    return !call->client->is_node && access_allows(&call->client->access, RIGHT_ANY, NULL);
+    return client->is_operator || access_allows(client, RIGHT_ANY, NULL);
 }
 
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing)

@@ -34,6 +34,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
         /* The reply is 1 if an override was removed, and otherwise the seconds until it is safe to stop. */
         resp_int(w, reply->u.reply.removed ? 1 : reply->u.reply.safe_s);
         break;
+    case EVENT_TOKEN:
     case EVENT_REPORT:
     case EVENT_CONFIG:
     case EVENT_PROBE_RESULT:

@@ -79,6 +79,10 @@ libregistry_a_SOURCES = \
 	src/registry/setting/write.c \
 	src/registry/setting/write.h \
 	src/registry/store.h \
+	src/registry/token/format.c \
+	src/registry/token/request.c \
+	src/registry/token/request.h \
+	src/registry/token/token.h \
 	src/registry/write/commit.c \
 	src/registry/write/commit.h \
 	src/registry/write/install.c \

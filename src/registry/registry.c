@@ -18,6 +18,7 @@
 #include "registry/private.h"
 #include "registry/resolved.h"
 #include "registry/setting/write.h"
+#include "registry/token/request.h"
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
 #include "registry/write/request.h"
@@ -131,6 +132,8 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
         return override_event(r, ev, now_ms, out);
     case EVENT_CONFIG:
         return shared_config_event(r, ev, now_ms, out);
+    case EVENT_TOKEN:
+        return token_event(r, ev, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);
     case EVENT_SESSION_CLOSED:

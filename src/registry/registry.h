@@ -43,6 +43,7 @@
 #include "registry/effects.h"
 #include "registry/instance.h"
 #include "registry/override/override.h"
+#include "registry/token/token.h"
 
 #define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
 
@@ -70,6 +71,7 @@ enum event_type {
     EVENT_REPORT,
     EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
     EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
+    EVENT_TOKEN,          /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
@@ -123,6 +125,7 @@ struct event {
             const char *text; /* A valid value; see registry/setting/shared_config.h. */
             size_t len;
         } config;
+        struct token_request token;
         enum instance_state overlay;
         struct {
             bool is_on;

@@ -10,11 +10,10 @@
 #ifndef SYS_MODULE_H
 #define SYS_MODULE_H
 
+#include "access/access.h"
 #include "base/metrics.h"
 #include "config/config.h"
 #include "sys/loop.h"
-
-struct access_tokens;
 
 enum module_event {
     /* Emitted in each event loop iteration, in this order. */
@@ -79,6 +78,7 @@ struct daemon_callbacks {
     void (*shut_down)(void *arg, enum stop_reason reason); /* makes the event loop return and the process exit */
     metrics_collect_fn *collect;                           /* emits all metrics of the process */
     const char *(*not_ready)(void *arg);                   /* returns module_status.not_ready */
+    void (*each_client)(void *arg, access_client_fn *visit, void *visit_arg); /* asks all running modules */
 };
 
 /* The options that limit connections, reduced to fit the open file limit. */
@@ -91,7 +91,6 @@ struct connection_limits {
  * Those of a reload stay valid until the next call of `reloaded` has returned. */
 struct module_settings {
     const struct config *config;
-    const struct access_tokens *tokens;
     struct connection_limits limits;
     const void *files; /* what this module's `load` has read */
 };
@@ -126,6 +125,10 @@ struct module {
     void (*on_event)(void *self, enum module_event event);
     void (*on_change)(void *self, const struct effect *change); /* receives every registry change, unfiltered */
     void (*on_setting)(void *self, const struct registry_setting *setting); /* the same for settings */
+    /* Receives the token set after the start and after each change. The previous one is valid until it returns. */
+    void (*on_tokens)(void *self, const struct access_tokens *tokens);
+    /* Calls `visit` for each connection of a client, but not for those of other nodes. */
+    void (*each_client)(const void *self, access_client_fn *visit, void *arg);
     uint64_t (*next_ms)(const void *self); /* monotonic time of the next work, or UINT64_MAX */
     void (*status)(const void *self, struct module_status *status);
     /* Also called for a disabled module, whose state is zero, so that INFO lists the same fields. */

@@ -20,7 +20,6 @@
 #define TOP_DURATION_MS 10000
 #define TOP_ROWS        10
 #define TOP_ROWS_MAX    100
-#define DEFAULT_SOCKET  "/run/rollcall/rollcall.sock"
 
 enum { KEY_TOP = 1, KEY_DURATION, KEY_COUNT, KEY_LOCAL };
 
@@ -260,10 +259,10 @@ static int find_sources(struct query_view *v)
  * user's groups. Returns false if the source has another address, or there is no such socket. */
 static bool switch_to_unix_socket(struct query_source *s)
 {
-    if (strcmp(s->options.server, CLIENT_DEFAULT_SERVER) != 0 || access(DEFAULT_SOCKET, W_OK) != 0)
+    if (strcmp(s->options.server, CLIENT_DEFAULT_SERVER) != 0 || access(CLIENT_DEFAULT_SOCKET, W_OK) != 0)
         return false;
     client_close(&s->client);
-    s->options.server = "unix:" DEFAULT_SOCKET;
+    s->options.server = "unix:" CLIENT_DEFAULT_SOCKET;
     client_init(&s->client, &s->options);
     return true;
 }

@@ -97,9 +97,10 @@ const struct cli_command cli_commands[] = {
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"
      "transcript without passwords and exits with status 1.\n",
      NULL, cli_cmd_notify},
-    {"token", "create [--file FILE] NAME RIGHTS...", "generate an access token and add it to the token file",
+    {"token", "create [OPTIONS] NAME RIGHTS... | list | revoke NAME", "create, list or revoke access tokens",
      "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such as\n"
-     "'web,api-*'. The token becomes valid when the server reloads.\n"
+     "'web,api-*'. Changes take effect at all nodes within a second.\n"
+     "The first token closes an open server. It must be an admin token, and root creates it on the server's host.\n"
      "storage_quota=SIZE (default: 96m) and rate_quota=SIZE (per second, default: 100k) change its quotas.\n"
      "`rollcall status registry` shows what each token uses.\n",
      token_options, cli_cmd_token},

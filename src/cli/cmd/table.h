@@ -53,7 +53,7 @@ int cli_cmd_restore(struct cli *cli, struct args *a);
 int cli_cmd_config(struct cli *cli, struct args *a);
 /* Lists the notifiers or, with "test NAME", sends a test message. */
 int cli_cmd_notify(struct cli *cli, struct args *a);
-/* Appends a new random token to the token file, and prints it. Does not contact the server. */
+/* Creates, lists or revokes tokens. */
 int cli_cmd_token(struct cli *cli, struct args *a);
 /* Diagnoses name resolution on this host or, with --snippet, prints a resolver's configuration. */
 int cli_cmd_doctor(struct cli *cli, struct args *a);

@@ -1,116 +1,222 @@
-/* rollcall token create: appends a random token to the token file and prints it. It needs no server, so it can create
- * the first token. */
-#include <errno.h>
-#include <fcntl.h>
-#include <grp.h>
-#include <inttypes.h>
-#include <stdio.h>
+/* rollcall token: creates, lists and revokes tokens. */
+#include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "access/access.h"
 #include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+#include "cli/token/token.h"
 
-#define DEFAULT_FILE "/etc/rollcall/tokens"
+enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE };
 
 const struct arg_row token_options[] = {
-    {1, 0, "file", "FILE", "the file that [access] tokens names (default: " DEFAULT_FILE ")"},
+    {KEY_OUTPUT, 'o', "output", "FILE", "create: keep the token in FILE; the command can then be repeated"},
+    {KEY_REPLACE, 0, "replace", NULL, "create: give an existing name a new secret, and end the old one"},
+    {KEY_YES, 'y', "yes", NULL, "do not ask for confirmation"},
+    {KEY_FILE, 0, "file", "FILE", "create: add the token to a server's token file, without asking the server"},
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Lets the server's group read a new file, because a reload reads it without root privileges. */
-static void share_with_server(int fd)
+static int fetch_list(struct cli *cli, struct reply *out)
 {
-    const struct group *server = getgrnam("rollcall");
-    if (server == NULL)
-        return;
-    if (fchown(fd, (uid_t)-1, server->gr_gid) == 0)
-        (void)fchmod(fd, 0640);
+    return cli_request(cli, (const char *const[]){"TOKEN", "LIST"}, 2, REPLY_LIST, out);
 }
 
-/* Appends a line, after completing an unterminated last line. Returns false with errno set on failure. An empty file is
- * first made readable for the server's group, and the result is synced. */
-static bool write_line(int fd, const char *line)
+static bool is_stored(const struct reply *token)
 {
-    char last = '\n';
-    off_t size = lseek(fd, 0, SEEK_END);
-    if (size < 0)
-        return false;
-    if (size == 0)
-        share_with_server(fd);
-    else if (pread(fd, &last, 1, size - 1) != 1)
-        return false;
-    if (dprintf(fd, "%s%s\n", last == '\n' ? "" : "\n", line) <= 0)
-        return false;
-    return fsync(fd) == 0;
+    return strcmp(reply_field_text(token, "source", ""), "store") == 0;
 }
 
-static int fail_write(const char *path)
+/* ── list ── */
+
+static int compare_by_name(const void *a, const void *b)
 {
-    return cli_fail(CLI_REFUSED, "token create: cannot write %s: %s; run as root or use --file", path, strerror(errno));
+    int order = strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
+    if (order != 0)
+        return order;
+    return strcmp(reply_field_text(a, "source", ""), reply_field_text(b, "source", ""));
 }
 
-/* Appends a line to the token file, which is created if necessary. Prints any error and returns an exit status. */
-static int append(const char *path, const char *line)
+static void add_row(struct screen_table *table, const struct reply *token)
 {
-    int status = CLI_OK;
-    int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return fail_write(path);
-    if (!write_line(fd, line))
-        status = fail_write(path);
-    close(fd);
-    return status;
-}
-
-/* Builds the token's line from the operands, validates it as the server would, and appends it to the file. Prints any
- * error and returns an exit status. */
-static int create(const struct cli *cli, const struct args *a, const char *path, const char *secret)
-{
-    struct access_tokens *parsed = NULL;
-    struct err e;
-    struct buf line;
-    buf_init(&line, 0);
-    buf_printf(&line, "%s %s", a->operands[1], secret);
-    for (int i = 2; i < a->n_operands; i++)
-        buf_printf(&line, " %s", a->operands[i]);
-    const struct access_sources from = {.path = "new token", .text = buf_cstr(&line), .len = line.len};
-    int status;
-    if (line.failed)
-        status = cli_usage(cli, "out of memory");
-    else if (access_tokens_new(&from, &parsed, &e) != 0)
-        status = cli_usage(cli, "%s", e.text);
+    struct buf changed;
+    buf_init(&changed, 0);
+    if (is_stored(token))
+        screen_time(&changed, reply_field_number(token, "time_us", 0), true);
     else
-        status = append(path, from.text);
-    access_tokens_free(parsed);
-    buf_fini(&line);
+        buf_putc(&changed, '-');
+    screen_cell(table, reply_field_text(token, "name", "?"));
+    screen_cell(table, reply_field_text(token, "source", "?"));
+    screen_cell(table, buf_cstr(&changed));
+    screen_cell(table, reply_field_is_true(token, "revoked") ? "(revoked)" : reply_field_text(token, "rights", "?"));
+    buf_fini(&changed);
+}
+
+static int list(struct cli *cli)
+{
+    struct reply tokens;
+    struct buf out;
+    int status = fetch_list(cli, &tokens);
+    if (status != CLI_OK)
+        return status;
+    if (tokens.n > 0)
+        qsort(tokens.items, tokens.n, sizeof(*tokens.items), compare_by_name);
+    buf_init(&out, 0);
+    if (cli->is_json) {
+        json_list(&out, &tokens);
+    } else if (tokens.n == 0) {
+        buf_puts(&out, "no tokens\n");
+    } else {
+        struct screen_table table;
+        screen_table_begin(&table, (const char *const[]){"NAME", "SOURCE", "CHANGED", "RIGHTS", NULL}, false);
+        for (size_t i = 0; i < tokens.n; i++)
+            add_row(&table, &tokens.items[i]);
+        screen_table_end(&table, &out);
+    }
+    reply_fini(&tokens);
+    return cli_print(&out);
+}
+
+/* ── revoke ── */
+
+/* What the list of tokens says about one name. */
+struct name_facts {
+    bool is_stored, is_configured;
+    bool is_admin;        /* The stored token is a valid admin token. */
+    bool has_other_admin; /* Another valid token is one. */
+};
+
+static bool is_valid_admin(const struct reply *token)
+{
+    bool is_admin = false;
+    return access_rights_check(reply_field_text(token, "rights", ""), &is_admin, NULL) == 0 && is_admin;
+}
+
+static struct name_facts facts_about(const char *name, const struct reply *tokens)
+{
+    struct name_facts facts = {.is_stored = false};
+    for (size_t i = 0; i < tokens->n; i++) {
+        const struct reply *token = &tokens->items[i];
+        bool has_name = strcmp(reply_field_text(token, "name", ""), name) == 0;
+        if (has_name && is_stored(token)) {
+            facts.is_stored = true;
+            facts.is_admin = is_valid_admin(token);
+        } else {
+            facts.is_configured |= has_name;
+            facts.has_other_admin |= is_valid_admin(token);
+        }
+    }
+    return facts;
+}
+
+static int fail_configured(const char *name)
+{
+    return cli_fail(CLI_REFUSED,
+                    "the server's token file or password defines a token \"%s\", which is still valid; remove it there "
+                    "and reload",
+                    name);
+}
+
+/* Returns CLI_OK if the revocation leaves an admin, or if the user has confirmed it. */
+static int confirm_last_admin(const struct token_args *args, const struct name_facts *facts)
+{
+    if (!facts->is_admin || facts->has_other_admin)
+        return CLI_OK;
+    (void)cli_fail(CLI_OK,
+                   "\"%s\" is the last admin token. The server stays closed, and only root on its host can create "
+                   "another; see rollcall(1).",
+                   args->name);
+    return token_confirm(args);
+}
+
+static int print_revoked(const struct cli *cli, const char *name)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    if (cli->is_json) {
+        struct json j = json_line(&out);
+        json_text(&j, "event", "token_revoked");
+        json_text(&j, "name", name);
+        json_line_end(&j);
+    } else {
+        buf_printf(&out, "revoked %s\n", name);
+    }
+    return cli_print(&out);
+}
+
+static int revoke_stored(struct cli *cli, const struct token_args *args)
+{
+    struct reply reply;
+    int status = fetch_list(cli, &reply);
+    if (status != CLI_OK)
+        return status;
+    const struct name_facts facts = facts_about(args->name, &reply);
+    reply_fini(&reply);
+    if (facts.is_configured && !facts.is_stored)
+        return fail_configured(args->name);
+    status = confirm_last_admin(args, &facts);
+    if (status != CLI_OK)
+        return status;
+    cli->retries = true;
+    status = cli_request(cli, (const char *const[]){"TOKEN", "REVOKE", args->name}, 3, REPLY_TEXT, &reply);
+    if (status != CLI_OK)
+        return status;
+    reply_fini(&reply);
+    status = print_revoked(cli, args->name);
+    return facts.is_configured ? fail_configured(args->name) : status;
+}
+
+/* ── the command line ── */
+
+static int create(struct cli *cli, const struct args *a, struct token_args *args)
+{
+    if (args->file != NULL && (args->output != NULL || args->replaces))
+        return cli_usage(cli, "--file cannot be combined with --output or --replace");
+    for (int i = 1; i < a->n_operands; i++)
+        if (a->operands[i][0] == '\0' || strpbrk(a->operands[i], " \t\r\n#") != NULL)
+            return cli_usage(cli, "invalid argument \"%s\": expected one word without '#'", a->operands[i]);
+    struct buf rights;
+    buf_init(&rights, 0);
+    for (int i = 2; i < a->n_operands; i++)
+        buf_printf(&rights, "%s%s", i > 2 ? " " : "", a->operands[i]);
+    args->rights = buf_cstr(&rights);
+    int status = rights.failed ? cli_fail(CLI_REFUSED, "out of memory") : token_create(cli, args);
+    buf_fini(&rights);
     return status;
+}
+
+static void parse_options(struct cli *cli, struct args *a, struct token_args *out)
+{
+    const struct arg_row *option;
+    while ((option = cli_next_option(cli, a)) != NULL)
+        if (option->key == KEY_OUTPUT)
+            out->output = a->value;
+        else if (option->key == KEY_FILE)
+            out->file = a->value;
+        else if (option->key == KEY_REPLACE)
+            out->replaces = true;
+        else
+            out->is_confirmed = true;
 }
 
 int cli_cmd_token(struct cli *cli, struct args *a)
 {
-    const char *path = DEFAULT_FILE;
-    uint64_t bits[2];
-    char secret[2 * sizeof(bits) + 1];
-    while (cli_next_option(cli, a) != NULL)
-        path = a->value;
-    int status = cli_check_operands(cli, a, 3, a->argc);
+    struct token_args args = {.name = NULL};
+    parse_options(cli, a, &args);
+    int status = cli_check_operands(cli, a, 1, a->argc);
     if (status != CLI_OK)
         return status;
-    if (strcmp(a->operands[0], "create") != 0)
-        return cli_usage(cli, "unknown operation \"%s\"; to revoke a token, delete its line and reload",
-                         a->operands[0]);
-    for (int i = 1; i < a->n_operands; i++)
-        if (a->operands[i][0] == '\0' || strpbrk(a->operands[i], " \t\r\n#") != NULL)
-            return cli_usage(cli, "invalid argument \"%s\": expected one word without '#'", a->operands[i]);
-    if (getrandom(bits, sizeof(bits), 0) != sizeof(bits))
-        return cli_fail(CLI_REFUSED, "token create: cannot obtain random bytes: %s", strerror(errno));
-    snprintf(secret, sizeof(secret), "%016" PRIx64 "%016" PRIx64, bits[0], bits[1]);
-    status = create(cli, a, path, secret);
-    if (status != CLI_OK)
-        return status;
-    printf(cli->is_json ? "{\"token\":\"%s\"}\n" : "%s\n", secret);
-    return cli_fail(CLI_OK, "added %s to %s; reload the server to activate the token", a->operands[1], path);
+    const char *operation = a->operands[0];
+    if (a->n_operands > 1)
+        args.name = a->operands[1];
+    if (strcmp(operation, "create") == 0)
+        return a->n_operands >= 3 ? create(cli, a, &args) : cli_usage(cli, "create needs a name and rights");
+    if (args.file != NULL || args.output != NULL || args.replaces)
+        return cli_usage(cli, "--file, --output and --replace apply only to create");
+    if (strcmp(operation, "list") == 0)
+        return a->n_operands == 1 ? list(cli) : cli_usage(cli, "list takes no argument");
+    if (strcmp(operation, "revoke") == 0)
+        return a->n_operands == 2 ? revoke_stored(cli, &args) : cli_usage(cli, "revoke needs one name");
+    return cli_usage(cli, "unknown operation \"%s\"", operation);
 }

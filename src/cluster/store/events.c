@@ -167,11 +167,12 @@ static int apply_setting(struct cluster_store *s, const char *path, const struct
     setting.len = kv->value_len;
     union setting_value value;
     struct err e = {0};
-    k->is_recoverable = setting_decode(&setting, &value, &e) == 0;
-    if (!k->is_recoverable) {
+    if (setting_decode(&setting, &value, &e) != 0) {
+        settings_track_value(s, k, NULL, 0);
         context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
         return queue_removal(s, path, txn);
     }
+    settings_track_value(s, k, setting.value, setting.len);
     return queue_change(s, path, &(struct store_record){.setting = &setting}, txn);
 }
 
@@ -195,7 +196,8 @@ static int track_own_write(struct cluster_store *s, const struct write *w, const
     }
     track_key(s, k, w->owner, w->until_ms, txn);
     k->binding = w->binding;
-    k->is_recoverable = path_is_setting(w->path);
+    if (path_is_setting(w->path))
+        settings_track_value(s, k, w->value, w->value_len);
     return 0;
 }
 

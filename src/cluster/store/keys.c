@@ -113,7 +113,8 @@ void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, ui
     k->is_lost = false;
     k->is_inherited = false;
     k->revision = revision;
-    k->until_ms = until_ms;
+    if (!path_is_setting(k->path))
+        k->until_ms = until_ms;
 }
 
 void key_free(struct cluster_store *s, struct key *k)

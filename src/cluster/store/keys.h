@@ -32,13 +32,16 @@ struct key {
     struct list link;        /* In a list of its owner or of the key_table. Unlinked if it is from the snapshot. */
     struct key_owner *owner; /* NULL if the key holds a re-registration block, a setting or an invalid value. */
     int64_t revision;        /* etcd revision of the last modification. */
-    uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
-    uint32_t generation;     /* Resync generation in which the key was last seen. */
-    bool is_inherited;       /* Owned under this node's name, but delivered before this process held the node key. */
-    bool is_imported;        /* Another node wrote it as an imported instance, which has no renewals. */
-    bool is_lost;            /* Missing from etcd after etcd was replaced or restored. */
-    bool was_critical;       /* In the snapshot that was loaded at startup. */
-    bool is_recoverable;     /* A valid setting, which this node writes again if etcd loses it. */
+    union {
+        uint64_t until_ms; /* Below instances/: expiry of a re-registration block on the wall clock, otherwise 0. */
+        uint64_t version;  /* Below settings/: the highest setting_version since the key was last deleted. */
+    };
+    uint32_t generation; /* Resync generation in which the key was last seen. */
+    bool is_inherited;   /* Owned under this node's name, but delivered before this process held the node key. */
+    bool is_imported;    /* Another node wrote it as an imported instance, which has no renewals. */
+    bool is_lost;        /* Missing from etcd, or below `version`, after etcd was replaced or restored. */
+    bool was_critical;   /* In the snapshot that was loaded at startup. */
+    bool is_recoverable; /* A valid setting, which this node writes again if etcd loses it. */
     enum key_binding binding;
     uint8_t position; /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];

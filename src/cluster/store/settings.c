@@ -1,4 +1,5 @@
-/* The paths of settings, and their recovery after etcd was restored from a backup that lacks them.
+/* The paths of settings, and their recovery after etcd was restored from a backup that lacks them, or that has
+ * an older version.
  *
  * A lost instance is written again by its owner. A setting has none, so every node that has it tries, and the
  * compare-and-swap lets one of them win. */
@@ -29,6 +30,25 @@ bool setting_path_parse(const char *path, struct registry_setting *out)
     return setting_decode(out, &value, NULL) == 0;
 }
 
+void settings_track_value(struct cluster_store *s, struct key *k, const char *value, size_t len)
+{
+    struct registry_setting setting;
+    k->is_recoverable = value != NULL && setting_path_parse(k->path, &setting);
+    if (!k->is_recoverable) { /* The registry deletes its value. */
+        k->version = 0;
+        return;
+    }
+    setting.value = value;
+    setting.len = len;
+    uint64_t version = setting_version(&setting);
+    if (version >= k->version) {
+        k->version = version;
+        return;
+    }
+    k->is_lost = true; /* The registry keeps the newer value. */
+    s->keys.n_lost++;
+}
+
 /* The key has no revision and no value to recover, so the initial load replaces or removes it. */
 int settings_preload(struct cluster_store *s, const struct store_record *saved)
 {
@@ -38,8 +58,10 @@ int settings_preload(struct cluster_store *s, const struct store_record *saved)
         return rc;
     char path[KEY_MAX];
     setting_path(saved->setting, path);
-    if (key_find_or_add(s, path) == NULL)
+    struct key *k = key_find_or_add(s, path);
+    if (k == NULL)
         return ERR_NOMEM;
+    k->version = setting_version(saved->setting);
     return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
 }
 

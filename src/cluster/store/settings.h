@@ -19,6 +19,8 @@ void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
 /* Parses the path "/KIND/KEY" into a setting without a value, which stands for its deletion. out->key points into
  * `path`. Returns false if no setting can have this path. */
 bool setting_path_parse(const char *path, struct registry_setting *out);
+/* After key_put, records that etcd has this valid value for a setting's key. NULL stands for an invalid one. */
+void settings_track_value(struct cluster_store *s, struct key *k, const char *value, size_t len);
 
 /* Queues a setting of the local snapshot for the registry. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int settings_preload(struct cluster_store *s, const struct store_record *saved) MUST_CHECK;

@@ -63,7 +63,7 @@ static void follow_address(struct http_state *s)
         s->follow_ms = UINT64_MAX;
 }
 
-/* Applies the configuration, the tokens and any TLS files to the server, at startup and after each reload. */
+/* Applies the configuration and any TLS files to the server, at startup and after each reload. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct http_state *s = self;
@@ -127,6 +127,16 @@ static void on_setting(void *self, const struct registry_setting *setting)
     httpd_setting_changed(((struct http_state *)self)->httpd, setting);
 }
 
+static void on_tokens(void *self, const struct access_tokens *tokens)
+{
+    httpd_set_tokens(((struct http_state *)self)->httpd, tokens);
+}
+
+static void each_client(const void *self, access_client_fn *visit, void *arg)
+{
+    httpd_each_client(((const struct http_state *)self)->httpd, visit, arg);
+}
+
 static void on_change(void *self, const struct effect *change)
 {
     httpd_change(((struct http_state *)self)->httpd, change);
@@ -174,6 +184,8 @@ const struct module http_module = {
     .on_event = on_event,
     .on_change = on_change,
     .on_setting = on_setting,
+    .on_tokens = on_tokens,
+    .each_client = each_client,
     .next_ms = next_ms,
     .status = status,
     .collect = collect,

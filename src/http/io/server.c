@@ -246,6 +246,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
+    list_init(&h->connections);
     list_init(&h->exchanges);
     list_init(&h->held);
     int rc = start_parts(h, deps->sockets->http_tls.n > 0);
@@ -292,9 +293,20 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
     h->server.datacenter = h->config->datacenter;
-    h->server.tokens = settings->tokens;
+    httpd_set_tokens(h, h->server.tokens); /* Client certificates are verified again. */
+}
+
+void httpd_set_tokens(struct httpd *h, const struct access_tokens *tokens)
+{
+    h->server.tokens = tokens;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_reauthorize(exchange);
+}
+
+void httpd_each_client(const struct httpd *h, access_client_fn *visit, void *arg)
+{
+    LIST_FOR_EACH (const struct http_connection, connection, &h->connections, link)
+        visit(arg, &connection->client);
 }
 
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)

@@ -46,6 +46,9 @@ void httpd_free(struct httpd *h);
 int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
 /* Applies a configuration and tokens, both borrowed. Connections stay open; waiting requests are reauthorized. */
 void httpd_configure(struct httpd *h, const struct module_settings *settings);
+/* Borrows a new token set, and ends the requests that have lost their rights. The previous set must still exist. */
+void httpd_set_tokens(struct httpd *h, const struct access_tokens *tokens);
+void httpd_each_client(const struct httpd *h, access_client_fn *visit, void *arg); /* once for each connection */
 
 /* While paused, the server accepts no connections and holds requests instead of running them. Resuming schedules the
  * held requests. */

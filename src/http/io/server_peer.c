@@ -126,6 +126,8 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     wheel_entry_init(&p->deadline);
     peer_arm_timeout(p);
     list_init(&p->handshaking);
+    list_init(&p->link);
+    list_push(&h->connections, &p->link);
     acl_identify(fd, &p->client);
     if (admission_add(&h->admission, &p->admission, p->client.address) != 0)
         peer_close(p);
@@ -149,6 +151,7 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
         admission_remove(&h->admission, &p->admission);
         handshake_cancel(&p->handshake);
         list_remove(&p->handshaking);
+        list_remove(&p->link);
         httpd_tls_unref(p->tls);
         (void)epoll_ctl(h->hangups, EPOLL_CTL_DEL, p->fd, NULL);
         h->counts.open--;

@@ -30,6 +30,7 @@ struct httpd_daemon {
 /* A client connection. It exists between libmicrohttpd's start and close notifications. */
 struct http_connection {
     struct httpd *httpd;
+    struct list link; /* in httpd->connections */
     int fd;
     struct wheel_entry deadline; /* request timeout; armed until a complete request arrives */
     struct admission_entry admission;
@@ -87,7 +88,7 @@ struct httpd {
     struct http_connection *stepping; /* the connection whose handshake may read now */
     unsigned reads_left;              /* for `stepping` */
     struct map pending;
-    struct list exchanges, held, handshaking;
+    struct list connections, exchanges, held, handshaking;
     uint64_t last_id, key;
     int hangups; /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;

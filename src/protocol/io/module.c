@@ -211,13 +211,13 @@ static int check(const void *self, const void *tls, struct err *e)
     return tls_check(tls, p->deps.node_ip, e);
 }
 
-/* Applies the limits, the tokens and the TLS settings, at startup and after each reload. An invalid certificate is
+/* Applies the limits and the TLS settings, at startup and after each reload. An invalid certificate is
  * logged but still used. */
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct protocol_state *p = self;
     const struct config *c = settings->config;
-    protocol_server_configure(p->server, settings->limits.registry_clients, &c->registry.options, settings->tokens);
+    protocol_server_configure(p->server, settings->limits.registry_clients, &c->registry.options);
     p->tls = (struct tls *)(uintptr_t)settings->files;
     p->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;
     protocol_server_set_tls(p->server, p->tls, p->tls != NULL && c->registry.tls_mode == CONFIG_TLS_REQUIRE);
@@ -272,6 +272,16 @@ static void on_event(void *self, enum module_event event)
         check_certificates(p);
 }
 
+static void on_tokens(void *self, const struct access_tokens *tokens)
+{
+    protocol_server_set_tokens(((struct protocol_state *)self)->server, tokens);
+}
+
+static void each_client(const void *self, access_client_fn *visit, void *arg)
+{
+    protocol_server_each_client(((const struct protocol_state *)self)->server, visit, arg);
+}
+
 /* After the handover of a graceful upgrade, reports whether this process still has open connections. */
 static void status(const void *self, struct module_status *out)
 {
@@ -302,6 +312,8 @@ const struct module protocol_module = {
     .check = check,
     .reloaded = reloaded,
     .on_event = on_event,
+    .on_tokens = on_tokens,
+    .each_client = each_client,
     .status = status,
     .collect = collect,
     .stop = stop,

@@ -289,7 +289,8 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
         .time = deps->time,
         .version = PACKAGE_VERSION,
         .collect = deps->daemon.collect,
-        .collect_arg = deps->daemon.arg,
+        .each_client = deps->daemon.each_client,
+        .daemon = deps->daemon.arg,
         .cluster = deps->cluster,
         .tasks = tasks,
         .shared_settings = deps->shared_settings,
@@ -328,11 +329,21 @@ void protocol_server_free(struct protocol_server *c)
     free(c);
 }
 
-void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry,
-                               const struct access_tokens *tokens)
+void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry)
 {
     c->admission.limit = MIN(max_clients, CLIENTS_MAX);
     c->shared.options = registry;
+}
+
+void protocol_server_each_client(const struct protocol_server *c, access_client_fn *visit, void *arg)
+{
+    for (uint32_t i = 0; i < c->n_slots; i++)
+        if (c->slots[i].conn != NULL && !c->slots[i].conn->client.is_node)
+            visit(arg, &c->slots[i].conn->client.access);
+}
+
+void protocol_server_set_tokens(struct protocol_server *c, const struct access_tokens *tokens)
+{
     c->shared.tokens = tokens;
     for (uint32_t i = 0; i < c->n_slots; i++)
         if (c->slots[i].conn != NULL)

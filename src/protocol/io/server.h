@@ -33,10 +33,14 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
 void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
-/* Applies new settings from the next request on, and checks each connection against the new tokens: one with a watch or
- * LIST closes if its rights change. Borrows `registry` and `tokens`; the old tokens must still exist. */
-void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry,
-                               const struct access_tokens *tokens);
+/* Applies new settings from the next request on. Borrows `registry`. */
+void protocol_server_configure(struct protocol_server *c, uint32_t max_clients,
+                               const struct registry_options *registry);
+/* Checks each connection against a new token set: one with a watch or LIST closes if its rights change. Borrows
+ * `tokens`; the previous set must still exist. */
+void protocol_server_set_tokens(struct protocol_server *c, const struct access_tokens *tokens);
+/* Calls `visit` for each connection, except those of other nodes. */
+void protocol_server_each_client(const struct protocol_server *c, access_client_fn *visit, void *arg);
 
 /* Borrows `tls`, which may be NULL, for new connections. If TLS is required, cleartext TCP connections close. */
 void protocol_server_set_tls(struct protocol_server *c, struct tls *tls, bool is_required);

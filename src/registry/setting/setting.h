@@ -19,6 +19,7 @@
 enum setting_kind {
     SETTING_OVERRIDE, /* See registry/override/override.h. */
     SETTING_CONFIG,   /* See registry/setting/shared_config.h. */
+    SETTING_TOKEN,    /* See registry/token/token.h. */
     N_SETTING_KINDS,
 };
 

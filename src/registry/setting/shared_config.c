@@ -49,14 +49,8 @@ const struct registry_setting *registry_shared_config(const struct registry *r, 
 
 /* ── the handler for SETTING_CONFIG ── */
 
-static const char *conflict(const struct registry_setting *requested, const union setting_value *current)
-{
-    if (read_version(requested->value, requested->len) > current->config_version)
-        return NULL;
-    return "another client has just changed the shared settings; try again";
-}
-
-const struct setting_handler shared_config_handler = {.conflict = conflict};
+const struct setting_handler shared_config_handler = {
+    .conflict = "another client has just changed the shared settings; try again"};
 
 int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {

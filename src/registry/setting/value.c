@@ -13,6 +13,8 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
         return override_decode(s, &out->override, e);
     case SETTING_CONFIG:
         return shared_config_decode(s, &out->config_version, e);
+    case SETTING_TOKEN:
+        return token_decode(s, &out->token, e);
     case N_SETTING_KINDS:
         break;
     }
@@ -30,6 +32,14 @@ char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MA
     return out;
 }
 
+uint64_t setting_version(const struct registry_setting *s)
+{
+    struct stored_token token;
+    if (s->kind != SETTING_TOKEN || token_decode(s, &token, NULL) != 0)
+        return 0;
+    return token.time_us;
+}
+
 const char *setting_event_name(const struct registry_setting *s)
 {
     union setting_value value;
@@ -41,6 +51,8 @@ const char *setting_event_name(const struct registry_setting *s)
         return override_event_name(&value.override, is_deletion);
     case SETTING_CONFIG:
         return is_deletion ? "config_removed" : "config_applied";
+    case SETTING_TOKEN:
+        return token_event_name(&value.token, is_deletion);
     case N_SETTING_KINDS:
         break;
     }

@@ -4,11 +4,13 @@
 
 #include "registry/override/override.h"
 #include "registry/setting/setting.h"
+#include "registry/token/token.h"
 
 /* One member per enum setting_kind. */
 union setting_value {
     struct override override;
     uint64_t config_version;
+    struct stored_token token;
 };
 
 /* Validates and decodes an untrusted setting. Of a deletion, it decodes only the key. Returns 0 or ERR_FORMAT. */
@@ -16,6 +18,9 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
 /* Finds the folded name of the service that a valid setting concerns, or "" if it concerns no single service. A client
  * may see changes of the setting only if it may read that service, or all services. Returns `out`. */
 char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1]);
+/* Returns a number that increases with each change of a valid setting's key, or 0 for a deletion or a kind without
+ * versions. A cluster node never replaces a value with one of a lower version, but stores its own again. */
+uint64_t setting_version(const struct registry_setting *s);
 /* Returns the name of the event that a valid setting or its deletion is, for the log and the audit trail. */
 const char *setting_event_name(const struct registry_setting *s);
 

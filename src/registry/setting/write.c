@@ -25,12 +25,14 @@
 #include "registry/emit.h"
 #include "registry/override/apply.h"
 #include "registry/quota/enforce.h"
+#include "registry/token/request.h"
 
 #define CONFLICTS_MAX 5
 #define WAIT_MS       5000 /* In a cluster, maximum queueing time. By then the client has probably timed out. */
 
-static const struct setting_handler *const handlers[N_SETTING_KINDS] = {
-    [SETTING_OVERRIDE] = &override_handler, [SETTING_CONFIG] = &shared_config_handler};
+static const struct setting_handler *const handlers[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = &override_handler,
+                                                                        [SETTING_CONFIG] = &shared_config_handler,
+                                                                        [SETTING_TOKEN] = &token_handler};
 
 struct setting_write {
     struct map_node node; /* In setting_table.in_flight while `sent` is set. */
@@ -42,7 +44,8 @@ struct setting_write {
     uint64_t request;
     uint64_t since_ms; /* Submission time on the lease clock. */
     unsigned n_conflicts;
-    bool is_rewrite; /* No client has requested it: the store has lost the setting. */
+    bool is_rewrite;   /* No client has requested it: the store has lost the setting. */
+    bool is_overtaken; /* The key has got another value since the request. */
     char actor[ACTOR_MAX];
 };
 
@@ -141,9 +144,12 @@ static struct registry_setting *setting_to_store(const struct setting_write *w)
     return handlers[e->kind]->merge(w->requested, &e->value);
 }
 
-/* Returns why a cluster node must refuse to start the write, or NULL. */
-static const char *cluster_refusal(const struct registry *r, const struct setting_write *w, uint64_t now_ms)
+/* Returns why the write must not start, or NULL. */
+static const char *refusal_of(const struct registry *r, const struct setting_write *w, uint64_t now_ms)
 {
+    const char *conflict = handlers[w->entry->kind]->conflict;
+    if (conflict != NULL && w->is_overtaken && !is_unchanged_by(w->entry, w->requested))
+        return conflict;
     if (!r->options.is_shared)
         return NULL;
     if (r->is_paused)
@@ -153,16 +159,6 @@ static const char *cluster_refusal(const struct registry *r, const struct settin
     if (now_ms - w->since_ms > WAIT_MS)
         return "earlier requests for this setting are still waiting for the store; try again";
     return NULL;
-}
-
-/* Returns why the write's kind does not let it replace the current value, or NULL. */
-static const char *kind_refusal(const struct setting_write *w)
-{
-    const struct setting_entry *e = w->entry;
-    bool replaces_value = e->stored != NULL && w->requested->value != NULL && !is_unchanged_by(e, w->requested);
-    if (!replaces_value || handlers[e->kind]->conflict == NULL)
-        return NULL;
-    return handlers[e->kind]->conflict(w->requested, &e->value);
 }
 
 /* Acknowledges a write whose entry has the requested value now. Returns the reply, which includes the time until DNS
@@ -195,13 +191,11 @@ static void send_write(struct registry *r, struct setting_write *w, struct regis
         op->actor = w->actor;
 }
 
-/* Starts the oldest write of its key by sending it to the store. If it must be refused, or it would change
+/* Starts the oldest write of its key by sending it to the store. If it must be refused, or would change
  * nothing, it replies at once and frees the write. Returns 0, or ERR_NOMEM without changes. */
 static int start_write(struct registry *r, struct setting_write *w, uint64_t now_ms, struct effects *out)
 {
-    const char *refusal = cluster_refusal(r, w, now_ms);
-    if (refusal == NULL)
-        refusal = kind_refusal(w);
+    const char *refusal = refusal_of(r, w, now_ms);
     if (refusal != NULL) {
         reply_error(r, out, w->request, ERR_UNAVAILABLE, "%s", refusal);
         write_free(r, w);
@@ -279,6 +273,8 @@ static void install(struct registry *r, struct setting_entry *e, struct registry
         int rc = setting_decode(s, &e->value, NULL);
         must(rc == 0);
     }
+    LIST_FOR_EACH (struct setting_write, w, &e->writes, link)
+        w->is_overtaken = true;
     if (handlers[e->kind]->changed != NULL)
         handlers[e->kind]->changed(r, &e->value);
 }
@@ -362,6 +358,15 @@ static void handle_conflict(struct registry *r, struct setting_entry *e)
     w->n_conflicts++;
 }
 
+/* Returns whether the store has gone back to a value that precedes the entry's, which may be NULL. The entry keeps its
+ * value, and the store then reports the setting as orphaned. */
+static bool is_rolled_back(const struct setting_entry *e, const struct registry_setting *s)
+{
+    if (e == NULL || e->stored == NULL || s->value == NULL)
+        return false;
+    return setting_version(s) < setting_version(e->stored);
+}
+
 /* Applies another node's write, or one of this node that it had given up on. The store has validated the setting. */
 static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
@@ -378,7 +383,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
     int rc = reserve_effects(e, out);
     if (rc != 0)
         return rc;
-    struct registry_setting *copy = setting_copy(s);
+    struct registry_setting *copy = setting_copy(is_rolled_back(e, s) ? e->stored : s);
     if (copy == NULL)
         return ERR_NOMEM;
     e = setting_entry_find_or_add(&r->settings, s->kind, s->key);

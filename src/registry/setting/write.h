@@ -4,14 +4,13 @@
 
 #include "registry/private.h"
 
-/* What the write path needs to know about one kind of setting. Any callback may be NULL. */
+/* What the write path needs to know about one kind of setting. Any member may be NULL. */
 struct setting_handler {
     /* Returns the setting to store if a client requests `requested` while the key has the value `current`. The caller
      * frees it. Returns NULL if out of memory. */
     struct registry_setting *(*merge)(const struct registry_setting *requested, const union setting_value *current);
-    /* Returns why `requested` must not replace the different value `current`, or NULL. It is asked again after each
-     * write of another client. */
-    const char *(*conflict)(const struct registry_setting *requested, const union setting_value *current);
+    /* The message with which a request fails if the key gets another value before its write. */
+    const char *conflict;
     /* Reports that a setting has been changed to `value`, or that one with this value has been deleted. */
     void (*changed)(struct registry *r, const union setting_value *value);
     /* Returns the seconds until caches have dropped the DNS records that `value` withdraws, or 0. */

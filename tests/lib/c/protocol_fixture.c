@@ -244,7 +244,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .time = &w->time,
                                         .version = "0.1.0",
                                         .collect = collect_registry,
-                                        .collect_arg = w->registry,
+                                        .daemon = w->registry,
                                         .tokens = w->tokens};
     resp_request_init(&w->request);
     buf_init(&w->in, 0);

@@ -36,6 +36,8 @@ COMMANDS = [
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
              "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns]", "SHARED APPLY f [dns]"]),
+    (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN CLIENTS", f"TOKEN CREATE new {'1' * 64} admin",
+             f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN REVOKE new", f"TOKEN REVOKE old {'3' * 64}"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 

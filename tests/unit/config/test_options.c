@@ -103,6 +103,7 @@ static void registry_options_match_the_specification(void **state)
 static void access_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
+        {"closed", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"tokens", "", NULL, "/t", NULL, NULL, "tokens", "/t", RELOADS},
         {"anonymous", "", NULL, "read=*", NULL, NULL, NULL, "read=*", RELOADS},
     };

@@ -165,7 +165,7 @@ static void ns_address_accepts_ipv4_and_ipv6(void **state)
 
 static void a_listener_beyond_loopback_needs_a_password(void **state)
 {
-    const char *hint = "can be reached from other machines: set [access] tokens, or insecure = yes";
+    const char *hint = "can be reached from other machines: set [access] closed = yes, or insecure = yes";
     char message[256];
     const char *const open[] = {"0.0.0.0:1", "192.0.2.1:1", "[::]:1", "[2001:db8::1]:1", "[::ffff:127.0.0.1]:1"};
     for (size_t i = 0; i < 5; i++) {
@@ -174,6 +174,8 @@ static void a_listener_beyond_loopback_needs_a_password(void **state)
         snprintf(message, sizeof(message), "t.conf:2: [registry] listen: %s %s", open[i], hint);
         config_reject(text, message);
         snprintf(text, sizeof(text), "[registry]\nlisten = %s\npassword_file = /p\n", open[i]);
+        config_free(config_accept(text));
+        snprintf(text, sizeof(text), "[registry]\nlisten = %s\n[access]\nclosed = yes\n", open[i]);
         config_free(config_accept(text));
         snprintf(text, sizeof(text), "[registry]\nlisten = %s\ninsecure = yes\n", open[i]);
         config_free(config_accept(text));

@@ -43,7 +43,7 @@ static void start_server(struct fixture *f)
         .alerting = &alerting,
     };
     assert_int_equal(protocol_server_new(&deps, NULL, &f->server), 0);
-    protocol_server_configure(f->server, 10, &f->parts.options, NULL);
+    protocol_server_configure(f->server, 10, &f->parts.options);
     f->server->shared.version = f->version;
 }
 

@@ -1,0 +1,19 @@
+/* The operations of `rollcall token`. Each prints any error and returns an exit status. */
+#ifndef CLI_TOKEN_TOKEN_H
+#define CLI_TOKEN_TOKEN_H
+
+#include "cli/cli.h"
+
+struct token_args {
+    const char *name;
+    const char *rights; /* words that are separated by spaces */
+    const char *file;   /* the token file of --file, or NULL to ask the server */
+    const char *output; /* the file of --output, or NULL to print the secret */
+    bool is_confirmed, replaces;
+};
+
+int token_create(struct cli *cli, const struct token_args *args);
+/* Asks on stderr whether to continue, and reads the answer from stdin. Returns CLI_OK for a yes, or with --yes. */
+int token_confirm(const struct token_args *args);
+
+#endif

@@ -1,0 +1,135 @@
+/* Maintains the token set that the modules use: the configured tokens and those in the registry.
+ *
+ * A server that has seen a stored token stays closed, even if the store loses it. A file in the state directory
+ * remembers that, because the store cannot. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/server.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+
+#define MARKER_TEXT     "This server has had stored tokens, so its clients need a token even if the store is lost.\n"
+#define MARKER_RETRY_MS 60000
+
+static const char *marker_path(const struct server *s, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%s/closed", s->initial->config->server.state_dir);
+    return out;
+}
+
+/* --dev shares nothing with an installed server, so it has a marker only in a state directory of its own. */
+static bool uses_marker(const struct server *s)
+{
+    return !s->source.is_dev || strcmp(s->initial->config->server.state_dir, CONFIG_STATE_DIR) != 0;
+}
+
+/* An error other than the absence of the file, such as one of the disk, counts as its presence. */
+static bool has_marker(const struct server *s)
+{
+    char path[PATH_MAX];
+    if (!uses_marker(s))
+        return false;
+    if (access(marker_path(s, path), F_OK) == 0)
+        return true;
+    /* A user who cannot enter the directory has never written the file. */
+    return errno != ENOENT && errno != ENOTDIR && errno != EACCES;
+}
+
+/* Creates the marker and makes it durable. Returns 0 or an errno value. */
+static int create_marker(const struct server *s)
+{
+    char path[PATH_MAX];
+    int fd = open(marker_path(s, path), O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0640);
+    if (fd < 0)
+        return errno;
+    (void)!write(fd, MARKER_TEXT, strlen(MARKER_TEXT)); /* Only its existence matters. */
+    close(fd);
+    int directory = open(s->initial->config->server.state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory < 0)
+        return errno;
+    int error = fsync(directory) == 0 ? 0 : errno;
+    close(directory);
+    return error;
+}
+
+/* Writes the marker if it is due. This blocks the control thread for one fsync in the life of a server. */
+static void save_marker(struct server *s)
+{
+    struct server_tokens *t = &s->tokens;
+    char path[PATH_MAX];
+    if (!t->needs_marker || s->time->mono_ms < t->marker_retry_ms)
+        return;
+    int error = create_marker(s);
+    t->needs_marker = error != 0;
+    t->marker_retry_ms = s->time->mono_ms + MARKER_RETRY_MS;
+    if (error != 0)
+        log_event(LOG_LEVEL_ERROR, "closed_not_saved", "file", marker_path(s, path), "reason", strerror(error),
+                  "impact", "the server would be open if it restarted without its store", "remedy",
+                  "make the directory writable, or set [access] closed = yes", NULL);
+}
+
+/* Closes the server for good if the registry has a token, even a revoked one. */
+static void close_if_stored(struct server *s)
+{
+    uint64_t cursor = 0;
+    if (s->tokens.has_had_stored || registry_next_token(s->registry, &cursor) == NULL)
+        return;
+    s->tokens.has_had_stored = true;
+    s->tokens.needs_marker = uses_marker(s);
+}
+
+/* Builds the token set, which is NULL for an open server. Returns 0 or ERR_NOMEM. */
+static int build(const struct server *s, struct access_tokens **out)
+{
+    const struct inputs *in = s->inputs;
+    *out = NULL;
+    if (s->tokens.has_had_stored || in->config->access.is_closed || in->tokens != NULL)
+        return access_tokens_merge(in->tokens, s->registry, FALLBACK_NOTHING, out);
+    if (s->node.role->is_joining)
+        return access_tokens_merge(NULL, s->registry, FALLBACK_STATUS, out);
+    return 0;
+}
+
+int server_tokens_start(struct server *s)
+{
+    s->tokens.has_had_stored = has_marker(s);
+    s->tokens.is_outdated = true;
+    server_tokens_update(s);
+    return s->tokens.is_outdated ? ERR_NOMEM : 0;
+}
+
+/* Tells the operator if no client can authenticate. */
+static void warn_if_no_token(struct server *s)
+{
+    struct server_tokens *t = &s->tokens;
+    bool has_none = t->current != NULL && s->inputs->tokens == NULL && !access_has_tokens(t->current);
+    if (s->node.role->is_joining)
+        return;
+    if (has_none && !t->has_warned)
+        log_event(LOG_LEVEL_WARN, "no_tokens", "impact", "the server is closed, and serves only DNS", "remedy",
+                  "run `rollcall token create NAME admin` as root on this host", NULL);
+    t->has_warned = has_none;
+}
+
+void server_tokens_update(struct server *s)
+{
+    struct server_tokens *t = &s->tokens;
+    struct access_tokens *next;
+    if (t->is_outdated)
+        close_if_stored(s);
+    save_marker(s);
+    if (!t->is_outdated || build(s, &next) != 0)
+        return;
+    struct access_tokens *previous = t->current;
+    t->current = next;
+    t->is_outdated = false;
+    modules_tokens(&s->modules, next);
+    access_tokens_free(previous);
+    warn_if_no_token(s);
+}
