@@ -38,6 +38,7 @@ if WITH_AGENT
 include src/sys/Makefile.inc
 include src/health/Makefile.inc
 include src/agent/Makefile.inc
+include src/agent/container/Makefile.inc
 endif
 if WITH_SERVER
 include src/etcd/Makefile.inc

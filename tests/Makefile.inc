@@ -38,7 +38,7 @@ if !FULL_BUILD
 	@echo "make dist needs a build without --without-etcd, --without-http and --disable-server" >&2; exit 1
 endif
 	(cd $(srcdir) && find tests -name __pycache__ -prune -o -type f ! -name '.*' ! -name '*~' \
-		\( -name '*.py' -o -path 'tests/system/*/*' \) -print) | while read -r file; do \
+		\( -name '*.py' -o -path 'tests/lib/python/*' -o -path 'tests/system/*/*' \) -print) | while read -r file; do \
 		$(MKDIR_P) "$(distdir)/$${file%/*}" && cp -fp "$(srcdir)/$$file" "$(distdir)/$$file" || exit 1; \
 	done
 

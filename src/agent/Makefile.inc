@@ -29,5 +29,6 @@ libagent_io_a_SOURCES = \
 
 bin_PROGRAMS += rollcall-agent
 rollcall_agent_SOURCES = src/agent/io/agent.c
-rollcall_agent_LDADD = libagent_io.a libagent.a libservicefile_watch.a libhealth_io.a libhealth_proto.a libhealth.a \
+rollcall_agent_LDADD = libcontainer_io.a libcontainer.a \
+	libagent_io.a libagent.a libservicefile_watch.a libhealth_io.a libhealth_proto.a libhealth.a \
 	libnet.a libsys.a $(rollcall_LDADD) $(CURL_LIBS) $(NGHTTP2_LIBS) $(PROTOBUF_C_LIBS) $(CARES_LIBS) $(EV_LIBS)

@@ -24,6 +24,7 @@ include tests/unit/notify/Makefile.inc
 include tests/unit/protocol/Makefile.inc
 include tests/unit/cluster/Makefile.inc
 include tests/unit/servicefile/Makefile.inc
+include tests/unit/agent/container/Makefile.inc
 include tests/unit/etcdsync/Makefile.inc
 include tests/unit/http/Makefile.inc
 include tests/unit/daemon/Makefile.inc

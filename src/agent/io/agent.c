@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "agent/container/io/containers.h"
 #include "agent/io/checker.h"
 #include "agent/io/directory.h"
 #include "agent/io/preview.h"
@@ -27,6 +28,7 @@ struct agent {
     struct inventory *inventory;
     struct checker checker;
     struct directory *directory;
+    struct container_source *containers;
     struct uplink *uplink;
     ev_prepare before_wait;
     ev_signal on_term, on_int, on_hup;
@@ -123,7 +125,15 @@ static int start_sources(struct agent *a, struct err *e)
                                             .script_refusal = a->checker.script_refusal};
     if (directory_start(a->loop, a->inventory, &files, &a->directory) != 0)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    return 0;
+    if (a->options.has_no_engine)
+        return 0;
+    const struct containers_options engines = {.engines = (const char *const *)a->options.engines,
+                                               .n_engines = a->options.n_engines,
+                                               .compose = a->options.compose,
+                                               .image_labels = a->options.image_labels,
+                                               .has_address = a->options.address != NULL,
+                                               .is_dry_run = a->options.is_dry_run};
+    return containers_start(a->loop, a->inventory, &engines, &a->containers, e);
 }
 
 static int start(struct agent *a, struct err *e)
@@ -142,6 +152,7 @@ static int start(struct agent *a, struct err *e)
 
 static void stop(struct agent *a)
 {
+    containers_free(a->containers);
     directory_free(a->directory);
     checker_fini(&a->checker);
     inventory_free(a->inventory);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "agent/container/io/containers.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "health/io/prober.h"
@@ -91,8 +92,8 @@ static void set_private_paths(struct checker *c, const struct agent_options *o)
 {
     size_t n = 0;
     c->private_paths[n++] = c->token_file;
-    c->private_paths[n++] = "/run/docker.sock";
-    c->private_paths[n++] = "/run/podman/podman.sock";
+    c->private_paths[n++] = DOCKER_SOCKET;
+    c->private_paths[n++] = PODMAN_SOCKET;
     for (size_t i = 0; i < o->n_engines; i++)
         c->private_paths[n++] = o->engines[i];
     c->script.private_paths = c->private_paths;

@@ -1,0 +1,237 @@
+/* docs/design/agent.md lists the differences between the engines that this file hides. */
+#include "agent/container/api.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "agent/container/objects.h"
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+
+#define ID_DIGITS_MIN          12
+#define ID_DIGITS_MAX          64
+#define PREFERRED_MINOR        52
+#define MINOR_MAX              999
+#define SIGNAL_RTMIN           34
+#define SIGNAL_MAX             64
+#define STOP_TIMEOUT_DEFAULT_S 10
+#define STOP_TIMEOUT_MAX_S     3600
+
+/* Returns the rest of `text` if it starts with `prefix`, or NULL. */
+static const char *after(const char *text, const char *prefix)
+{
+    size_t len = strlen(prefix);
+    return strncasecmp(text, prefix, len) == 0 ? text + len : NULL;
+}
+
+/* Returns the number that `text` consists of, or 0 if it is NULL, no number or above `max`. */
+static unsigned read_number(const char *text, unsigned max)
+{
+    if (text == NULL || !ascii_is_digit(*text))
+        return 0;
+    char *end;
+    unsigned long n = strtoul(text, &end, 10);
+    return *end == '\0' && n <= max ? (unsigned)n : 0;
+}
+
+bool api_id_is_valid(const char *id)
+{
+    const char *digits = after(id, "sha256:");
+    if (digits == NULL)
+        digits = id;
+    size_t len = strspn(digits, "0123456789abcdef");
+    return digits[len] == '\0' && len >= ID_DIGITS_MIN && len <= ID_DIGITS_MAX;
+}
+
+bool api_read_version(const json_t *response, struct api_version *out)
+{
+    unsigned newest = read_number(after(object_text(response, "ApiVersion"), "1."), MINOR_MAX);
+    unsigned oldest = read_number(after(object_text(response, "MinAPIVersion"), "1."), MINOR_MAX);
+    const json_t *component = json_array_get(json_object_get(response, "Components"), 0);
+    out->minor = MIN(newest, MAX(oldest, (unsigned)PREFERRED_MINOR));
+    out->is_podman = after(object_text(component, "Name"), "Podman") != NULL;
+    return out->minor != 0;
+}
+
+/* Reads a signal such as "3", "QUIT", "SIGQUIT" or "SIGRTMIN+3". Returns its number on Linux, or 0. */
+static int read_signal(const char *text)
+{
+    static const char *const names[] = {
+        [1] = "HUP",   [2] = "INT",   [3] = "QUIT",  [6] = "ABRT",   [9] = "KILL", [10] = "USR1",
+        [12] = "USR2", [14] = "ALRM", [15] = "TERM", [28] = "WINCH", [30] = "PWR", [SIGNAL_RTMIN] = "RTMIN",
+    };
+    const char *name = after(text, "SIG");
+    if (name == NULL)
+        name = text;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (names[i] != NULL && strcasecmp(name, names[i]) == 0)
+            return (int)i;
+    const char *offset = after(name, "RTMIN+");
+    if (offset != NULL)
+        return SIGNAL_RTMIN + (int)read_number(offset, SIGNAL_MAX - SIGNAL_RTMIN);
+    return (int)read_number(text, SIGNAL_MAX);
+}
+
+static enum api_action read_action(const char *action)
+{
+    if (strcmp(action, "start") == 0 || strcmp(action, "unpause") == 0) /* Podman lists no paused container. */
+        return API_STARTED;
+    if (strcmp(action, "kill") == 0)
+        return API_SIGNALED;
+    if (strcmp(action, "die") == 0 || strcmp(action, "died") == 0)
+        return API_EXITED;
+    if (strcmp(action, "health_status") == 0) /* Docker appends the status. */
+        return API_PROBED;
+    return API_CHANGED;
+}
+
+bool api_read_event(const json_t *event, struct api_event *out)
+{
+    const char *type = object_text(event, "Type");
+    const json_t *attributes = object_child(event, "Actor", "Attributes");
+    *out = (struct api_event){
+        .id = object_text(json_object_get(event, "Actor"), "ID"),
+        .action = API_CHANGED,
+        .time_s = json_number_value(json_object_get(event, "timeNano")) / 1e9,
+    };
+    if (strcmp(type, "container") == 0)
+        out->action = read_action(object_text(event, "Action"));
+    else if (strcmp(type, "network") != 0)
+        return false;
+    else if (json_object_get(attributes, "container") != NULL) /* Docker's actor is the network. */
+        out->id = object_text(attributes, "container");
+
+    /* Podman does not name the signal. Its attributes include the labels, one of which could be called "signal". */
+    bool is_from_podman = json_object_get(attributes, "podId") != NULL;
+    if (out->action == API_SIGNALED && !is_from_podman)
+        out->signal = read_signal(object_text(attributes, "signal"));
+    return api_id_is_valid(out->id);
+}
+
+static uint64_t hash_text(const char *text, uint64_t previous)
+{
+    return hash_bytes(text, strlen(text), previous);
+}
+
+uint64_t api_summary_hash(const json_t *summary)
+{
+    uint64_t hash = hash_text(object_text(summary, "State"), 0);
+    const char *health = strchr(object_text(summary, "Status"), '('); /* as in "Up 9 seconds (healthy)" */
+    if (health != NULL)
+        hash = hash_text(health, hash);
+    const char *name = json_string_value(json_array_get(json_object_get(summary, "Names"), 0));
+    if (name != NULL)
+        hash = hash_text(name, hash);
+
+    /* The order of ports and networks varies, so their hashes are added. */
+    size_t i;
+    const char *key;
+    json_t *item;
+    json_array_foreach (json_object_get(summary, "Ports"), i, item) {
+        double port = json_number_value(json_object_get(item, "PublicPort"));
+        hash += hash_bytes(&port, sizeof(port), 0);
+    }
+    json_object_foreach (object_child(summary, "NetworkSettings", "Networks"), key, item)
+        hash += hash_text(object_text(item, "IPAddress"), hash_text(object_text(item, "EndpointID"), 0));
+    return hash | 1;
+}
+
+/* Reads `n` digits at *at and advances past them and one separator. Returns -1 if there are fewer. */
+static int read_field(const char **at, int n)
+{
+    int value = 0;
+    for (int i = 0; i < n; i++, (*at)++) {
+        if (!ascii_is_digit(**at))
+            return -1;
+        value = 10 * value + (**at - '0');
+    }
+    if (**at != '\0')
+        (*at)++;
+    return value;
+}
+
+static int days_since_1970(int year, int month, int day)
+{
+    static const int days_before[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334};
+    int last_february = month > 2 ? year : year - 1;
+    int leap_days = last_february / 4 - last_february / 100 + last_february / 400;
+    int leap_days_before_1970 = 477;
+    return 365 * (year - 1970) + leap_days - leap_days_before_1970 + days_before[month - 1] + day - 1;
+}
+
+/* Reads a time of RFC 3339, such as 2026-01-31T23:59:59.25+01:00. Returns Unix time, or 0 if it is malformed. */
+static double read_time(const char *at)
+{
+    int year = read_field(&at, 4);
+    int month = read_field(&at, 2);
+    int day = read_field(&at, 2);
+    int hour = read_field(&at, 2);
+    int minute = read_field(&at, 2);
+    bool is_date_valid = year >= 1970 && month >= 1 && month <= 12;
+    if (!is_date_valid || minute < 0)
+        return 0;
+    char *zone;
+    double time_s = 86400.0 * days_since_1970(year, month, day) + 3600 * hour + 60 * minute + strtod(at, &zone);
+    if (*zone != '+' && *zone != '-')
+        return time_s;
+    at = zone + 1;
+    int offset_s = 3600 * read_field(&at, 2);
+    offset_s += 60 * read_field(&at, 2);
+    return *zone == '+' ? time_s - offset_s : time_s + offset_s;
+}
+
+/* The output of the HEALTHCHECK is left out, because it may hold secrets. */
+static void read_health(const json_t *state, struct api_state *out)
+{
+    const char *status = object_text(json_object_get(state, "Health"), "Status");
+    if (*status == '\0' || strcmp(status, "none") == 0)
+        return;
+    out->health = CHECK_CRITICAL;
+    if (strcmp(status, "healthy") == 0) {
+        out->health = CHECK_PASSING;
+        out->health_text = "HEALTHCHECK: healthy";
+    } else if (strcmp(status, "starting") == 0) {
+        out->health_text = "HEALTHCHECK: starting";
+    } else {
+        out->health_text = "HEALTHCHECK: unhealthy";
+    }
+}
+
+static uint32_t read_stop_timeout(const json_t *value)
+{
+    if (!json_is_number(value))
+        return STOP_TIMEOUT_DEFAULT_S;
+    double seconds = json_number_value(value);
+    if (seconds < 0 || seconds > STOP_TIMEOUT_MAX_S) /* A negative timeout is unlimited. */
+        return STOP_TIMEOUT_MAX_S;
+    return (uint32_t)seconds;
+}
+
+struct api_state api_read_state(const json_t *container)
+{
+    const json_t *state = json_object_get(container, "State");
+    const json_t *config = json_object_get(container, "Config");
+    const char *status = object_text(state, "Status");
+    struct api_state out = {
+        .is_paused = strcmp(status, "paused") == 0,
+        .is_stopping = strcmp(status, "stopping") == 0,
+        .is_restarting = strcmp(status, "restarting") == 0,
+        .started_s = read_time(object_text(state, "StartedAt")),
+        .stop_signal = read_signal(object_text(config, "StopSignal")),
+        .stop_timeout_s = read_stop_timeout(json_object_get(config, "StopTimeout")),
+    };
+    /* State.Running is true while Docker waits to restart a container, and false while Podman stops one. */
+    out.is_running = strcmp(status, "running") == 0 || out.is_paused || out.is_stopping;
+    if (out.stop_signal == 0)
+        out.stop_signal = API_SIGTERM;
+    read_health(state, &out);
+    return out;
+}
+
+const char *api_network_owner(const json_t *container)
+{
+    const char *id = after(object_text(json_object_get(container, "HostConfig"), "NetworkMode"), "container:");
+    return id != NULL && api_id_is_valid(id) ? id : NULL;
+}

@@ -1,0 +1,64 @@
+/* Reads the responses of the Docker Engine API, which Podman implements too. It uses only the fields that exist in all
+ * versions from 1.41 to 1.52. The input is untrusted, and any member may be missing or of the wrong type. Strings in
+ * the results point into the input. */
+#ifndef AGENT_CONTAINER_API_H
+#define AGENT_CONTAINER_API_H
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "spec/check_spec.h"
+
+#define API_ID_SIZE 72 /* buffer size for "sha256:" and 64 digits */
+#define API_SIGKILL 9
+#define API_SIGTERM 15
+
+/* Returns whether `id` is a container's or an image's ID, and thus safe as a part of a URL. */
+bool api_id_is_valid(const char *id);
+
+struct api_version {
+    unsigned minor; /* Requests use the version 1.minor. */
+    bool is_podman;
+};
+
+/* Reads GET /version, and chooses the supported version that is closest to 1.52. Returns false if there is none. */
+bool api_read_version(const json_t *response, struct api_version *out);
+
+enum api_action {
+    API_STARTED,
+    API_SIGNALED,
+    API_EXITED,
+    API_PROBED, /* Podman has run a HEALTHCHECK, and may not have stored the result yet. */
+    API_CHANGED,
+};
+
+struct api_event {
+    const char *id; /* of the container */
+    enum api_action action;
+    int signal;    /* for API_SIGNALED */
+    double time_s; /* Unix time, or 0 if unknown */
+};
+
+/* Reads an element of GET /events. Returns false if it does not concern a container. */
+bool api_read_event(const json_t *event, struct api_event *out);
+
+/* Returns a hash, never 0, of the state, health, name and addresses in an element of GET /containers/json. */
+uint64_t api_summary_hash(const json_t *summary);
+
+/* The state in GET /containers/ID/json. */
+struct api_state {
+    bool is_running; /* It has processes, so it may also be paused or stopping. */
+    bool is_paused, is_stopping, is_restarting;
+    enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
+    const char *health_text;  /* a constant that explains `health`, or NULL */
+    double started_s;         /* Unix time, or 0 if unknown */
+    int stop_signal;
+    uint32_t stop_timeout_s; /* after which the engine sends SIGKILL */
+};
+
+struct api_state api_read_state(const json_t *container);
+/* Returns the ID of the container whose network namespace this one has joined, or NULL. */
+const char *api_network_owner(const json_t *container);
+
+#endif

@@ -1,0 +1,375 @@
+/* An instance has one address, so the main port decides between the host's and the container's, and the named ports
+ * must follow. Docker's HostConfig.PortBindings lacks random ports and its top-level IPAddress is gone in API 1.52, so
+ * everything comes from NetworkSettings.Ports and NetworkSettings.Networks. */
+#include "agent/container/endpoint.h"
+
+#include <arpa/inet.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "agent/container/api.h"
+#include "agent/container/objects.h"
+#include "agent/source.h"
+
+#define PORT_KEY_SIZE sizeof("65535/tcp")
+
+struct port_binding {
+    char address[IP_ADDRESS_TEXT_MAX]; /* may be SOURCE_HOST_ADDRESS */
+    uint16_t port;                     /* 0 if there is no binding */
+};
+
+static bool is_ip_address(int family, const char *text)
+{
+    struct in6_addr bytes;
+    return inet_pton(family, text, &bytes) == 1;
+}
+
+static bool uses_host_network(const json_t *owner)
+{
+    return strcmp(object_text(json_object_get(owner, "HostConfig"), "NetworkMode"), "host") == 0;
+}
+
+static bool label_is(const char *value, const char *keyword)
+{
+    return value != NULL && strcmp(value, keyword) == 0;
+}
+
+/* ── published ports ── */
+
+static const char *port_key(struct container_port port, char out[PORT_KEY_SIZE])
+{
+    snprintf(out, PORT_KEY_SIZE, "%u/%s", port.number, port.is_udp ? "udp" : "tcp");
+    return out;
+}
+
+static const json_t *bindings_of(const json_t *owner, struct container_port port)
+{
+    char key[PORT_KEY_SIZE];
+    return json_object_get(object_child(owner, "NetworkSettings", "Ports"), port_key(port, key));
+}
+
+/* Returns the address under which other hosts reach a binding to `host_ip`, or NULL if they cannot. */
+static const char *reachable_address(const char *host_ip, const struct agent_location *agent)
+{
+    const char *comma = strchr(agent->host_address, ',');
+    const char *host_v6 = comma != NULL ? comma + 1 : agent->host_address;
+    bool is_wildcard = *host_ip == '\0' || strcmp(host_ip, "0.0.0.0") == 0;
+    bool is_v6_wildcard = strcmp(host_ip, "::") == 0;
+    if ((is_wildcard || is_v6_wildcard) && agent->is_host_unknown)
+        return NULL;
+    if (is_v6_wildcard)
+        return is_ip_address(AF_INET6, host_v6) ? host_v6 : NULL;
+    if (is_wildcard) {
+        bool lacks_family = *host_ip != '\0' && is_ip_address(AF_INET6, agent->host_address);
+        return lacks_family ? NULL : SOURCE_HOST_ADDRESS;
+    }
+    if (!is_ip_address(AF_INET, host_ip) && !is_ip_address(AF_INET6, host_ip))
+        return NULL;
+    return host_is_loopback(host_ip) ? NULL : host_ip;
+}
+
+/* Finds a binding of `port` that other hosts can reach, at `address` unless that is NULL. Prefers the host's usual
+ * address, and IPv4, which Docker lists first and may give another port than IPv6. */
+static struct port_binding find_binding(const json_t *owner, struct container_port port, const char *address,
+                                        const struct agent_location *agent)
+{
+    struct port_binding best = {0};
+    size_t i;
+    const json_t *item;
+    json_array_foreach (bindings_of(owner, port), i, item) {
+        const char *reachable = reachable_address(object_text(item, "HostIp"), agent);
+        struct container_port published;
+        if (reachable == NULL || !container_port_parse(object_text(item, "HostPort"), &published))
+            continue;
+        bool is_wildcard = strcmp(reachable, SOURCE_HOST_ADDRESS) == 0;
+        if (address != NULL && !is_wildcard && strcmp(reachable, address) != 0)
+            continue;
+        if (best.port == 0 || is_wildcard) {
+            snprintf(best.address, sizeof(best.address), "%s", reachable);
+            best.port = published.number;
+        }
+        if (is_wildcard)
+            break;
+    }
+    return best;
+}
+
+static bool is_only_on_loopback(const json_t *owner, struct container_port port)
+{
+    const json_t *bindings = bindings_of(owner, port);
+    for (size_t i = 0; i < json_array_size(bindings); i++) {
+        const char *host_ip = object_text(json_array_get(bindings, i), "HostIp");
+        bool is_wildcard = strcmp(host_ip, "0.0.0.0") == 0 || strcmp(host_ip, "::") == 0;
+        if (is_wildcard || !host_is_loopback(host_ip))
+            return false;
+    }
+    return json_array_size(bindings) > 0;
+}
+
+/* ── the main port ── */
+
+static bool is_named(const struct labels *l, struct container_port port)
+{
+    for (size_t i = 0; i < l->n_ports; i++)
+        if (l->ports[i].port.number == port.number && l->ports[i].port.is_udp == port.is_udp)
+            return true;
+    return false;
+}
+
+/* The candidate with the lowest rank becomes the main port. */
+static uint32_t port_rank(const json_t *owner, const struct labels *l, struct container_port port)
+{
+    bool is_published = json_array_size(bindings_of(owner, port)) > 0;
+    uint32_t rank = is_named(l, port);
+    rank = 2 * rank + !is_published;
+    rank = 2 * rank + is_only_on_loopback(owner, port);
+    rank = 2 * rank + port.is_udp;
+    return rank << 16 | port.number;
+}
+
+/* Lowers *best_rank and updates *best if a key of `candidates` is a better main port. */
+static void offer_ports(json_t *candidates, const json_t *owner, const struct labels *l, struct container_port *best,
+                        uint32_t *best_rank)
+{
+    const char *key;
+    const json_t *value;
+    json_object_foreach (candidates, key, value) {
+        struct container_port port;
+        if (!container_port_parse(key, &port) || port.number == 0)
+            continue;
+        uint32_t rank = port_rank(owner, l, port);
+        if (rank < *best_rank) {
+            *best = port;
+            *best_rank = rank;
+        }
+    }
+}
+
+static struct container_port choose_port(const json_t *container, const json_t *owner, const struct labels *l)
+{
+    if (l->has_port)
+        return l->port;
+    struct container_port best = {0};
+    uint32_t best_rank = UINT32_MAX;
+    offer_ports(object_child(container, "Config", "ExposedPorts"), owner, l, &best, &best_rank);
+    /* The ports of a shared network namespace may belong to any of its containers. */
+    if (container == owner || best.number == 0)
+        offer_ports(object_child(owner, "NetworkSettings", "Ports"), owner, l, &best, &best_rank);
+    return best;
+}
+
+/* ── the container's address ── */
+
+static bool has_address(const json_t *network)
+{
+    return is_ip_address(AF_INET, object_text(network, "IPAddress")) ||
+           is_ip_address(AF_INET6, object_text(network, "GlobalIPv6Address"));
+}
+
+/* Compose prefixes the names of networks with the project. */
+static bool network_has_name(const char *network, const char *name, const json_t *owner)
+{
+    if (strcmp(network, name) == 0)
+        return true;
+    const char *project = object_text(object_child(owner, "Config", "Labels"), "com.docker.compose.project");
+    size_t len = strlen(project);
+    return strncmp(network, project, len) == 0 && network[len] == '_' && strcmp(network + len + 1, name) == 0;
+}
+
+/* Returns the name of the best network on which the container has an address, or NULL. `wanted` may be NULL. */
+static const char *choose_network(const json_t *owner, const char *wanted, const struct agent_location *agent)
+{
+    const char *primary = object_text(json_object_get(owner, "HostConfig"), "NetworkMode");
+    if (strcmp(primary, "default") == 0)
+        primary = "bridge";
+    const char *best = NULL;
+    unsigned best_rank = UINT_MAX;
+    const char *name;
+    const json_t *network;
+    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
+        if (!has_address(network) || (wanted != NULL && !network_has_name(name, wanted, owner)))
+            continue;
+        unsigned rank = json_object_get(agent->networks, name) == NULL;
+        rank = 2 * rank + (strcmp(name, "ingress") == 0); /* It carries only Swarm's routing mesh. */
+        rank = 2 * rank + (strcmp(name, primary) != 0);
+        bool wins_tie = best != NULL && rank == best_rank && strcmp(name, best) < 0;
+        if (rank < best_rank || wins_tie) {
+            best = name;
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
+/* Writes the container's addresses on a network to ep->address, and the first of them to ep->probe_address. */
+static void use_network(const json_t *owner, const char *name, struct endpoint *ep)
+{
+    const json_t *network = json_object_get(object_child(owner, "NetworkSettings", "Networks"), name);
+    const char *v4 = object_text(network, "IPAddress");
+    const char *v6 = object_text(network, "GlobalIPv6Address");
+    bool has_v4 = is_ip_address(AF_INET, v4);
+    snprintf(ep->probe_address, sizeof(ep->probe_address), "%s", has_v4 ? v4 : v6);
+    if (has_v4 && is_ip_address(AF_INET6, v6))
+        snprintf(ep->address, sizeof(ep->address), "%s,%s", v4, v6);
+    else
+        snprintf(ep->address, sizeof(ep->address), "%s", ep->probe_address);
+}
+
+static int reject_network(const json_t *owner, const char *wanted, struct err *e)
+{
+    char names[ERR_TEXT_MAX / 2] = "";
+    const char *name;
+    const json_t *network;
+    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
+        size_t len = strlen(names);
+        if (has_address(network))
+            snprintf(names + len, sizeof(names) - len, "%s%s", len > 0 ? ", " : "", name);
+    }
+    return err_set(e, ERR_BADARG, "invalid label rollcall.network=\"%.48s\": the container's networks are: %s", wanted,
+                   names[0] != '\0' ? names : "none");
+}
+
+/* ── the endpoint ── */
+
+static bool has_explicit_address(const struct labels *l)
+{
+    return l->address != NULL && !label_is(l->address, "container") && !label_is(l->address, "host");
+}
+
+static void use_inner_ports(const struct labels *l, struct endpoint *ep)
+{
+    ep->port = ep->inner.number;
+    for (size_t i = 0; i < l->n_ports; i++)
+        ep->ports[i] = l->ports[i].port.number;
+}
+
+static void use_published_ports(const json_t *owner, const struct labels *l, const struct agent_location *agent,
+                                const struct port_binding *binding, struct endpoint *ep, struct buf *warnings)
+{
+    snprintf(ep->address, sizeof(ep->address), "%s", binding->address);
+    ep->port = binding->port;
+    for (size_t i = 0; i < l->n_ports; i++) {
+        ep->ports[i] = find_binding(owner, l->ports[i].port, binding->address, agent).port;
+        if (ep->ports[i] == 0)
+            buf_printf(warnings,
+                       "the named port %u is left out, because it is not published like the main port; publish it, or "
+                       "set rollcall.address=container\n",
+                       l->ports[i].port.number);
+    }
+}
+
+static int choose_on_host_network(const struct labels *l, const struct agent_location *agent, struct endpoint *ep,
+                                  struct err *e)
+{
+    if (agent->is_host_unknown && !has_explicit_address(l))
+        return err_set(e, ERR_BADARG,
+                       "the container uses the host's network, but the agent runs in a container and "
+                       "does not know the host's address; give the agent --address");
+    ep->access = ENDPOINT_SHARED;
+    strcpy(ep->address, SOURCE_HOST_ADDRESS);
+    if (!agent->is_host_unknown)
+        strcpy(ep->probe_address, SOURCE_HOST_ADDRESS);
+    use_inner_ports(l, ep);
+    return 0;
+}
+
+/* Returns the binding of the main port that is to be advertised, if any. ep->address is still the container's. */
+static struct port_binding choose_binding(const json_t *owner, const struct labels *l,
+                                          const struct agent_location *agent, const struct endpoint *ep)
+{
+    bool is_own_address = has_explicit_address(l) && strcmp(l->address, ep->probe_address) == 0;
+    bool is_network_chosen = l->network != NULL && l->address == NULL;
+    if (label_is(l->address, "container") || is_own_address || is_network_chosen)
+        return (struct port_binding){0};
+    if (has_explicit_address(l)) {
+        struct port_binding binding = find_binding(owner, ep->inner, l->address, agent);
+        if (binding.port != 0)
+            return binding;
+    }
+    return find_binding(owner, ep->inner, NULL, agent);
+}
+
+static int reject_unpublished(const struct endpoint *ep, const struct agent_location *agent, struct err *e)
+{
+    if (agent->is_host_unknown)
+        return err_set(e, ERR_BADARG,
+                       "the agent runs in a container and does not know the host's address; give the "
+                       "agent --address");
+    return err_set(e, ERR_BADARG,
+                   "label rollcall.address=host: port %u is not published on an address that other hosts can reach; "
+                   "publish it, or remove the label",
+                   ep->inner.number);
+}
+
+static int choose_on_own_network(const json_t *owner, const struct labels *l, const struct agent_location *agent,
+                                 struct endpoint *ep, struct buf *warnings, struct err *e)
+{
+    const char *network = choose_network(owner, l->network, agent);
+    if (network != NULL)
+        use_network(owner, network, ep);
+    else if (l->network != NULL)
+        return reject_network(owner, l->network, e);
+
+    struct agent_location view = *agent;
+    if (has_explicit_address(l))
+        view.is_host_unknown = false; /* The label supplies the address. */
+    struct port_binding binding = choose_binding(owner, l, &view, ep);
+    if (binding.port != 0) {
+        use_published_ports(owner, l, &view, &binding, ep, warnings);
+        if (network == NULL && !agent->is_host_unknown) {
+            ep->access = ENDPOINT_PROXIED;
+            strcpy(ep->probe_address, binding.address);
+        }
+        return 0;
+    }
+
+    use_inner_ports(l, ep);
+    if (label_is(l->address, "host")) {
+        if (ep->inner.number != 0 || agent->is_host_unknown)
+            return reject_unpublished(ep, agent, e);
+        use_published_ports(owner, l, agent, &(struct port_binding){.address = SOURCE_HOST_ADDRESS}, ep, warnings);
+        return 0;
+    }
+    if (network == NULL && !has_explicit_address(l))
+        return err_set(e, ERR_BADARG,
+                       "the container has neither an address nor a port that other hosts can reach; "
+                       "connect it to a network, or publish its port on more than loopback");
+    bool is_intended = l->address != NULL || l->network != NULL || agent->is_host_unknown;
+    if (!is_intended && is_only_on_loopback(owner, ep->inner))
+        buf_printf(warnings,
+                   "port %u is published only on loopback, so the container's address is registered; publish it on "
+                   "another address, or set rollcall.address=container\n",
+                   ep->inner.number);
+    return 0;
+}
+
+int endpoint_choose(const json_t *container, const json_t *owner, const struct labels *l,
+                    const struct agent_location *agent, struct endpoint *out, struct buf *warnings, struct err *e)
+{
+    *out = (struct endpoint){.inner = choose_port(container, owner, l)};
+    bool has_lost_owner = api_network_owner(container) != NULL && !api_read_state(owner).is_running;
+    if (has_lost_owner)
+        return err_set(e, ERR_BADARG, "the container whose network it has joined does not run; restart both");
+    int rc;
+    if (uses_host_network(owner))
+        rc = choose_on_host_network(l, agent, out, e);
+    else
+        rc = choose_on_own_network(owner, l, agent, out, warnings, e);
+    if (has_explicit_address(l))
+        snprintf(out->address, sizeof(out->address), "%s", l->address);
+    return rc;
+}
+
+uint16_t endpoint_probe_port(const struct endpoint *ep, const json_t *owner, const struct labels *l,
+                             const struct agent_location *agent, struct container_port inner)
+{
+    if (ep->probe_address[0] == '\0')
+        return 0;
+    if (ep->access == ENDPOINT_PROXIED)
+        return find_binding(owner, inner, ep->probe_address, agent).port;
+    bool is_registered = inner.number == ep->inner.number || is_named(l, inner);
+    if (ep->access == ENDPOINT_SHARED && !is_registered)
+        return 0;
+    return inner.number;
+}

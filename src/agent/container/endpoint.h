@@ -1,0 +1,39 @@
+/* Chooses the address and the ports under which clients reach a container. rollcall-agent(8) states the rules. */
+#ifndef AGENT_CONTAINER_ENDPOINT_H
+#define AGENT_CONTAINER_ENDPOINT_H
+
+#include "agent/container/labels.h"
+
+/* Where the agent runs. */
+struct agent_location {
+    const char *host_address; /* what SOURCE_HOST_ADDRESS stands for, or "" if that is not known yet */
+    bool is_host_unknown;     /* `host_address` is that of the agent's container, and not the host's. */
+    json_t *networks;         /* NetworkSettings.Networks of the agent's container, or NULL */
+};
+
+struct endpoint {
+    char address[ADDRESS_TEXT_MAX];  /* may be SOURCE_HOST_ADDRESS */
+    struct container_port inner;     /* the main port inside the container */
+    uint16_t port;                   /* the main port at `address` */
+    uint16_t ports[LABELS_LIST_MAX]; /* each of labels.ports at `address`, or 0 if it cannot be reached there */
+
+    /* The IP address at which the agent reaches the container, SOURCE_HOST_ADDRESS, or "" if there is none. */
+    char probe_address[IP_ADDRESS_TEXT_MAX];
+    enum {
+        ENDPOINT_DIRECT,  /* All ports of `probe_address` are the container's. */
+        ENDPOINT_SHARED,  /* The container uses the host's network. */
+        ENDPOINT_PROXIED, /* The container has no address, as with rootless Podman, but has published ports. */
+    } access;
+};
+
+/* `container` is a response of GET /containers/ID/json. `owner` is that of the container whose network namespace it
+ * uses, usually the same. Appends warnings to `warnings`, one per line. Returns 0 or ERR_BADARG. */
+int endpoint_choose(const json_t *container, const json_t *owner, const struct labels *l,
+                    const struct agent_location *agent, struct endpoint *out, struct buf *warnings,
+                    struct err *e) MUST_CHECK;
+/* Returns the port of ep->probe_address that leads to the container's port `inner`, or 0 if there is none that is
+ * known to belong to this container. The other arguments are those of endpoint_choose. */
+uint16_t endpoint_probe_port(const struct endpoint *ep, const json_t *owner, const struct labels *l,
+                             const struct agent_location *agent, struct container_port inner);
+
+#endif

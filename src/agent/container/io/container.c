@@ -1,0 +1,452 @@
+/* Events and listings only request an inspection, and a container has one inspection at a time. Its instance therefore
+ * always follows the engine's latest word, and no listing or replayed event can bring back a removed container. The
+ * exceptions are a stop signal and an exit, which take effect at once, because the engine holds the container's lock,
+ * and with it the inspection, while it cleans up. */
+#include "agent/container/io/container.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/io/clock.h"
+#include "base/minmax.h"
+
+#define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
+#define RETRY_MIN_MS          500U
+#define RETRY_MAX_MS          30000U
+#define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
+
+static void refresh(struct container *c);
+
+void container_table_wake(struct container_table *t)
+{
+    if (ev_is_active(t->wakeup))
+        return;
+    ev_timer_set(t->wakeup, 0, 0);
+    ev_timer_start(t->loop, t->wakeup);
+}
+
+static void settle(struct container *c)
+{
+    if (c->is_settled)
+        return;
+    c->is_settled = true;
+    if (--c->table->n_unsettled == 0)
+        container_table_wake(c->table);
+}
+
+/* ── messages ── */
+
+/* Logs the lines of `warnings`, and `error` unless it is NULL, if they differ from what was logged last. */
+static void report(struct container *c, const char *warnings, const char *error)
+{
+    uint64_t hash = hash_bytes(warnings, strlen(warnings), 0);
+    if (error != NULL)
+        hash = hash_bytes(error, strlen(error), hash);
+    if (hash == c->problems_hash)
+        return;
+    c->problems_hash = hash;
+    for (const char *at = warnings; *at != '\0'; at += strspn(at, "\n")) {
+        char line[ERR_TEXT_MAX];
+        size_t len = strcspn(at, "\n");
+        snprintf(line, sizeof(line), "%.*s", (int)len, at);
+        log_event(LOG_LEVEL_WARN, "container_warning", "container", c->name, "reason", line, NULL);
+        at += len;
+    }
+    if (error != NULL)
+        log_event(LOG_LEVEL_ERROR, "container_rejected", "container", c->name, "reason", error, NULL);
+}
+
+static bool has_other_port(const struct instance_spec *a, const struct instance_spec *b)
+{
+    char address_a[ADDRESS_TEXT_MAX], address_b[ADDRESS_TEXT_MAX];
+    return a->port != b->port && strcmp(spec_address(a, address_a), spec_address(b, address_b)) == 0;
+}
+
+/* Warns if a new instance and another of its service are likely to confuse clients. */
+static void warn_of_conflicts(const struct container *c)
+{
+    const struct translation *own = &c->translation;
+    const char *same_address = NULL, *other_project = NULL;
+    MAP_FOR_EACH (struct container, other, &c->table->by_id, node) {
+        const struct translation *t = &other->translation;
+        if (!other->is_put || !label_equal(t->service, own->service))
+            continue;
+        if (has_other_port(t->spec, own->spec))
+            same_address = other->name;
+        if (t->project[0] != '\0' && own->project[0] != '\0' && strcmp(t->project, own->project) != 0)
+            other_project = other->name;
+    }
+    if (same_address != NULL)
+        log_event(LOG_LEVEL_WARN, "replicas_share_address", "service", own->service, "container", c->name, "other",
+                  same_address, "impact", "only clients that use SRV records can tell their ports apart", "fix",
+                  "set rollcall.address=container, or run one replica per host", NULL);
+    if (other_project != NULL)
+        log_event(LOG_LEVEL_WARN, "projects_share_service", "service", own->service, "container", c->name, "other",
+                  other_project, "impact", "the name leads to the containers of both Compose projects", "fix",
+                  "set rollcall.service, or query PROJECT.SERVICE", NULL);
+}
+
+/* ── the instance ── */
+
+static void withdraw(struct container *c)
+{
+    source_remove(c->table->source, c->id);
+    c->is_put = false;
+}
+
+/* Forgets all about the container's current run. */
+static void end_run(struct container *c)
+{
+    withdraw(c);
+    port_probe_cancel(&c->probe);
+    spec_unref(c->translation.spec);
+    c->translation = (struct translation){0};
+    c->lifecycle = (struct container_lifecycle){0};
+}
+
+static void put(struct container *c)
+{
+    const struct translation *t = &c->translation;
+    struct lifecycle_verdict verdict = lifecycle_verdict(&c->lifecycle);
+    /* The instance waits for its first result, so that a restart of the agent does not interrupt it. */
+    if (t->spec == NULL || verdict.health == CHECK_NONE)
+        return;
+    char origin[sizeof("container ") + CONTAINER_NAME_MAX];
+    snprintf(origin, sizeof(origin), "container %s", c->name);
+    const struct source_instance instance = {
+        .service = t->service,
+        .spec = t->spec,
+        .origin = origin,
+        .has_health = true,
+        .health = verdict.health,
+        .output = verdict.output,
+        .is_draining = verdict.is_draining,
+        .check_address = t->probe_address[0] != '\0' ? t->probe_address : NULL,
+        .is_confined = true,
+    };
+    struct err e;
+    if (source_put(c->table->source, c->id, &instance, 1, &e) != 0) {
+        report(c, "", e.text);
+        end_run(c);
+    } else if (!c->is_put) {
+        warn_of_conflicts(c);
+        c->is_put = true;
+    }
+    settle(c);
+}
+
+static void remove_container(struct container *c)
+{
+    withdraw(c);
+    container_free(c);
+}
+
+/* ── probes and timers ── */
+
+static void on_probed(struct port_probe *probe, enum port_state result)
+{
+    struct container *c = CONTAINER_OF(probe, struct container, probe);
+    lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
+    if (c->lifecycle.port == PORT_UNREACHABLE && c->lifecycle.state.health == CHECK_NONE)
+        log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",
+                  c->translation.probe_address, "impact", "it is served, although its port may not be open yet", "fix",
+                  "give it a HEALTHCHECK, or connect the agent to its network", NULL);
+    settle(c);
+    refresh(c);
+}
+
+static void start_probe(struct container *c)
+{
+    const struct translation *t = &c->translation;
+    const char *address = t->probe_address;
+    if (strcmp(address, SOURCE_HOST_ADDRESS) == 0)
+        address = source_host_address(c->table->source);
+    char first[ADDRESS_TEXT_MAX];
+    snprintf(first, sizeof(first), "%.*s", (int)strcspn(address, ","), address);
+    /* If the host's address is a name or not known yet, loopback is the next best. */
+    struct address parsed;
+    if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
+        strcpy(first, "127.0.0.1");
+    port_probe_start(&c->probe, first, t->probe_port, t->is_proxied);
+}
+
+static void arm_timer(struct container *c)
+{
+    uint64_t at_ms = lifecycle_deadline_ms(&c->lifecycle);
+    uint64_t probe_ms = lifecycle_next_probe_ms(&c->lifecycle);
+    at_ms = MIN(at_ms, c->inspect_at_ms);
+    if (!c->probe.is_active)
+        at_ms = MIN(at_ms, probe_ms);
+    ev_timer_stop(c->table->loop, &c->timer);
+    if (at_ms == LIFECYCLE_NEVER)
+        return;
+    uint64_t now_ms = clock_mono_ms();
+    ev_timer_set(&c->timer, at_ms > now_ms ? (double)(at_ms - now_ms) / 1000 : 0, 0);
+    ev_timer_start(c->table->loop, &c->timer);
+}
+
+/* Call after any change of the lifecycle. */
+static void refresh(struct container *c)
+{
+    lifecycle_advance(&c->lifecycle, clock_mono_ms());
+    put(c);
+    arm_timer(c);
+}
+
+static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
+{
+    struct container *c = CONTAINER_OF(timer, struct container, timer);
+    uint64_t now_ms = clock_mono_ms();
+    if (lifecycle_is_abandoned(&c->lifecycle, now_ms)) {
+        remove_container(c);
+        return;
+    }
+    if (c->inspect_at_ms <= now_ms)
+        container_request_inspection(c);
+    if (!c->probe.is_active && lifecycle_next_probe_ms(&c->lifecycle) <= now_ms)
+        start_probe(c);
+    refresh(c);
+}
+
+/* ── inspections ── */
+
+/* Replaces c->translation, and reports the problems. */
+static void translate(struct container *c, const struct inspection *i)
+{
+    struct container_table *t = c->table;
+    const struct translation_input in = {
+        .container = i->container,
+        .owner = i->owner != NULL ? i->owner : i->container,
+        .inherited = c->inherited,
+        .uses_compose = t->options.compose,
+        .agent = {.host_address = source_host_address(t->source),
+                  .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
+                  .networks = t->own_networks},
+    };
+    struct buf warnings;
+    buf_init(&warnings, 0);
+    struct err e;
+    spec_unref(c->translation.spec);
+    int rc = container_translate(&in, &c->translation, &warnings, &e);
+    report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
+    buf_fini(&warnings);
+}
+
+static void apply_running(struct container *c, const struct inspection *i, const struct api_state *state)
+{
+    const char *owner_id = api_network_owner(i->container);
+    if (owner_id != NULL && c->owner_id[0] == '\0') {
+        snprintf(c->owner_id, sizeof(c->owner_id), "%s", owner_id);
+        list_push(&c->table->guests, &c->guest_link);
+    }
+    translate(c, i);
+    const struct translation *t = &c->translation;
+    if (t->spec == NULL) {
+        end_run(c);
+        settle(c);
+        return;
+    }
+    if (lifecycle_inspected(&c->lifecycle, state, t->probe_port != 0 && !t->is_udp, c->inspected_ms)) {
+        withdraw(c);
+        port_probe_cancel(&c->probe);
+    }
+}
+
+/* Returns false if the container is of no further interest. */
+static bool apply(struct container *c, const struct inspection *i)
+{
+    struct api_state state = api_read_state(i->container);
+    if (!labels_are_relevant(object_child(i->container, "Config", "Labels"), c->table->options.compose))
+        return false;
+    c->inspected_ms = clock_mono_ms();
+    c->retry_ms = 0;
+    if (state.is_running) {
+        apply_running(c, i, &state);
+        return true;
+    }
+    end_run(c);
+    settle(c);
+    return state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
+}
+
+/* The instance stays as it is. */
+static void retry_inspection(struct container *c, const char *reason)
+{
+    if (c->retry_ms == 0 && c->engine->state == ENGINE_UP)
+        log_event(c->table->options.is_dry_run ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "container_not_inspected",
+                  "container", c->name, "reason", reason, NULL);
+    c->retry_ms = MIN(MAX(2 * c->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
+    c->inspect_at_ms = clock_mono_ms() + c->retry_ms;
+    settle(c);
+}
+
+static void on_inspected(struct inspection *i, int rc, const char *reason)
+{
+    struct container *c = CONTAINER_OF(i, struct container, inspection);
+    c->is_inspecting = false;
+    c->table->n_inspections--;
+    container_table_wake(c->table);
+    if (i->container != NULL)
+        container_name(i->container, c->name);
+    if (c->inherited == NULL)
+        c->inherited = json_incref(i->inherited);
+
+    bool is_wanted = true;
+    if (rc == ERR_NOTFOUND)
+        is_wanted = false;
+    else if (rc != 0)
+        retry_inspection(c, reason);
+    else if (!c->has_exited && c->engine->state == ENGINE_UP)
+        is_wanted = apply(c, i);
+    inspection_fini(i);
+
+    if (!is_wanted && !c->is_stale) {
+        remove_container(c);
+        return;
+    }
+    if (c->is_stale)
+        container_request_inspection(c);
+    refresh(c);
+}
+
+static void start_inspection(struct container *c)
+{
+    struct container_table *t = c->table;
+    c->is_stale = false;
+    c->has_exited = false;
+    c->inspection = (struct inspection){
+        .engine = c->engine,
+        .uses_compose = t->options.compose,
+        .needs_image = !t->options.image_labels && c->inherited == NULL,
+        .done = on_inspected,
+    };
+    if (inspection_start(&c->inspection, c->id) != 0) {
+        retry_inspection(c, "out of memory");
+        arm_timer(c);
+        return;
+    }
+    c->is_inspecting = true;
+    t->n_inspections++;
+}
+
+void container_table_start_inspections(struct container_table *t)
+{
+    LIST_FOR_EACH_SAFE (struct container, c, &t->queue, queue_link) {
+        if (t->n_inspections == INSPECTIONS_MAX)
+            return;
+        if (c->engine->state != ENGINE_UP)
+            continue;
+        list_remove(&c->queue_link);
+        start_inspection(c);
+    }
+}
+
+void container_request_inspection(struct container *c)
+{
+    c->inspect_at_ms = LIFECYCLE_NEVER;
+    c->is_stale = true;
+    if (c->is_inspecting || !list_is_empty(&c->queue_link))
+        return;
+    list_push(&c->table->queue, &c->queue_link);
+    container_table_wake(c->table);
+}
+
+/* ── events ── */
+
+/* Returns the monotonic time of an event, which Docker may have replayed. */
+static uint64_t time_of(const struct api_event *event)
+{
+    uint64_t now_ms = clock_mono_ms();
+    double age_ms = (double)clock_wall_us() / 1000 - 1000 * event->time_s;
+    if (age_ms <= 0 || age_ms >= (double)now_ms)
+        return now_ms;
+    return now_ms - (uint64_t)age_ms;
+}
+
+void container_handle_event(struct container *c, const struct api_event *event)
+{
+    if (event->action == API_PROBED) {
+        uint64_t at_ms = clock_mono_ms() + PODMAN_HEALTH_WAIT_MS;
+        c->inspect_at_ms = MIN(c->inspect_at_ms, at_ms);
+        arm_timer(c);
+        return;
+    }
+    if (event->action == API_SIGNALED) {
+        lifecycle_signaled(&c->lifecycle, event, time_of(event));
+    } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
+        end_run(c);
+        c->has_exited = true;
+    }
+    c->summary_hash = 0;
+    container_request_inspection(c);
+    refresh(c);
+}
+
+void container_handle_engine_loss(struct container *c)
+{
+    lifecycle_orphaned(&c->lifecycle, clock_mono_ms());
+    container_request_inspection(c); /* It stays in the queue until the engine is back. */
+    settle(c);
+    arm_timer(c);
+}
+
+/* ── the table ── */
+
+static uint64_t hash_id(const char *id)
+{
+    return hash_bytes(id, strlen(id), 0); /* The engine chooses IDs at random. */
+}
+
+struct container *container_find(const struct container_table *t, const char *id)
+{
+    MAP_FOR_EACH_HASH (struct container, c, &t->by_id, node, hash_id(id))
+        if (strcmp(c->id, id) == 0)
+            return c;
+    return NULL;
+}
+
+struct container *container_add(struct container_table *t, struct engine_link *engine, const char *id)
+{
+    if (t->by_id.len == CONTAINERS_MAX) {
+        if (!t->is_full)
+            log_event(LOG_LEVEL_ERROR, "too_many_containers", "limit", LOG_NUM(CONTAINERS_MAX), "impact",
+                      "further containers are not registered", NULL);
+        t->is_full = true;
+        return NULL;
+    }
+    struct container *c = calloc(1, sizeof(*c));
+    if (c == NULL)
+        return NULL;
+    c->table = t;
+    c->engine = engine;
+    snprintf(c->id, sizeof(c->id), "%s", id);
+    snprintf(c->name, sizeof(c->name), "%.12s", id);
+    c->probe = (struct port_probe){.loop = t->loop, .done = on_probed};
+    ev_init(&c->timer, on_timer);
+    list_init(&c->queue_link);
+    list_init(&c->guest_link);
+    map_insert(&t->by_id, &c->node, hash_id(id));
+    t->n_unsettled++;
+    container_request_inspection(c);
+    return c;
+}
+
+void container_free(struct container *c)
+{
+    struct container_table *t = c->table;
+    settle(c);
+    if (c->is_inspecting) {
+        t->n_inspections--;
+        container_table_wake(t);
+    }
+    inspection_fini(&c->inspection);
+    port_probe_cancel(&c->probe);
+    ev_timer_stop(t->loop, &c->timer);
+    list_remove(&c->queue_link);
+    list_remove(&c->guest_link);
+    map_remove(&t->by_id, &c->node);
+    spec_unref(c->translation.spec);
+    json_decref(c->inherited);
+    free(c);
+}

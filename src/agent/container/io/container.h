@@ -1,0 +1,76 @@
+/* One container that the agent follows, and the state that all containers share. Private to this directory. */
+#ifndef AGENT_CONTAINER_IO_CONTAINER_H
+#define AGENT_CONTAINER_IO_CONTAINER_H
+
+#include "agent/container/io/containers.h"
+#include "agent/container/io/inspection.h"
+#include "agent/container/io/port_probe.h"
+#include "agent/container/translate.h"
+#include "base/list.h"
+#include "base/map.h"
+
+#define CONTAINERS_MAX 4096 /* with relevant labels, of all engines together */
+
+struct container_table {
+    struct ev_loop *loop;
+    struct source *source;
+    struct containers_options options; /* without `engines` */
+    json_t *own_networks;              /* of the container in which the agent runs, or NULL */
+
+    struct map by_id;
+    struct list queue;  /* containers that wait for an inspection */
+    struct list guests; /* containers that have an owner_id */
+    size_t n_inspections;
+    size_t n_unsettled; /* containers without a first outcome */
+    ev_timer *wakeup;   /* The owner's timer. It is started when the queue can advance, or n_unsettled drops to 0. */
+    bool is_full;
+};
+
+struct container {
+    struct map_node node;
+    struct container_table *table;
+    struct engine_link *engine;
+    char id[API_ID_SIZE];
+    char owner_id[API_ID_SIZE]; /* api_network_owner, or "" */
+    char name[CONTAINER_NAME_MAX + 1];
+
+    /* For containers.c: what the listings said. */
+    uint64_t summary_hash, owner_hash;               /* 0 if an event has come since */
+    uint64_t listed, listed_unhealthy, owner_listed; /* engine->n_listings at the time */
+
+    struct list guest_link;
+    struct list queue_link;
+    struct inspection inspection;
+    bool is_inspecting;
+    bool is_stale;     /* It has changed since the inspection in progress began. */
+    bool has_exited;   /* It has exited since then, so the result must be discarded. */
+    bool is_settled;   /* It has been put, rejected, or has failed to be inspected. */
+    bool is_put;       /* The inventory has its instance. */
+    uint32_t retry_ms; /* the delay after the last failed inspection, or 0 */
+    uint64_t inspect_at_ms, inspected_ms;
+    json_t *inherited;      /* labels_of_image, once it is known */
+    uint64_t problems_hash; /* of the messages that were logged last */
+
+    struct translation translation;
+    struct container_lifecycle lifecycle;
+    struct port_probe probe;
+    ev_timer timer;
+};
+
+struct container *container_find(const struct container_table *t, const char *id); /* Returns NULL if unknown. */
+/* Adds a container and requests its inspection. Returns NULL if the table is full or out of memory. */
+struct container *container_add(struct container_table *t, struct engine_link *engine, const char *id);
+/* Frees a container, and leaves its instance in the inventory. */
+void container_free(struct container *c);
+
+/* These start no request and free no container, so they are safe in the callbacks of an engine. */
+void container_request_inspection(struct container *c);
+void container_handle_event(struct container *c, const struct api_event *event);
+void container_handle_engine_loss(struct container *c);
+
+/* Makes t->wakeup fire in the next iteration of the event loop. */
+void container_table_wake(struct container_table *t);
+/* Starts the queued inspections for which there is room. Call it when t->wakeup fires. */
+void container_table_start_inspections(struct container_table *t);
+
+#endif

@@ -1,0 +1,29 @@
+/* The source that registers the containers of Docker Engine and Podman. See docs/design/agent.md. */
+#ifndef AGENT_CONTAINER_IO_CONTAINERS_H
+#define AGENT_CONTAINER_IO_CONTAINERS_H
+
+#include <ev.h>
+
+#include "agent/source.h"
+
+#define DOCKER_SOCKET "/run/docker.sock"
+#define PODMAN_SOCKET "/run/podman/podman.sock"
+
+struct container_source;
+
+struct containers_options {
+    const char *const *engines; /* paths of sockets; with none, the usual sockets are used whenever they exist */
+    size_t n_engines;
+    bool compose;      /* Registers Compose services that have no label. */
+    bool image_labels; /* Accepts the labels that a container inherits from its image. */
+    bool has_address;  /* The host's address is configured, so it is valid even if the agent runs in a container. */
+    bool is_dry_run;   /* An engine that fails is an error instead of a warning. */
+};
+
+/* Adds a source to the inventory, which must outlive it. Copies the options. Returns 0, ERR_BADARG or ERR_NOMEM. */
+int containers_start(struct ev_loop *loop, struct inventory *inventory, const struct containers_options *o,
+                     struct container_source **out, struct err *e) MUST_CHECK;
+/* Stops following the engines, and leaves the instances in the inventory. Accepts NULL. */
+void containers_free(struct container_source *all);
+
+#endif

@@ -1,0 +1,128 @@
+/* Each response decides which request, if any, comes next. */
+#include "agent/container/io/inspection.h"
+
+#include "agent/container/labels.h"
+
+#define HTTP_OK        200
+#define HTTP_NOT_FOUND 404
+#define TIMEOUT_MS     10000
+#define OWNERS_MAX     4 /* The owner of a network namespace may itself have joined another container's. */
+
+static void on_done(void *arg, long status, const char *reason);
+
+static void on_object(void *arg, json_t *object)
+{
+    struct inspection *i = arg;
+    if (i->response == NULL)
+        i->response = json_incref(object);
+}
+
+static int fetch(struct inspection *i, const char *id)
+{
+    char path[sizeof("/containers//json") + API_ID_SIZE];
+    snprintf(path, sizeof(path), "/%s/%s/json", i->subject == INSPECT_IMAGE ? "images" : "containers", id);
+    const struct engine_request_options o = {
+        .path = path, .timeout_ms = TIMEOUT_MS, .on_object = on_object, .on_done = on_done, .arg = i};
+    return engine_get(i->engine, &o, &i->request);
+}
+
+/* Sets i->subject, and returns the ID to fetch next, or NULL if the inspection is complete. */
+static const char *choose_next(struct inspection *i)
+{
+    json_t *labels = object_child(i->container, "Config", "Labels");
+    if (!api_read_state(i->container).is_running || !labels_are_relevant(labels, i->uses_compose))
+        return NULL;
+    if (i->needs_image && i->inherited == NULL) {
+        i->subject = INSPECT_IMAGE;
+        return object_text(i->container, "Image");
+    }
+    if (i->n_owners++ == OWNERS_MAX)
+        return NULL;
+    i->subject = INSPECT_OWNER;
+    return api_network_owner(i->owner != NULL ? i->owner : i->container);
+}
+
+/* Moves the response to its place among the results. Returns false if out of memory. */
+static bool keep_response(struct inspection *i)
+{
+    json_t *response = i->response;
+    i->response = NULL;
+    switch (i->subject) {
+    case INSPECT_CONTAINER:
+        i->container = response;
+        break;
+    case INSPECT_IMAGE:
+        i->inherited = labels_of_image(response);
+        json_decref(response);
+        return i->inherited != NULL;
+    case INSPECT_OWNER:
+        json_decref(i->owner);
+        i->owner = response;
+        break;
+    }
+    return true;
+}
+
+static void handle_not_found(struct inspection *i)
+{
+    switch (i->subject) {
+    case INSPECT_CONTAINER:
+        i->done(i, ERR_NOTFOUND, NULL);
+        break;
+    case INSPECT_IMAGE:
+        i->done(i, ERR_UNAVAILABLE,
+                "its image no longer exists, so the origin of its labels is unknown; recreate the container, or give "
+                "the agent --image-labels");
+        break;
+    case INSPECT_OWNER:
+        i->done(i, 0, NULL); /* The translation reports that the container has no address. */
+        break;
+    }
+}
+
+/* Returns NULL if the inspection goes on or is complete, or else the reason. */
+static const char *advance(struct inspection *i)
+{
+    if (i->response == NULL)
+        return "the engine's response is malformed or too large";
+    if (!keep_response(i))
+        return "out of memory";
+    const char *id = choose_next(i);
+    if (id == NULL)
+        return NULL;
+    if (!api_id_is_valid(id))
+        return "the engine's response lacks the ID of the image";
+    return fetch(i, id) == 0 ? NULL : "out of memory";
+}
+
+static void on_done(void *arg, long status, const char *reason)
+{
+    struct inspection *i = arg;
+    i->request = NULL;
+    if (status == HTTP_NOT_FOUND) {
+        handle_not_found(i);
+        return;
+    }
+    if (status == HTTP_OK)
+        reason = advance(i);
+    if (reason != NULL)
+        i->done(i, ERR_UNAVAILABLE, reason);
+    else if (i->request == NULL)
+        i->done(i, 0, NULL);
+}
+
+int inspection_start(struct inspection *i, const char *id)
+{
+    i->subject = INSPECT_CONTAINER;
+    return fetch(i, id);
+}
+
+void inspection_fini(struct inspection *i)
+{
+    engine_request_cancel(i->request);
+    json_decref(i->container);
+    json_decref(i->owner);
+    json_decref(i->inherited);
+    json_decref(i->response);
+    *i = (struct inspection){0};
+}

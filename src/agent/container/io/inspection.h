@@ -1,0 +1,37 @@
+/* Fetches all that the translation of one container needs: the container, the labels of its image, and the container
+ * whose network namespace it has joined. */
+#ifndef AGENT_CONTAINER_IO_INSPECTION_H
+#define AGENT_CONTAINER_IO_INSPECTION_H
+
+#include "agent/container/io/engine.h"
+
+struct inspection;
+
+/* Called once, from the event loop. `rc` is 0, ERR_NOTFOUND if the container does not exist, or ERR_UNAVAILABLE with a
+ * `reason`. The callee must call inspection_fini. */
+typedef void inspection_done_fn(struct inspection *i, int rc, const char *reason);
+
+struct inspection {
+    /* The caller sets these, and zeroes the rest. */
+    struct engine_link *engine;
+    bool uses_compose;
+    bool needs_image;
+    inspection_done_fn *done;
+
+    /* The results. The last two are NULL unless they are needed, and the container runs and has relevant labels. */
+    json_t *container, *owner;
+    json_t *inherited; /* labels_of_image */
+
+    /* private */
+    struct engine_request *request;
+    enum { INSPECT_CONTAINER, INSPECT_IMAGE, INSPECT_OWNER } subject;
+    json_t *response;
+    unsigned n_owners;
+};
+
+/* `id` must be valid (api_id_is_valid). Returns 0, or ERR_NOMEM without calling `done`. */
+int inspection_start(struct inspection *i, const char *id) MUST_CHECK;
+/* Cancels the inspection if it is in progress, and frees the results. Accepts a zeroed struct. */
+void inspection_fini(struct inspection *i);
+
+#endif

@@ -1,0 +1,330 @@
+/* A value that cannot be used is an error, because a guess could send traffic to the wrong place. An unknown label is
+ * only a warning, so that a label of a later version does not remove a service. */
+#include "agent/container/labels.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "agent/container/objects.h"
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/nearest.h"
+
+#define PREFIX         "rollcall."
+#define COMPOSE_PREFIX "com.docker.compose."
+#define KEY_SHOWN_MAX  64U
+#define WARNINGS_MAX   8 /* about the labels of one container */
+
+static bool has_prefix(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+bool container_port_parse(const char *text, struct container_port *out)
+{
+    if (!ascii_is_digit(*text))
+        return false;
+    char *protocol;
+    unsigned long number = strtoul(text, &protocol, 10);
+    *out = (struct container_port){.number = (uint16_t)number, .is_udp = strcmp(protocol, "/udp") == 0};
+    bool is_tcp = *protocol == '\0' || strcmp(protocol, "/tcp") == 0;
+    return number <= UINT16_MAX && (is_tcp || out->is_udp);
+}
+
+/* ── values ── */
+
+static int reject(const char *key, const char *value, const char *expected, struct err *e)
+{
+    return err_set(e, ERR_BADARG, "invalid label %.64s=\"%.48s\": expected %s", key, value, expected);
+}
+
+static int reject_excess(const char *key, struct err *e)
+{
+    return err_set(e, ERR_BADARG, "invalid label %.64s: more than %d items", key, LABELS_LIST_MAX);
+}
+
+static int read_service(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    l->service = value;
+    if (service_name_check(value, NULL) != 0)
+        return reject(key, value, "a service name of letters, digits and hyphens, such as web", e);
+    return 0;
+}
+
+static int read_port(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    l->has_port = true;
+    if (!container_port_parse(value, &l->port))
+        return reject(key, value, "the port inside the container, such as 80 or 53/udp, or 0 for none", e);
+    return 0;
+}
+
+static int read_named_port(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    if (l->n_ports == LABELS_LIST_MAX)
+        return reject_excess(key, e);
+    struct label_port *p = &l->ports[l->n_ports++];
+    p->name = key + strlen(PREFIX "port.");
+    if (!container_port_parse(value, &p->port) || p->port.number == 0)
+        return reject(key, value, "the port inside the container, such as 9090 or 53/udp", e);
+    return 0;
+}
+
+static int read_tags(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    for (const char *at = value + strspn(value, ", "); *at != '\0'; at += strspn(at, ", ")) {
+        size_t len = strcspn(at, ",");
+        while (at[len - 1] == ' ')
+            len--;
+        if (l->n_tags == LABELS_LIST_MAX)
+            return reject_excess(key, e);
+        const char *tag = arena_copy(&l->strings, at, len);
+        if (tag == NULL)
+            return err_set(e, ERR_NOMEM, "out of memory");
+        l->tags[l->n_tags++] = tag;
+        at += len;
+    }
+    return 0;
+}
+
+static int read_weight(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    char *end;
+    unsigned long weight = strtoul(value, &end, 10);
+    l->weight = value;
+    bool is_number = ascii_is_digit(*value) && *end == '\0';
+    if (!is_number || weight == 0 || weight > UINT16_MAX)
+        return reject(key, value, "a number from 1 to 65535", e);
+    return 0;
+}
+
+static int read_network(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    l->network = value;
+    return 0;
+}
+
+static int read_address(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    l->address = value;
+    if (strcmp(value, "container") == 0 || strcmp(value, "host") == 0)
+        return 0;
+    /* A name without a dot is more likely a mistyped keyword than a host. */
+    struct address address;
+    bool is_valid = strpbrk(value, ".:") != NULL && address_parse(value, &address, NULL) == 0;
+    if (!is_valid || strcmp(value, "0.0.0.0") == 0)
+        return reject(key, value, "container, host, an IP address or a fully qualified host name", e);
+    return 0;
+}
+
+static int read_check(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    if (l->n_checks == LABELS_LIST_MAX)
+        return reject_excess(key, e);
+    l->checks[l->n_checks++] = (struct label_check){.key = key, .spec = value};
+    return 0;
+}
+
+/* is_excluded has already handled "true". */
+static int read_ignore(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    if (strcmp(value, "false") != 0)
+        return reject(key, value, "true or false", e);
+    return 0;
+}
+
+static const struct label_row {
+    const char *name; /* A name that ends with a dot is a prefix. */
+    int (*read)(struct labels *l, const char *key, const char *value, struct err *e);
+} label_rows[] = {
+    {"service", read_service}, {"port", read_port},       {"port.", read_named_port}, {"tags", read_tags},
+    {"weight", read_weight},   {"network", read_network}, {"address", read_address},  {"check", read_check},
+    {"check.", read_check},    {"ignore", read_ignore},
+};
+#define N_ROWS (sizeof(label_rows) / sizeof(label_rows[0]))
+
+static bool is_prefix_row(const struct label_row *row)
+{
+    return strchr(row->name, '.') != NULL;
+}
+
+static const struct label_row *find_row(const char *name)
+{
+    for (const struct label_row *row = label_rows; row < label_rows + N_ROWS; row++) {
+        if (strcmp(name, row->name) == 0)
+            return row;
+        if (is_prefix_row(row) && has_prefix(name, row->name))
+            return row;
+    }
+    return NULL;
+}
+
+/* Returns how much of an untrusted key fits into a warning, which is one line. */
+static int shown_len(const char *key)
+{
+    size_t len = strcspn(key, "\n");
+    return (int)MIN(len, KEY_SHOWN_MAX);
+}
+
+static void warn_unknown(const char *key, struct buf *warnings)
+{
+    const char *name = key + strlen(PREFIX);
+    char word[NEAREST_WORD_MAX + 1];
+    snprintf(word, sizeof(word), "%.*s", (int)strcspn(name, "."), name);
+    struct nearest nearest;
+    nearest_init(&nearest, word);
+    for (size_t i = 0; i < N_ROWS; i++)
+        if (!is_prefix_row(&label_rows[i]))
+            nearest_offer(&nearest, label_rows[i].name);
+
+    buf_printf(warnings, "unknown label %.*s is ignored; ", shown_len(key), key);
+    if (nearest_best(&nearest) != NULL)
+        buf_printf(warnings, "did you mean " PREFIX "%s?\n", nearest_best(&nearest));
+    else
+        buf_puts(warnings, "the labels are service, port, tags, weight, network, address, check and ignore\n");
+}
+
+/* ── the labels of a container ── */
+
+/* The engine merges the image's labels into the container's, so only an equal value shows where a label came from. */
+static bool is_own(const json_t *labels, const json_t *inherited, const char *key)
+{
+    const json_t *value = json_object_get(labels, key);
+    return json_is_string(value) && !json_equal(value, json_object_get(inherited, key));
+}
+
+/* Compose writes the project and the service into the images that it builds. It sets these only on containers, and
+ * then overrides the image's project and service too. */
+static bool is_started_by_compose(const json_t *labels, const json_t *inherited)
+{
+    return is_own(labels, inherited, COMPOSE_PREFIX "config-hash") ||
+           is_own(labels, inherited, COMPOSE_PREFIX "container-number") ||
+           is_own(labels, inherited, COMPOSE_PREFIX "oneoff");
+}
+
+static bool runs_rollcall(const json_t *container)
+{
+    const char *program = object_text(container, "Path");
+    const char *slash = strrchr(program, '/');
+    if (slash != NULL)
+        program = slash + 1;
+    if (strcmp(program, "rollcalld") == 0 || strcmp(program, "rollcall-agent") == 0)
+        return true;
+    if (strcmp(program, "rollcall") != 0)
+        return false;
+    size_t i;
+    const json_t *argument;
+    json_array_foreach (json_object_get(container, "Args"), i, argument)
+        if (json_is_string(argument) && strcmp(json_string_value(argument), "agent") == 0)
+            return true;
+    return false;
+}
+
+static int name_after_compose(const json_t *labels, const json_t *inherited, struct labels *out, struct buf *warnings,
+                              struct err *e)
+{
+    const char *service = object_text(labels, COMPOSE_PREFIX "service");
+    if (*service == '\0')
+        return 0;
+    if (!is_started_by_compose(labels, inherited)) {
+        if (!is_own(labels, inherited, COMPOSE_PREFIX "service"))
+            buf_puts(warnings, "the Compose labels come from the image and are ignored; --image-labels allows them\n");
+        return 0;
+    }
+    if (service_name_check(service, NULL) != 0)
+        return err_set(e, ERR_BADARG, "the Compose service \"%.64s\" is no valid name; set " PREFIX "service", service);
+    out->service = service;
+    out->project = object_text(labels, COMPOSE_PREFIX "project");
+    if (tag_is_name(out->project))
+        out->tags[out->n_tags++] = out->project;
+    return 0;
+}
+
+/* Reads the labels that start with "rollcall.", and counts the container's own in *n_own. */
+static int read_own(json_t *labels, const json_t *inherited, struct labels *out, size_t *n_own, struct buf *warnings,
+                    struct err *e)
+{
+    size_t n_warnings = 0;
+    const char *key;
+    const json_t *value;
+    json_object_foreach (labels, key, value) {
+        if (!has_prefix(key, PREFIX))
+            continue;
+        if (!is_own(labels, inherited, key)) {
+            if (n_warnings++ < WARNINGS_MAX)
+                buf_printf(warnings, "label %.*s comes from the image and is ignored; --image-labels allows it\n",
+                           shown_len(key), key);
+            continue;
+        }
+        const struct label_row *row = find_row(key + strlen(PREFIX));
+        if (row == NULL) {
+            if (n_warnings++ < WARNINGS_MAX)
+                warn_unknown(key, warnings);
+            continue;
+        }
+        (*n_own)++;
+        int rc = row->read(out, key, json_string_value(value), e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+static bool is_excluded(const json_t *labels, const json_t *inherited)
+{
+    /* `docker compose run` copies the labels of the service, but runs another command. */
+    if (is_own(labels, inherited, COMPOSE_PREFIX "oneoff") &&
+        strcmp(object_text(labels, COMPOSE_PREFIX "oneoff"), "True") == 0)
+        return true;
+    return is_own(labels, inherited, PREFIX "ignore") && strcmp(object_text(labels, PREFIX "ignore"), "true") == 0;
+}
+
+int labels_read(const json_t *container, const json_t *inherited, bool uses_compose, struct labels *out,
+                struct buf *warnings, struct err *e)
+{
+    json_t *labels = object_child(container, "Config", "Labels");
+    *out = (struct labels){0};
+    if (is_excluded(labels, inherited))
+        return 0;
+    size_t n_own = 0;
+    int rc = read_own(labels, inherited, out, &n_own, warnings, e);
+    if (rc != 0 || out->service != NULL)
+        return rc;
+    if (uses_compose && !runs_rollcall(container))
+        rc = name_after_compose(labels, inherited, out, warnings, e);
+    if (rc == 0 && out->service == NULL && n_own > 0)
+        buf_puts(warnings, "the container is not registered, because it lacks the label " PREFIX "service\n");
+    return rc;
+}
+
+void labels_fini(struct labels *l)
+{
+    arena_fini(&l->strings);
+}
+
+bool labels_are_relevant(json_t *labels, bool uses_compose)
+{
+    const char *key;
+    const json_t *value;
+    json_object_foreach (labels, key, value)
+        if (has_prefix(key, PREFIX))
+            return true;
+    return uses_compose && json_object_get(labels, COMPOSE_PREFIX "service") != NULL;
+}
+
+json_t *labels_of_image(const json_t *image)
+{
+    json_t *relevant = json_object();
+    const char *key;
+    json_t *value;
+    json_object_foreach (object_child(image, "Config", "Labels"), key, value) {
+        if (!has_prefix(key, PREFIX) && !has_prefix(key, COMPOSE_PREFIX))
+            continue;
+        if (json_object_set(relevant, key, value) != 0) {
+            json_decref(relevant);
+            return NULL;
+        }
+    }
+    return relevant;
+}

@@ -1,0 +1,55 @@
+/* Reads the labels with which a container asks to be registered. rollcall-agent(8) describes them. */
+#ifndef AGENT_CONTAINER_LABELS_H
+#define AGENT_CONTAINER_LABELS_H
+
+#include <jansson.h>
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "spec/spec.h"
+
+#define LABELS_LIST_MAX 64 /* tags, named ports or checks. spec_new applies the server's limits. */
+
+struct container_port {
+    uint16_t number; /* 0 for no port */
+    bool is_udp;
+};
+
+struct label_port {
+    const char *name;
+    struct container_port port;
+};
+
+struct label_check {
+    const char *key, *spec;
+};
+
+/* The strings point into the labels or into `strings`. An absent label is NULL. */
+struct labels {
+    const char *service; /* NULL if the container is not to be registered */
+    const char *project; /* the Compose project, if `service` comes from Compose */
+    const char *weight, *network, *address;
+    bool has_port;
+    struct container_port port;
+    struct label_port ports[LABELS_LIST_MAX];
+    struct label_check checks[LABELS_LIST_MAX];
+    const char *tags[LABELS_LIST_MAX + 1]; /* The project is one more. */
+    size_t n_ports, n_checks, n_tags;
+    struct arena strings;
+};
+
+/* Returns whether a container with these labels could be registered or reported, wherever they come from. */
+bool labels_are_relevant(json_t *labels, bool uses_compose);
+/* Reads the labels of `container`, a response of GET /containers/ID/json. Ignores those that have the same value in
+ * `inherited`, which may be NULL. Appends warnings to `warnings`, one per line. Returns 0, ERR_BADARG or ERR_NOMEM.
+ * Call labels_fini in any case. */
+int labels_read(const json_t *container, const json_t *inherited, bool uses_compose, struct labels *out,
+                struct buf *warnings, struct err *e) MUST_CHECK;
+void labels_fini(struct labels *l);
+/* Returns a new object with the relevant labels of a response of GET /images/ID/json, or NULL if out of memory. */
+json_t *labels_of_image(const json_t *image);
+
+/* Reads "80", "80/tcp" or "53/udp". Returns false if `text` is anything else. */
+bool container_port_parse(const char *text, struct container_port *out);
+
+#endif

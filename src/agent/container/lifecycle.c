@@ -1,0 +1,156 @@
+/* The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
+ * container has survived, and while the engine is away. An idle container costs nothing. */
+#include "agent/container/lifecycle.h"
+
+#include "base/minmax.h"
+
+#define PROBE_DELAY_MIN_MS    50U
+#define PROBE_DELAY_MAX_MS    5000U
+#define PROBE_DELAY_ORPHAN_MS 1000U
+#define PROBE_DELAY_DIVISOR   10 /* Probing adds at most a tenth to the time that a container takes to start. */
+
+bool lifecycle_is_current(const struct container_lifecycle *l, double event_s)
+{
+    return event_s == 0 || event_s >= l->state.started_s;
+}
+
+static bool is_stop_signal(const struct container_lifecycle *l, int signal)
+{
+    return signal == API_SIGTERM || signal == API_SIGKILL || signal == l->state.stop_signal;
+}
+
+static void drain_if_signaled(struct container_lifecycle *l)
+{
+    if (is_stop_signal(l, l->signal) && lifecycle_is_current(l, l->signal_s))
+        l->drain_until_ms = l->signal_ms + 1000 * (uint64_t)l->state.stop_timeout_s + LIFECYCLE_DRAIN_GRACE_MS;
+}
+
+void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *event, uint64_t sent_ms)
+{
+    bool is_replayed = event->time_s != 0 && event->time_s <= l->signal_s;
+    if (is_replayed || (l->is_inspected && !is_stop_signal(l, event->signal)))
+        return;
+    l->signal = event->signal;
+    l->signal_s = event->time_s;
+    l->signal_ms = sent_ms;
+    if (l->is_inspected)
+        drain_if_signaled(l);
+}
+
+bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *state, bool has_port, uint64_t now_ms)
+{
+    bool is_restarted = l->is_inspected && state->started_s != l->state.started_s;
+    if (!l->is_inspected || is_restarted) {
+        *l = (struct container_lifecycle){
+            .is_inspected = true,
+            .state = *state,
+            .signal = l->signal,
+            .signal_s = l->signal_s,
+            .signal_ms = l->signal_ms,
+            .waiting_since_ms = now_ms,
+        };
+        drain_if_signaled(l);
+    }
+    l->state = *state;
+    l->has_port = has_port;
+    l->orphan_until_ms = 0;
+    return is_restarted;
+}
+
+void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms)
+{
+    l->probed_ms = now_ms;
+    if (result == PORT_UNKNOWN)
+        return;
+    l->port = result;
+    if (result == PORT_UNREACHABLE && l->was_open)
+        l->port = PORT_CLOSED;
+    if (result != PORT_OPEN)
+        return;
+    l->was_open = true;
+    l->waiting_since_ms = now_ms;
+    if (l->orphan_until_ms != 0)
+        l->orphan_until_ms = now_ms + LIFECYCLE_ORPHAN_MS;
+}
+
+void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms)
+{
+    if (l->orphan_until_ms == 0)
+        l->orphan_until_ms = now_ms + LIFECYCLE_ORPHAN_MS;
+}
+
+void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms)
+{
+    if (l->drain_until_ms == 0 || now_ms < l->drain_until_ms)
+        return;
+    l->drain_until_ms = 0;
+    l->signal = 0;
+    /* `docker stop -t` may allow more time than the container's own timeout, so the port must confirm. */
+    if (l->was_open) {
+        l->port = PORT_CLOSED;
+        l->waiting_since_ms = now_ms;
+    }
+}
+
+bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms)
+{
+    return l->orphan_until_ms != 0 && now_ms >= l->orphan_until_ms;
+}
+
+/* A HEALTHCHECK overrules a port that has never been open, since the image may expose one that is not in use. */
+static bool is_held_by_port(const struct container_lifecycle *l)
+{
+    bool has_healthcheck = l->state.health != CHECK_NONE;
+    if (has_healthcheck && !l->was_open)
+        return false;
+    return l->has_port && l->port == PORT_CLOSED;
+}
+
+uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
+{
+    if (!l->has_port || l->state.is_paused || l->state.health == CHECK_CRITICAL)
+        return LIFECYCLE_NEVER;
+    if (l->port == PORT_UNKNOWN && l->probed_ms == 0)
+        return 0;
+    if (l->port == PORT_UNKNOWN || is_held_by_port(l)) {
+        uint64_t delay_ms = 0;
+        if (l->probed_ms > l->waiting_since_ms)
+            delay_ms = (l->probed_ms - l->waiting_since_ms) / PROBE_DELAY_DIVISOR;
+        return l->probed_ms + MIN(MAX(delay_ms, PROBE_DELAY_MIN_MS), PROBE_DELAY_MAX_MS);
+    }
+    if (l->orphan_until_ms != 0 && l->was_open)
+        return l->probed_ms + PROBE_DELAY_ORPHAN_MS;
+    return LIFECYCLE_NEVER;
+}
+
+uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l)
+{
+    uint64_t deadline_ms = LIFECYCLE_NEVER;
+    if (l->drain_until_ms != 0)
+        deadline_ms = l->drain_until_ms;
+    if (l->orphan_until_ms != 0)
+        deadline_ms = MIN(deadline_ms, l->orphan_until_ms);
+    return deadline_ms;
+}
+
+struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
+{
+    struct lifecycle_verdict v = {
+        .health = CHECK_CRITICAL,
+        .is_draining = l->drain_until_ms != 0 || l->state.is_stopping,
+    };
+    if (l->state.is_paused) {
+        v.output = "the container is paused";
+    } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
+        v.output = "the container's port does not accept connections; if it is the wrong one, set rollcall.port";
+    } else if (l->state.health != CHECK_NONE) {
+        v.health = l->state.health;
+        v.output = l->state.health_text;
+    } else if (l->has_port && l->port == PORT_UNKNOWN) {
+        v.health = CHECK_NONE;
+    } else {
+        v.health = CHECK_PASSING;
+        v.output = "the container is running";
+    }
+    return v;
+}

@@ -1,0 +1,62 @@
+/* Decides whether a running container is served, from its inspections, its signals and probes of its main port.
+ * docs/design/agent.md gives the reasons. Times in milliseconds are monotonic, and those in seconds are Unix time. */
+#ifndef AGENT_CONTAINER_LIFECYCLE_H
+#define AGENT_CONTAINER_LIFECYCLE_H
+
+#include "agent/container/api.h"
+
+#define LIFECYCLE_NEVER          UINT64_MAX
+#define LIFECYCLE_DRAIN_GRACE_MS 5000  /* A container that outlives its stop timeout by this much is served again. */
+#define LIFECYCLE_ORPHAN_MS      60000 /* Without its engine, a container outlives its open port by this. */
+
+enum port_state {
+    PORT_UNKNOWN,
+    PORT_CLOSED,
+    PORT_OPEN,
+    PORT_UNREACHABLE, /* Nothing answers, so the agent may have no route to the container. */
+};
+
+struct container_lifecycle { /* initially zero */
+    bool is_inspected;
+    struct api_state state;
+
+    int signal; /* the signal that arrived before the first inspection, or the latest stop signal; 0 for none */
+    double signal_s;
+    uint64_t signal_ms;
+    uint64_t drain_until_ms; /* 0 if it is not draining */
+
+    bool has_port; /* It has a TCP port that the agent may probe. */
+    bool was_open;
+    enum port_state port;
+    uint64_t waiting_since_ms, probed_ms;
+
+    uint64_t orphan_until_ms; /* 0 while the engine answers */
+};
+
+struct lifecycle_verdict {
+    enum check_status health; /* CHECK_NONE until the first probe has ended */
+    const char *output;       /* a constant */
+    bool is_draining;
+};
+
+/* Applies an inspection of the running container. Returns true if it has been restarted since the previous one. */
+bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *state, bool has_port, uint64_t now_ms);
+/* Applies a signal that the engine sent at `event->time_s`, which is `sent_ms`. */
+void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *event, uint64_t sent_ms);
+/* Returns false for an event of an earlier run of the container. */
+bool lifecycle_is_current(const struct container_lifecycle *l, double event_s);
+/* Applies the result of a probe. PORT_UNKNOWN means that the agent could not make it. */
+void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms);
+/* Notes that the engine has stopped answering. The next inspection ends that state. */
+void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms);
+/* Ends a drain that has lasted too long. Call it before lifecycle_verdict. */
+void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms);
+/* Returns whether the container has been without its engine for too long, and must be removed. */
+bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms);
+
+/* These return the time of the next probe and of the next lifecycle_advance, or LIFECYCLE_NEVER. */
+uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l);
+uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l);
+struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l);
+
+#endif

@@ -1,0 +1,36 @@
+/* Translates an inspected container into the instance that stands for it. */
+#ifndef AGENT_CONTAINER_TRANSLATE_H
+#define AGENT_CONTAINER_TRANSLATE_H
+
+#include "agent/container/endpoint.h"
+
+#define CONTAINER_NAME_MAX 100 /* Longer names are truncated. */
+
+struct translation_input {
+    const json_t *container; /* GET /containers/ID/json */
+    const json_t *owner;     /* the same for api_network_owner(container), or else `container` */
+    const json_t *inherited; /* labels_of_image, or NULL to accept the image's labels */
+    bool uses_compose;
+    struct agent_location agent;
+};
+
+struct translation {
+    struct instance_spec *spec; /* NULL if the container is not to be registered. The owner calls spec_unref. */
+    char service[SERVICE_NAME_MAX + 1];
+    char project[SERVICE_NAME_MAX + 1]; /* the Compose project if `service` comes from Compose, or "" */
+
+    /* Where the agent reaches the main port. The address is that of struct endpoint, and the port may be 0. */
+    char probe_address[IP_ADDRESS_TEXT_MAX];
+    uint16_t probe_port;
+    bool is_udp;
+    bool is_proxied; /* A proxy accepts connections there even while the container does not. */
+};
+
+/* Appends warnings to `warnings`, one per line. Returns 0, ERR_BADARG, ERR_LIMIT or ERR_NOMEM; after an error,
+ * out->spec is NULL. */
+int container_translate(const struct translation_input *in, struct translation *out, struct buf *warnings,
+                        struct err *e) MUST_CHECK;
+/* Writes the printable name of an inspected container. */
+void container_name(const json_t *container, char out[CONTAINER_NAME_MAX + 1]);
+
+#endif

@@ -1,0 +1,422 @@
+"""The agent registers the containers of a fake engine. `make check-agent` repeats the essentials with real engines."""
+
+import os
+import random
+import signal
+import socket
+import threading
+
+import pytest
+
+from fake_engine import FLAVORS, FakeEngine
+from listing import listed
+from ports import free_port
+from scripted_target import ScriptedTarget
+from waiting import wait_until
+
+WEB = {"rollcall.service": "web"}
+HOST = "127.0.0.1"
+every_flavor = pytest.mark.parametrize("flavor", FLAVORS)
+
+
+class Host:
+    """A server, an engine, and an agent that is not started yet."""
+
+    def __init__(self, server, engine, start_agent):
+        self.server, self.engine, self._start_agent, self.agent = server, engine, start_agent, None
+
+    def start_agent(self, *args, address=("--address", HOST)):
+        self.agent = self._start_agent(self.server, "--engine", self.engine.path, *address, *args)
+
+    def served(self, service="web"):
+        """Returns the pairs of address and port that DNS serves."""
+        response = self.server.query(self.server.name(service), "SRV", tcp=True)
+        addresses = {rrset.name: rrset[0].to_text() for rrset in response.additional}
+        return sorted((addresses.get(r.target), r.port) for rrset in response.answer for r in rrset)
+
+    def wait_served(self, *containers):
+        expected = sorted((c.address, c.port) for c in containers)
+        wait_until(lambda: self.served() == expected, what=f"DNS serves {expected}")
+
+    def listed(self, container):
+        """Returns the container's instances of the service web, whatever their state."""
+        return [i for i in listed(self.server, "web") if i["id"].startswith(container.id[:12])]
+
+    def wait_state(self, container, *states):
+        """Without a state, waits until the container is not registered."""
+        wait_until(lambda: [i["state"] for i in self.listed(container)] == list(states),
+                   what=f"{container.name} has the states {states}")
+
+    def catch_up(self):
+        """Returns when the agent has handled the events so far."""
+        marker = self.engine.run("marker", {"rollcall.service": "marker"})
+        wait_until(lambda: (marker.address, marker.port) in self.served("marker"), what="the marker is served")
+        marker.exit()
+        marker.remove()
+
+    def wait_listings(self, n):
+        before = self.engine.requests["/containers/json"]
+        wait_until(lambda: self.engine.requests["/containers/json"] >= before + n, what="the agent has listed")
+
+    def log_lines(self, text):
+        return [line for line in self.agent.log().splitlines() if text in line]
+
+
+@pytest.fixture
+def flavor():
+    return "docker-1.52"
+
+
+@pytest.fixture
+def host(server, start_agent, flavor):
+    s = server()
+    with FakeEngine(s.path("engine.sock"), flavor) as engine:
+        yield Host(s, engine, start_agent)
+
+
+@every_flavor
+def test_life_of_a_container(host):
+    first = host.engine.run("first", WEB)
+    host.engine.run("unlabeled", {})
+    host.start_agent()
+    host.wait_served(first)
+    assert host.listed(first)[0]["source"].startswith("container first on ")
+
+    second = host.engine.run("second", WEB, health="starting")
+    host.wait_state(second, "critical")
+    second.set_health("healthy")
+    host.wait_served(first, second)
+    first.pause()
+    host.wait_served(second)
+    first.pause(False)
+    second.set_health("unhealthy")
+    host.wait_served(first)
+
+    first.rename("renamed")
+    wait_until(lambda: host.listed(first)[0]["source"].startswith("container renamed on "))
+    first.exit("restarting")
+    host.wait_state(first)
+    first.start()
+    host.wait_served(first)
+    first.begin_stop()
+    host.wait_state(first, "draining")
+    first.exit()
+    host.wait_state(first)
+    assert not host.log_lines("level=warn") and not host.log_lines("level=error")
+
+
+def test_new_container_is_served_once_it_listens(host):
+    host.start_agent()
+    with socket.create_server((HOST, 0)) as proxy:  # Like docker-proxy, it accepts at once.
+        port = proxy.getsockname()[1]
+        web = host.engine.run("web", WEB, published=("0.0.0.0", port), listens=False)
+        host.wait_state(web, "critical")
+        host.catch_up()
+        assert host.served() == []
+        web.listen()
+        wait_until(lambda: host.served() == [(HOST, port)])
+
+
+def test_container_without_an_address_is_probed_through_the_proxy(host):
+    host.start_agent()
+    with socket.create_server((HOST, 0)) as proxy:
+        port = proxy.getsockname()[1]
+        web = host.engine.run("web", WEB, address="", published=("0.0.0.0", port))
+        while not host.listed(web):  # The proxy closes each connection, as it does while the container refuses.
+            proxy.accept()[0].close()
+        assert host.served() == []
+        wait_until(lambda: host.served() == [(HOST, port)])
+
+
+def test_signals_and_exits_do_not_wait_for_an_inspection(host):
+    reloaded, stopped, killed, crashed = [host.engine.run(f"web{i}", WEB, stop_signal="SIGQUIT") for i in range(4)]
+    host.start_agent()
+    host.wait_served(reloaded, stopped, killed, crashed)
+    for container in (reloaded, stopped, killed, crashed):
+        container.unlock.clear()
+    reloaded.kill(signal.SIGHUP)
+    stopped.begin_stop()
+    killed.kill(signal.SIGKILL)
+    crashed.exit()
+    host.catch_up()
+    host.wait_served(reloaded)
+    host.wait_state(stopped, "draining")
+    host.wait_state(crashed)
+
+
+def test_container_that_survives_sigterm_returns(host):
+    web = host.engine.run("web", WEB, stop_timeout=0)
+    host.start_agent()
+    host.wait_served(web)
+    web.kill(signal.SIGTERM)
+    host.server.wait_log("draining")
+    host.wait_served(web)
+
+
+def test_restart_of_the_agent_changes_nothing(host):
+    plain = host.engine.run("plain", WEB)
+    checked = host.engine.run("checked", {**WEB, "rollcall.check": "tcp://"}, health="healthy")
+    stopping = host.engine.run("stopping", WEB, stop_timeout=600)
+    gone = host.engine.run("gone", WEB)
+    host.start_agent()
+    host.wait_served(plain, checked, stopping, gone)
+    stopping.begin_stop()
+    host.wait_served(plain, checked, gone)
+
+    host.agent.kill()
+    gone.exit()
+    n_lines = len(host.server.log().splitlines())
+    host.start_agent()
+    host.wait_state(gone)
+    host.catch_up()
+    host.wait_served(plain, checked)
+    changes = [line for line in host.server.log().splitlines()[n_lines:] if "event=state" in line]
+    assert not [line for line in changes for c in (plain, checked, stopping) if c.id[:12] in line]
+
+
+@every_flavor
+def test_listing_repairs_lost_events(host):
+    gone, sick, paused = [host.engine.run(f"web{i}", WEB, health="healthy") for i in range(3)]
+    host.start_agent()
+    host.wait_served(gone, sick, paused)
+    host.engine.loses_events = True
+    gone.exit()
+    gone.remove()
+    sick.set_health("unhealthy")
+    paused.pause()
+    host.wait_served(host.engine.run("new", WEB))
+    host.wait_state(gone)
+
+
+@pytest.mark.parametrize("stale_path", ["/containers/json", "/containers/{id}/json"])
+def test_stale_response_does_not_bring_a_container_back(host, stale_path):
+    web = host.engine.run("web", WEB, health="healthy")
+    is_built, may_send = threading.Event(), threading.Event()
+
+    def hold(path):
+        if path == stale_path.format(id=web.id) and not is_built.is_set():
+            is_built.set()
+            may_send.wait()
+
+    host.start_agent()
+    host.wait_served(web)
+    host.engine.before_reply = hold
+    web.rename("renamed")
+    wait_until(is_built.is_set)
+    web.exit()
+    host.wait_state(web)
+    web.unlock.clear()  # so that no later inspection can hide a mistake
+    may_send.set()
+    for _ in range(2):
+        host.catch_up()
+    assert not host.listed(web)
+
+
+def test_engine_appears_stops_and_is_upgraded(host):
+    host.engine.stop()
+    host.engine.flavor = "docker-1.41"
+    survivor, victim = host.engine.run("survivor", WEB, health="healthy"), host.engine.run("victim", WEB)
+    host.start_agent()
+    host.agent.wait_log("event=engine_unavailable")
+    host.engine.start()
+    host.wait_served(survivor, victim)
+
+    host.engine.stop()
+    victim.exit()
+    host.wait_served(survivor)
+    host.engine.flavor = "docker-1.52"
+    host.engine.start()
+    host.wait_state(victim)
+    host.wait_served(survivor)
+    assert [line.split("api=")[1] for line in host.log_lines("event=engine_connected")] == ["1.41", "1.52"]
+    assert len(host.log_lines("event=engine_unavailable")) == 2
+
+
+@pytest.mark.extended
+def test_hung_engine(host):
+    survivor, victim = host.engine.run("survivor", WEB), host.engine.run("victim", WEB)
+    host.start_agent()
+    host.wait_served(survivor, victim)
+    recovered = threading.Event()
+    host.engine.before_reply, host.engine.loses_events = lambda path: recovered.wait(), True
+    victim.exit()
+    host.wait_served(survivor)
+    recovered.set()
+    host.wait_state(victim)
+
+
+@pytest.mark.parametrize("flavor", ["podman"])
+def test_one_engine_on_two_sockets(host):
+    link = host.server.path("docker.sock")
+    os.symlink(host.engine.path, link)
+    web = host.engine.run("web", WEB)
+    host.start_agent("--engine", link)
+    host.agent.wait_log("event=engine_connected", 2)
+    host.wait_served(web, host.engine.run("later", WEB))
+    assert not host.log_lines("level=warn") and not host.log_lines("level=error")
+
+
+def test_bad_labels_are_reported_once_and_harm_no_other_container(host):
+    bad = host.engine.run("bad", {**WEB, "rollcall.check": "script:reboot"})
+    typo = host.engine.run("typo", {**WEB, "rollcall.wieght": "2"})
+    odd = host.engine.run("odd", {**WEB, "\0": "\0}"})
+    host.engine.run("huge", {**WEB, "text": "x" * 600_000})
+    host.start_agent()
+    host.wait_served(typo, odd)
+    for container in (bad, typo):
+        container.kill(signal.SIGHUP)
+    host.catch_up()
+    [error], [warning] = host.log_lines("level=error"), host.log_lines("level=warn")
+    assert "container=bad" in error and "cannot have a script" in error
+    assert "container=typo" in warning and "did you mean rollcall.weight?" in warning
+
+
+def test_labels_of_the_image_need_an_option(host):
+    compose = {"com.docker.compose.service": "web", "com.docker.compose.oneoff": "False"}
+    impostors = [host.engine.run("impostor", {}, image_labels=labels) for labels in (WEB, compose)]
+    orphan = host.engine.run("orphan", {}, image_labels=WEB)
+    orphan.has_image = False
+    host.start_agent("--compose")
+    host.agent.wait_log("--image-labels", 3)
+    host.catch_up()
+    assert not listed(host.server, "web")
+    host.agent.stop()
+    host.start_agent("--compose", "--image-labels")
+    host.wait_served(*impostors, orphan)
+
+
+def test_check_probes_the_container_and_not_the_advertised_address(host):
+    with ScriptedTarget() as bystander, ScriptedTarget(host.engine.new_address(), bystander.port) as inside:
+        labels = {**WEB, "rollcall.address": HOST, "rollcall.port": str(inside.port),
+                  "rollcall.check": f"http:///302?to=http://{bystander.endpoint}/200 expect=302"}
+        host.engine.run("web", labels, address=inside.endpoint.split(":")[0])
+        sick = host.engine.run("sick", {**WEB, "rollcall.check": f"http://:{inside.port}/200"})
+        host.start_agent()
+        wait_until(lambda: host.served() == [(HOST, inside.port)])
+        host.wait_state(sick, "critical")
+        assert inside.requests and not bystander.requests
+
+
+def test_conflicts_between_containers_are_reported(host):
+    def compose(project, service):
+        return {"com.docker.compose.project": project, "com.docker.compose.service": service,
+                "com.docker.compose.oneoff": "False"}
+
+    host.start_agent("--compose")
+    shop = [host.engine.run(f"shop-web-{i}", compose("shop", "web")) for i in range(2)]
+    host.engine.run("blog-db-1", compose("blog", "db"), published=("0.0.0.0", 8080))
+    host.wait_served(*shop)
+    assert not host.log_lines("level=warn")
+    host.engine.run("blog-web-1", compose("blog", "web"))
+    host.agent.wait_log("event=projects_share_service service=web")
+    host.engine.run("blog-db-2", compose("blog", "db"), published=("0.0.0.0", 8081))
+    host.agent.wait_log("event=replicas_share_address service=db")
+    assert len(host.served("shop.web")) == 2 and len(host.log_lines("level=warn")) == 2
+
+
+@pytest.mark.parametrize("loses_events", [False, True])
+def test_shared_network_namespaces(host, loses_events):
+    owner = host.engine.run("owner", {})
+    guest = host.engine.run("guest", WEB, address=owner.address, network_of=owner)
+    on_host = host.engine.run("on-host", WEB, address=HOST, host_network=True)
+    host.start_agent()
+    host.wait_served(guest, on_host)
+    host.engine.loses_events = loses_events
+    owner.exit()
+    host.wait_served(on_host)
+    host.agent.wait_log("whose network it has joined")
+
+
+def test_agent_in_a_container_registers_container_addresses(host):
+    web = host.engine.run("web", WEB, published=("0.0.0.0", 8080))
+    host.engine.run("agent", {}, address="127.0.0.1")  # an address of the agent's own interfaces
+    host.start_agent(address=())
+    host.wait_served(web)
+
+
+@pytest.mark.parametrize("flavor", ["docker-1.52", "podman"])
+def test_idle_containers_are_not_polled(host):
+    containers = [host.engine.run(f"web{i}", WEB, health=health) for i, health in enumerate([None, "healthy"] * 10)]
+    host.engine.run("starting", WEB, health="starting")
+    host.engine.run("unlabeled", {})
+    host.engine.history.clear()
+    host.start_agent()
+    host.wait_served(*containers)
+    host.wait_listings(2 if host.engine.is_podman else 1)
+    host.catch_up()
+    n_inspections = host.engine.requests["/containers/ID/json"]
+    host.wait_listings(2 if host.engine.is_podman else 1)
+    host.catch_up()
+    assert host.engine.requests["/containers/ID/json"] <= n_inspections + 4  # for the two markers
+
+
+def test_dry_run(host):
+    web = host.engine.run("web", WEB)
+    command = ["agent", "--dry-run", "--services", host.server.path("none"), "--engine", host.engine.path]
+    os.mkdir(host.server.path("none"))
+    assert web.address in host.server.cli(*command).stdout
+    host.engine.run("bad", {**WEB, "rollcall.port": "http"})
+    done = host.server.cli(*command, check=False)
+    assert done.returncode != 0 and web.address in done.stdout and "rollcall.port" in done.stderr
+    host.engine.stop()
+    done = host.server.cli(*command, check=False)
+    assert done.returncode != 0 and host.engine.path in done.stderr
+    assert not listed(host.server, "web")
+
+
+def change_container(rng, container):
+    if container.status in ("exited", "restarting"):
+        rng.choice([container.start, container.start, container.remove])()
+    elif container.status == "paused":
+        container.pause(False)
+    else:
+        def stop():
+            container.begin_stop()
+            container.exit()
+
+        def restart():
+            stop()
+            container.start()
+
+        def change_health():
+            if container.health is not None:
+                container.set_health(rng.choice(["healthy", "healthy", "unhealthy"]))
+
+        rng.choice([stop, restart, change_health, change_health, container.pause, container.exit,
+                    lambda: container.exit("restarting"), lambda: container.kill(signal.SIGHUP)])()
+
+
+@every_flavor
+def test_random_events_converge(server, start_agent, flavor):
+    seed = int(os.environ.get("ROLLCALL_TEST_SEED", FLAVORS.index(flavor)))
+    rng = random.Random(seed)
+    s = server(registry=f"127.0.0.1:{free_port()}")
+    with FakeEngine(s.path("engine.sock"), flavor) as engine:
+        host = Host(s, engine, start_agent)
+        host.start_agent()
+        for step in range(200):
+            engine.loses_events = rng.random() < 0.2
+            draw = rng.random()
+            if draw < 0.02:
+                s.restart()
+            elif draw < 0.04:
+                host.agent.kill()
+                host.start_agent()
+            elif draw < 0.07:
+                engine.stop()
+                if rng.random() < 0.3:  # without live-restore
+                    for container in engine.containers.values():
+                        container.exit()
+                engine.start()
+            elif draw < 0.3 or not engine.containers:
+                engine.run(f"web{step}", WEB, health=rng.choice([None, "healthy", "starting"]))
+            else:
+                change_container(rng, rng.choice(list(engine.containers.values())))
+            if rng.random() < 0.1:  # Otherwise the agent would see little but the final state.
+                engine.loses_events = False
+                host.catch_up()
+
+        running = [c for c in engine.containers.values() if c.status == "running"]
+        host.wait_served(*[c for c in running if c.health in (None, "healthy")])
+        live = {c.id[:12] for c in engine.containers.values() if c.status in ("running", "paused")}
+        wait_until(lambda: {c.id[:12] for c in running} <= {i["id"][:12] for i in listed(s, "web")} <= live)

@@ -1,0 +1,199 @@
+/* Tests the reading of an engine's responses: the splitting into objects, versions, events and states. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "agent/container/api.h"
+#include "agent/container/objects.h"
+#include "tests/unit/agent/container/quoted_json.h"
+
+#define ID "0123456789abcdef"
+
+static void collect(void *arg, json_t *object)
+{
+    buf_printf(arg, "<%s>", object_text(object, "a"));
+}
+
+static void assert_objects(const char *text, size_t step, const char *expected)
+{
+    struct buf seen;
+    struct object_reader r;
+    buf_init(&seen, 0);
+    object_reader_init(&r, collect, &seen);
+    for (size_t at = 0, len = strlen(text); at < len; at += step)
+        object_reader_feed(&r, text + at, len - at < step ? len - at : step);
+    assert_string_equal(buf_cstr(&seen), expected);
+    object_reader_fini(&r);
+    buf_fini(&seen);
+}
+
+static void test_objects_in_pieces_of_any_size(void **state)
+{
+    const char *text = "[{\"a\":\"}\\\"{\\\\\",\"b\":[{}]},\n{broken}, {\"a\":\"\\\\u0000\\u0000\",\"\\u0000\":1}]"
+                       "{\"a\":\"big\",\"n\":18446744073709551615}\n{\"a\":\"incomplete\"";
+    for (size_t step = 1; step <= strlen(text); step++)
+        assert_objects(text, step, "<}\"{\\><\\u0000\xef\xbf\xbd><big>");
+}
+
+static void test_large_object_is_skipped(void **state)
+{
+    struct buf text;
+    buf_init(&text, 0);
+    buf_printf(&text, "[{\"a\":\"1\"%*s},{\"a\":\"2\"%*s},{\"a\":\"3\"}]", OBJECT_BYTES_MAX - 9, "",
+               OBJECT_BYTES_MAX - 8, "");
+    assert_objects(buf_cstr(&text), 4096, "<1><3>");
+    buf_fini(&text);
+}
+
+static void test_version(void **state)
+{
+    static const struct {
+        const char *oldest, *newest;
+        unsigned minor;
+    } rows[] = {{"1.12", "1.41", 41}, {"1.44", "1.52", 52}, {"1.44", "1.60", 52}, {"1.55", "1.70", 55},
+                {"", "1.43", 43},     {"1.12", "2.0", 0},   {"", "1.4x", 0},      {"", "", 0}};
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        struct api_version v;
+        json_t *response = quoted_json("{'MinAPIVersion':'%s','ApiVersion':'%s','Components':[{'Name':'%s'}]}",
+                                       rows[i].oldest, rows[i].newest, i == 0 ? "Podman Engine" : "Engine");
+        assert_int_equal(api_read_version(response, &v), rows[i].minor != 0);
+        assert_int_equal(v.minor, rows[i].minor);
+        assert_int_equal(v.is_podman, i == 0);
+        json_decref(response);
+    }
+}
+
+static void test_ids(void **state)
+{
+    assert_true(api_id_is_valid("0123456789ab"));
+    assert_true(api_id_is_valid("sha256:" ID ID ID ID));
+    assert_false(api_id_is_valid("0123456789a"));
+    assert_false(api_id_is_valid(ID ID ID ID "0"));
+    assert_false(api_id_is_valid(ID "/../../info"));
+}
+
+static void test_events(void **state)
+{
+    static const struct {
+        const char *type, *action, *id, *attributes;
+        int expected, signal;
+    } rows[] = {
+        {"container", "start", ID, "", API_STARTED, 0},
+        {"container", "unpause", ID, "", API_STARTED, 0},
+        {"container", "kill", ID, "'signal':'15'", API_SIGNALED, 15},
+        {"container", "kill", ID, "'signal':'15','podId':''", API_SIGNALED, 0},
+        {"container", "die", ID, "'signal':'15'", API_EXITED, 0},
+        {"container", "died", ID, "", API_EXITED, 0},
+        {"container", "health_status", ID, "", API_PROBED, 0},
+        {"container", "health_status: healthy", ID, "'container':'ffffffffffff'", API_CHANGED, 0},
+        {"network", "connect", "ffffffffffff", "'container':'" ID "'", API_CHANGED, 0},
+        {"network", "connect", ID, "", API_CHANGED, 0},
+        {"image", "start", ID, "", -1, 0},
+        {"container", "start", "web", "", -1, 0},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        struct api_event event;
+        json_t *object =
+            quoted_json("{'Type':'%s','Action':'%s','Actor':{'ID':'%s','Attributes':{%s}},'timeNano':25e8}",
+                        rows[i].type, rows[i].action, rows[i].id, rows[i].attributes);
+        assert_int_equal(api_read_event(object, &event), rows[i].expected >= 0);
+        if (rows[i].expected >= 0) {
+            assert_string_equal(event.id, ID);
+            assert_int_equal(event.action, rows[i].expected);
+            assert_int_equal(event.signal, rows[i].signal);
+            assert_true(event.time_s == 2.5);
+        }
+        json_decref(object);
+    }
+}
+
+static struct api_state read_state(const char *state, const char *config)
+{
+    json_t *container = quoted_json("{'State':{%s},'Config':{%s}}", state, config);
+    struct api_state out = api_read_state(container);
+    json_decref(container);
+    return out;
+}
+
+static void test_state(void **state)
+{
+    assert_true(read_state("'Status':'paused'", "").is_running);
+    assert_true(read_state("'Status':'stopping','Running':false", "").is_running);
+    assert_false(read_state("'Status':'restarting','Running':true", "").is_running);
+    assert_int_equal(read_state("'Health':{'Status':''}", "").health, CHECK_NONE);
+    assert_int_equal(read_state("'Health':{'Status':'none'}", "").health, CHECK_NONE);
+    assert_int_equal(read_state("'Health':{'Status':'healthy'}", "").health, CHECK_PASSING);
+    assert_int_equal(read_state("'Health':{'Status':'starting'}", "").health, CHECK_CRITICAL);
+    assert_int_equal(read_state("'Health':{'Status':'unhealthy'}", "").health, CHECK_CRITICAL);
+
+    assert_int_equal(read_state("", "").stop_signal, 15);
+    assert_int_equal(read_state("", "'StopSignal':'3'").stop_signal, 3);
+    assert_int_equal(read_state("", "'StopSignal':'SIGWINCH'").stop_signal, 28);
+    assert_int_equal(read_state("", "'StopSignal':'int'").stop_signal, 2);
+    assert_int_equal(read_state("", "'StopSignal':'SIGRTMIN+3'").stop_signal, 37);
+    assert_int_equal(read_state("", "'StopTimeout':null").stop_timeout_s, 10);
+    assert_int_equal(read_state("", "'StopTimeout':0").stop_timeout_s, 0);
+    assert_int_equal(read_state("", "'StopTimeout':-1").stop_timeout_s, 3600);
+    assert_int_equal(read_state("", "'StopTimeout':1e99").stop_timeout_s, 3600);
+}
+
+static void test_start_time(void **state)
+{
+    assert_true(read_state("'StartedAt':'1970-01-01T00:00:01Z'", "").started_s == 1);
+    assert_true(read_state("'StartedAt':'2028-02-29T23:59:59.25Z'", "").started_s == 1835481599.25);
+    assert_true(read_state("'StartedAt':'2028-03-01T05:30:00+05:30'", "").started_s == 1835481600);
+    assert_true(read_state("'StartedAt':'2026-12-31T16:00:00.5-08:00'", "").started_s == 1798761600.5);
+    assert_true(read_state("'StartedAt':'0001-01-01T00:00:00Z'", "").started_s == 0);
+    assert_true(read_state("'StartedAt':'2026-13-01T00:00:00Z'", "").started_s == 0);
+    assert_true(read_state("'StartedAt':'2026-12'", "").started_s == 0);
+}
+
+static uint64_t hash_of(const char *members)
+{
+    json_t *summary = quoted_json("{%s}", members);
+    uint64_t hash = api_summary_hash(summary);
+    json_decref(summary);
+    return hash;
+}
+
+static void test_summary_hash(void **state)
+{
+    static const char *const different[] = {
+        "",
+        "'State':'paused'",
+        "'Status':'Up (healthy)'",
+        "'Status':'Up (unhealthy)'",
+        "'Names':['/a']",
+        "'Ports':[{'PublicPort':1}]",
+        "'Ports':[{'PublicPort':2}]",
+        "'NetworkSettings':{'Networks':{'a':{'IPAddress':'10.0.0.1'}}}",
+        "'NetworkSettings':{'Networks':{'a':{'IPAddress':'10.0.0.2'}}}",
+        "'NetworkSettings':{'Networks':{'a':{'IPAddress':'10.0.0.2','EndpointID':'1'}}}",
+    };
+    for (size_t i = 0; i < N_OF(different); i++)
+        for (size_t k = 0; k < i; k++)
+            assert_int_not_equal(hash_of(different[i]), hash_of(different[k]));
+    assert_int_equal(hash_of("'Status':'Up 1 second (healthy)','Ports':[{'PublicPort':1},{'PublicPort':2}]"),
+                     hash_of("'Status':'Up 2 minutes (healthy)','Ports':[{'PublicPort':2},{'PublicPort':1}]"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_objects_in_pieces_of_any_size),
+        cmocka_unit_test(test_large_object_is_skipped),
+        cmocka_unit_test(test_version),
+        cmocka_unit_test(test_ids),
+        cmocka_unit_test(test_events),
+        cmocka_unit_test(test_state),
+        cmocka_unit_test(test_start_time),
+        cmocka_unit_test(test_summary_hash),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,174 @@
+/* Tests when a container is served, drained and probed, on virtual time. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "agent/container/lifecycle.h"
+
+#define T0_MS       1000000
+#define SIGNAL_HUP  1
+#define SIGNAL_QUIT 3
+
+static const struct api_state running = {
+    .is_running = true, .started_s = 100, .stop_signal = SIGNAL_QUIT, .stop_timeout_s = 10};
+
+static struct container_lifecycle inspected(enum check_status health)
+{
+    struct container_lifecycle l = {0};
+    struct api_state state = running;
+    state.health = health;
+    assert_false(lifecycle_inspected(&l, &state, true, T0_MS));
+    return l;
+}
+
+static struct container_lifecycle served(enum check_status health)
+{
+    struct container_lifecycle l = inspected(health);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS);
+    return l;
+}
+
+static void send_signal(struct container_lifecycle *l, int signal, double time_s)
+{
+    lifecycle_signaled(l, &(struct api_event){.action = API_SIGNALED, .signal = signal, .time_s = time_s}, T0_MS);
+}
+
+static void test_port_must_open_first(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_NONE);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_NONE);
+    assert_int_equal(lifecycle_next_probe_ms(&l), 0);
+    lifecycle_probed(&l, PORT_UNKNOWN, T0_MS);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 50);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 3000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 3300);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 900000);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 905000);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 905000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+    assert_int_equal(lifecycle_deadline_ms(&l), LIFECYCLE_NEVER);
+}
+
+static void test_port_that_cannot_be_probed_does_not_matter(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_NONE);
+    lifecycle_probed(&l, PORT_UNREACHABLE, T0_MS);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+
+    l = (struct container_lifecycle){0};
+    lifecycle_inspected(&l, &running, false, T0_MS);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+}
+
+static void test_healthcheck_overrules_the_port(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_PASSING);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+    l = inspected(CHECK_CRITICAL);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+}
+
+static void test_paused_and_stopping(void **state)
+{
+    struct container_lifecycle l = served(CHECK_PASSING);
+    l.state.is_paused = true;
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    assert_false(lifecycle_verdict(&l).is_draining);
+    l.state.is_stopping = true;
+    assert_true(lifecycle_verdict(&l).is_draining);
+}
+
+static void test_only_stop_signals_drain(void **state)
+{
+    for (int signal = 0; signal <= 64; signal++) {
+        struct container_lifecycle l = served(CHECK_NONE);
+        send_signal(&l, signal, 101);
+        bool stops = signal == API_SIGTERM || signal == API_SIGKILL || signal == SIGNAL_QUIT;
+        assert_int_equal(lifecycle_verdict(&l).is_draining, stops);
+    }
+}
+
+static void test_survivor_returns_when_its_port_is_open(void **state)
+{
+    struct container_lifecycle l = served(CHECK_PASSING);
+    send_signal(&l, API_SIGTERM, 101);
+    send_signal(&l, SIGNAL_HUP, 102);
+    assert_int_equal(lifecycle_deadline_ms(&l), T0_MS + 15000);
+    lifecycle_advance(&l, T0_MS + 14999);
+    assert_true(lifecycle_verdict(&l).is_draining);
+    lifecycle_advance(&l, T0_MS + 15000);
+    assert_false(lifecycle_verdict(&l).is_draining);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    assert_true(lifecycle_next_probe_ms(&l) <= T0_MS + 15000);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 15000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+
+    send_signal(&l, API_SIGTERM, 101); /* replayed after a reconnection */
+    assert_false(lifecycle_verdict(&l).is_draining);
+}
+
+static void test_signal_belongs_to_one_run(void **state)
+{
+    struct container_lifecycle l = {0};
+    send_signal(&l, SIGNAL_QUIT, 150);
+    lifecycle_inspected(&l, &running, true, T0_MS);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS);
+    assert_true(lifecycle_verdict(&l).is_draining);
+
+    struct api_state restarted = running;
+    restarted.started_s = 200;
+    assert_true(lifecycle_inspected(&l, &restarted, true, T0_MS));
+    assert_false(lifecycle_verdict(&l).is_draining);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_NONE);
+    send_signal(&l, API_SIGTERM, 199);
+    assert_false(lifecycle_verdict(&l).is_draining);
+
+    send_signal(&l, API_SIGTERM, 301); /* The next restart is noticed only after this signal. */
+    restarted.started_s = 300;
+    assert_true(lifecycle_inspected(&l, &restarted, true, T0_MS));
+    assert_true(lifecycle_verdict(&l).is_draining);
+}
+
+static void test_port_stands_in_for_the_engine(void **state)
+{
+    struct container_lifecycle l = served(CHECK_PASSING);
+    lifecycle_orphaned(&l, T0_MS);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 1000);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 50000);
+    lifecycle_probed(&l, PORT_UNREACHABLE, T0_MS + 51000);
+    lifecycle_orphaned(&l, T0_MS + 52000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    assert_int_equal(lifecycle_deadline_ms(&l), T0_MS + 110000);
+    assert_false(lifecycle_is_abandoned(&l, T0_MS + 109999));
+    assert_true(lifecycle_is_abandoned(&l, T0_MS + 110000));
+
+    lifecycle_inspected(&l, &running, true, T0_MS + 60000);
+    assert_false(lifecycle_is_abandoned(&l, T0_MS + 110000));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_port_must_open_first),
+        cmocka_unit_test(test_port_that_cannot_be_probed_does_not_matter),
+        cmocka_unit_test(test_healthcheck_overrules_the_port),
+        cmocka_unit_test(test_paused_and_stopping),
+        cmocka_unit_test(test_only_stop_signals_drain),
+        cmocka_unit_test(test_survivor_returns_when_its_port_is_open),
+        cmocka_unit_test(test_signal_belongs_to_one_run),
+        cmocka_unit_test(test_port_stands_in_for_the_engine),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
