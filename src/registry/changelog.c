@@ -218,10 +218,10 @@ static void retire_first(struct changelog *c)
  * else the service. `spec` is NULL for a setting. */
 static uint64_t owner_of(const struct change *x, const struct instance_spec *spec)
 {
-    size_t token_len = actor_token_len(x->actor);
+    char token[ACTOR_MAX];
 
-    if (token_len > 0)
-        return hash_bytes(x->actor, token_len, 0);
+    if (actor_token_is_named(actor_token(x->actor, token)))
+        return hash_bytes(token, strlen(token), 0);
     const char *author = spec != NULL ? spec_token(spec) : NULL;
     if (author != NULL)
         return hash_bytes(author, strlen(author), 0);

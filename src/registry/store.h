@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/minmax.h"
 #include "registry/kv.h"
 #include "registry/setting/setting.h"
 #include "spec/address.h"
@@ -35,12 +36,22 @@ static inline bool kv_any_node_may_write(const char *key)
 #define ACTOR_MAX       120
 #define ACTOR_ANONYMOUS "anonymous" /* The token name of a client without a token. */
 
-/* Returns the length of the token name with which `actor` starts, or 0 if it is NULL or its client has no token. */
-static inline size_t actor_token_len(const char *actor)
+/* Copies the name of the actor's token to `out`, and returns `out`. The name is ACTOR_ANONYMOUS for a client without a
+ * token, and "" if `actor` is NULL or "". */
+static inline char *actor_token(const char *actor, char out[ACTOR_MAX])
 {
-    if (actor == NULL || strncmp(actor, ACTOR_ANONYMOUS " ", strlen(ACTOR_ANONYMOUS " ")) == 0)
-        return 0;
-    return strcspn(actor, " ");
+    if (actor == NULL)
+        actor = "";
+    size_t len = MIN(strcspn(actor, " "), ACTOR_MAX - 1);
+    memcpy(out, actor, len);
+    out[len] = '\0';
+    return out;
+}
+
+/* Returns whether a result of actor_token tells its client from others. On an open server, none does. */
+static inline bool actor_token_is_named(const char *token)
+{
+    return token[0] != '\0' && strcmp(token, ACTOR_ANONYMOUS) != 0;
 }
 
 enum store_op_kind {

@@ -49,10 +49,8 @@ static bool decide_takeover(struct cluster_store *s, const struct store_op *op, 
 static bool take_slot(struct cluster_store *s, const struct store_op *op, struct item *i)
 {
     char token[ACTOR_MAX];
-    size_t token_len = actor_token_len(op->actor);
-    if (token_len > 0)
-        (void)snprintf(token, sizeof(token), "%.*s", (int)token_len, op->actor);
-    struct fair_share *share = fair_get(&s->proxy_slots, token_len > 0 ? token : NULL, op->service);
+    bool has_token = actor_token_is_named(actor_token(op->actor, token));
+    struct fair_share *share = fair_get(&s->proxy_slots, has_token ? token : NULL, op->service);
     if (share == NULL)
         return false;
     if (!fair_is_full(&s->proxy_slots, share)) {

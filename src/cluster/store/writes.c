@@ -240,8 +240,10 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
  * other writes share one lane. Returns NULL if out of memory. */
 static struct list *lane_of(struct cluster_store *s, const struct store_op *op)
 {
-    if (op->actor != NULL)
-        return lanes_get(&s->writes.queued, op->actor, strcspn(op->actor, " "));
+    char token[ACTOR_MAX];
+    actor_token(op->actor, token);
+    if (token[0] != '\0')
+        return lanes_get(&s->writes.queued, token, strlen(token));
     const char *author = op->spec != NULL ? spec_token(op->spec) : NULL;
     if (author == NULL)
         author = "";

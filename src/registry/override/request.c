@@ -116,9 +116,10 @@ static int check_limits(const struct registry *r, const struct override *o, stru
  * they need the right to write all services. */
 static void charge_token(const struct event *ev, struct override *o)
 {
-    if (ev->actor == NULL || o->target == OVERRIDE_HOST || ev->u.override.is_forced)
+    char token[ACTOR_MAX];
+    if (o->target == OVERRIDE_HOST || ev->u.override.is_forced)
         return;
-    snprintf(o->token, sizeof(o->token), "%.*s", (int)strcspn(ev->actor, " "), ev->actor);
+    snprintf(o->token, sizeof(o->token), "%.*s", (int)sizeof(o->token) - 1, actor_token(ev->actor, token));
 }
 
 /* Validates the request, and builds the setting to write. It points into `buffers`. */

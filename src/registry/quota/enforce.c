@@ -34,12 +34,8 @@ void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg)
 static bool find_writer(struct registry *r, const char *actor, struct quota_holder *out)
 {
     char token[ACTOR_MAX];
-    if (actor == NULL || actor[0] == '\0')
-        return false;
-    size_t len = MIN(strcspn(actor, " "), sizeof(token) - 1);
-    memcpy(token, actor, len);
-    token[len] = '\0';
-    if (!accounts_quota(&r->accounts, token, &out->quota))
+    actor_token(actor, token);
+    if (token[0] == '\0' || !accounts_quota(&r->accounts, token, &out->quota))
         return false;
     out->account = account_get(&r->accounts, token);
     return out->account != NULL;
