@@ -49,6 +49,26 @@ def test_other_users_cannot_create_the_first_token(server):
     assert "NOPERM" in done.stdout and not is_closed(s)
 
 
+def test_client_finds_the_default_socket(server):
+    if subprocess.run(["unshare", "-mn", "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("a private /run requires root")
+    script = 'mount -t tmpfs none /run && ip link set lo up && exec "$@"'
+    s = server(dev=False, config="", registry=None, through=["unshare", "-mn", "sh", "-c", script, "sh"],
+               options={"registry.services_dir": "{directory}/none"})
+    client = ["nsenter", "-t", str(s.pid), "-m", "-n", s.client]
+    done = subprocess.run([*client, "token", "create", "boss", "admin"], capture_output=True, text=True, check=False,
+                          stdin=subprocess.DEVNULL, timeout=TIMEOUT_S)
+    assert done.returncode == 0, done.stderr
+    s.wait_log("event=token_created name=boss token=anonymous client=unix:0")
+
+
+def test_anonymous_rights_outlast_the_first_token_but_create_none(server, tmp_path):
+    s = server(options={"access.anonymous": "admin"})
+    Admin(s, tmp_path)
+    assert register(s, "web") == 200
+    assert run(s, "none", f"TOKEN CREATE mine {digest('x')} admin", unix=True).startswith("NOAUTH")
+
+
 def test_first_token_names_the_clients_that_lose_access(server):
     s = server()
     with RespClient(s.unix_path) as c:
