@@ -3,6 +3,8 @@ libcli_a_SOURCES = \
 	src/cli/args.c \
 	src/cli/args.h \
 	src/cli/backoff.h \
+	src/cli/backup/private_settings.c \
+	src/cli/backup/private_settings.h \
 	src/cli/child.c \
 	src/cli/child.h \
 	src/cli/cli.c \

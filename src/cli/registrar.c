@@ -72,7 +72,8 @@ static int parse_text(struct registrar *r, struct buf *text, const char *address
                                                  .address_option = "--address",
                                                  .allows_leases = true,
                                                  .rejects_hcl = true,
-                                                 .allows_overrides = true};
+                                                 .allows_overrides = true,
+                                                 .is_restore = r->is_restore};
     buf_reset(warnings);
     return service_file_parse(buf_cstr(text), text->len, &options, &r->file, warnings, e);
 }

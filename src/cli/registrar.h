@@ -14,6 +14,7 @@ struct registrar {
     const char *label;        /* the file's name in messages */
     const char *ttl;          /* lease duration for all instances, or NULL to use those in the file */
     bool may_use_own_address; /* If there is no default address and one is needed, own_address.h supplies it. */
+    bool is_restore;          /* The tokens and shared settings of a backup are read too. */
     struct service_file file;
     size_t n_registered, n_refused, n_leased;
     size_t n_undrained; /* registered instances whose DRAIN was rejected */

@@ -83,8 +83,8 @@ int server_store_salvage(const struct config *c, struct err *e)
     int rc = sqlite_database_repair(path, &was_damaged, e);
     if (rc == 0 && was_damaged)
         printf("rollcalld: repaired %s, and kept the original as %s" SQLITE_KEPT_SUFFIX "\n"
-               "Instances, drains and overrides may be missing or outdated. Review them after the start, and then "
-               "remove the original.\n",
+               "Instances, drains, overrides and tokens may be missing or outdated. Review them after the start, "
+               "and then remove the original.\n",
                path, path);
     else if (rc == 0)
         printf("rollcalld: %s is intact\n", path);

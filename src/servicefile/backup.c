@@ -2,13 +2,22 @@
  *
  *     {"service": "web", "id": "a", "weight": 7, "priority": 2}
  *     {"service": "web", "answer": "balanced"}
- *     {"host": "10.0.0.5", "reason": "kernel update"} */
+ *     {"host": "10.0.0.5", "reason": "kernel update"}
+ *
+ * It lists each stored token with the hash of its secret:
+ *
+ *     {"name": "shop", "hash": "9f86...", "rights": "read=* write=web"}
+ *     {"name": "old", "hash": "60303...", "revoked": true} */
 #include "servicefile/backup.h"
 
 #include <stdlib.h>
+#include <string.h>
 
-/* Nodes that write at the same time can take a cluster somewhat above OVERRIDES_MAX. */
+#include "access/access.h"
+
+/* Nodes that write at the same time can take a cluster somewhat above its limits. */
 #define BACKUP_OVERRIDES_MAX (2 * OVERRIDES_MAX)
+#define BACKUP_TOKENS_MAX    (2 * STORED_TOKENS_MAX)
 
 int backup_check_version(struct decoder *d, const struct field_value *v, void *target)
 {
@@ -69,6 +78,72 @@ int backup_read_overrides(struct decoder *d, const struct json_pos *list, struct
         if (rc != 0)
             return rc;
         file->n_overrides++;
+    }
+    return 0;
+}
+
+struct token_fields {
+    struct field_value name, hash, rights, revoked;
+};
+
+static const struct field token_rows[] = {
+    {"name", FIELD_STRING, .arg = offsetof(struct token_fields, name)},
+    {"hash", FIELD_STRING, .arg = offsetof(struct token_fields, hash)},
+    {"rights", FIELD_STRING, .arg = offsetof(struct token_fields, rights)},
+    {"revoked", FIELD_FLAG, .arg = offsetof(struct token_fields, revoked)},
+};
+static const struct field_table token_table = {"a token", token_rows, FIELD_COUNT(token_rows)};
+
+static int read_rights(struct decoder *d, const struct field_value *v, struct backup_token *out)
+{
+    struct err cause;
+    bool is_admin;
+    if (strlen(v->text) > TOKEN_RIGHTS_MAX)
+        return decoder_error(d, &v->pos, "more than %d bytes", TOKEN_RIGHTS_MAX);
+    int rc = access_rights_check(v->text, &is_admin, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc != 0)
+        return decoder_error(d, &v->pos, "%s", cause.text);
+    strcpy(out->rights, v->text);
+    return 0;
+}
+
+/* Decodes and validates one element of a backup's list of tokens into `out`, which is zeroed. */
+static int read_token(struct decoder *d, const struct json_pos *p, struct backup_token *out)
+{
+    struct token_fields f = {0};
+    struct err cause;
+    int rc = fields_decode(d, p, &token_table, &f);
+    if (rc != 0)
+        return rc;
+    bool is_revoked = f.revoked.text != NULL;
+    bool has_rights = f.rights.text != NULL;
+    if (f.name.text == NULL || f.hash.text == NULL || is_revoked == has_rights)
+        return decoder_error(d, p, "expected \"name\", \"hash\", and either \"rights\" or \"revoked\": true");
+    if (token_name_check(f.name.text, &cause) != 0)
+        return decoder_error(d, &f.name.pos, "%s", cause.text);
+    if (!token_hash_is_valid(f.hash.text, strlen(f.hash.text)))
+        return decoder_error(d, &f.hash.pos, "expected %d lower-case hexadecimal digits", TOKEN_HASH_LEN);
+    strcpy(out->name, f.name.text);
+    strcpy(out->hash, f.hash.text);
+    return is_revoked ? 0 : read_rights(d, &f.rights, out);
+}
+
+int backup_read_tokens(struct decoder *d, const struct json_pos *list, struct service_file *file)
+{
+    size_t n = json_array_size(list->value);
+    if (!json_is_array(list->value) || n > BACKUP_TOKENS_MAX)
+        return decoder_error(d, list, "expected a list of at most %d tokens", BACKUP_TOKENS_MAX);
+    file->tokens = calloc(n + 1, sizeof(*file->tokens));
+    if (file->tokens == NULL)
+        return decoder_nomem(d);
+    struct json_pos_iter iter = json_pos_iter(list);
+    for (struct json_pos p; json_pos_next(&iter, &p);) {
+        int rc = read_token(d, &p, &file->tokens[file->n_tokens]);
+        if (rc != 0)
+            return rc;
+        file->n_tokens++;
     }
     return 0;
 }

@@ -9,5 +9,7 @@
 int backup_check_version(struct decoder *d, const struct field_value *v, void *target) MUST_CHECK;
 /* Decodes the list "overrides" at `list` into `file`. */
 int backup_read_overrides(struct decoder *d, const struct json_pos *list, struct service_file *file) MUST_CHECK;
+/* Decodes the list "tokens" at `list` into `file`. */
+int backup_read_tokens(struct decoder *d, const struct json_pos *list, struct service_file *file) MUST_CHECK;
 
 #endif

@@ -461,6 +461,26 @@ static int read_overrides(struct decoder *d, const struct field_value *v, void *
     return 0;
 }
 
+static int read_tokens(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (r->options->is_restore)
+        return backup_read_tokens(d, &v->pos, r->file);
+    json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores tokens");
+    return 0;
+}
+
+static int read_settings(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (!r->options->is_restore) {
+        json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores shared settings");
+        return 0;
+    }
+    r->file->settings = strdup(v->text);
+    return r->file->settings != NULL ? 0 : decoder_nomem(d);
+}
+
 static const struct field backup_rows[] = {
     {"version", FIELD_ANY, .store = skip_field}, /* read_root has checked it. */
     {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
@@ -473,6 +493,8 @@ static const struct field file_rows[] = {
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"version\": 1, \"registry\": ID, \"time\": TIME}"},
     {"overrides", FIELD_ANY, .store = read_overrides},
+    {"tokens", FIELD_ANY, .store = read_tokens},
+    {"settings", FIELD_STRING, .store = read_settings},
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
@@ -631,5 +653,7 @@ void service_file_fini(struct service_file *f)
     }
     free(f->items);
     free(f->overrides);
+    free(f->tokens);
+    free(f->settings);
     *f = (struct service_file){.n = 0};
 }

@@ -23,6 +23,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "registry/override/override.h"
+#include "registry/token/token.h"
 #include "spec/spec.h"
 
 #define BACKUP_VERSION   1 /* of the format that `rollcall backup` writes */
@@ -42,6 +43,7 @@ struct service_file_options {
     bool rejects_hcl;          /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
     bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */
     bool allows_commands;      /* If false, a check with "args" is an error. */
+    bool is_restore;           /* If false, so do its tokens and shared settings. */
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
 };
 
@@ -65,6 +67,13 @@ struct service_command {
     char *argv[];                               /* NULL-terminated; the strings follow in the same block */
 };
 
+/* A stored token in a backup. */
+struct backup_token {
+    char name[TOKEN_NAME_MAX + 1];
+    char hash[TOKEN_HASH_LEN + 1];
+    char rights[TOKEN_RIGHTS_MAX + 1]; /* "" if the token is revoked */
+};
+
 struct service_file {
     struct service_command *commands; /* owned list */
     struct service_file_item *items;  /* owned array, in file order */
@@ -72,6 +81,9 @@ struct service_file {
     struct service_file_backup backup;
     struct override *overrides; /* owned array of the overrides in a backup */
     size_t n_overrides;
+    struct backup_token *tokens; /* owned array */
+    size_t n_tokens;
+    char *settings; /* owned text of the shared settings in a backup, or NULL */
 };
 
 /* Parses a whole file; release `out` with service_file_fini. Appends one line per warning to `warnings` unless it is

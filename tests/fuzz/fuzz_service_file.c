@@ -31,7 +31,8 @@ static void parse(const char *text, size_t size, bool allows_leases)
                                            .address = allows_leases ? NULL : "10.0.0.1",
                                            .address_option = "--address",
                                            .allows_leases = allows_leases,
-                                           .allows_overrides = allows_leases};
+                                           .allows_overrides = allows_leases,
+                                           .is_restore = allows_leases};
     struct service_file f;
     struct err e = {.text = ""};
     struct buf warnings;

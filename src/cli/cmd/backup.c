@@ -1,14 +1,16 @@
-/* rollcall backup: exports all instances and overrides, together with the registry ID and the time of the backup.
+/* rollcall backup: exports all instances, overrides, stored tokens and shared settings, with the registry ID and time.
  *
- * The previous backup is kept if the export fails. It is also kept if the registry is empty, because that suggests a
- * server that has lost its data and needs that backup. */
+ * The previous backup is kept if the export fails. It is also kept if no instance is registered, because that suggests
+ * a server that has lost its data and needs that backup. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/text/utf8.h"
 #include "base/writer.h"
+#include "cli/backup/private_settings.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
@@ -47,9 +49,10 @@ static void write_overrides(struct override_list *overrides, struct buf *out)
     buf_puts(out, "\n ]");
 }
 
-/* Fetches the overrides, and writes the JSON members that precede the services: the description of the backup, and any
- * overrides. Returns 0 or an error. */
-static int write_head(struct client *c, const struct server_info *info, struct buf *out, struct err *e)
+/* Writes the JSON members that precede the services: the description of the backup, and any overrides, tokens and
+ * shared settings. Sets *has_private if there is one of the last two. Returns 0 or an error. */
+static int write_head(struct client *c, const struct server_info *info, struct buf *out, bool *has_private,
+                      struct err *e)
 {
     char when[CLOCK_TEXT_MAX];
     struct override_list overrides;
@@ -62,6 +65,11 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     if (overrides.n > 0)
         write_overrides(&overrides, out);
     free(overrides.items);
+    size_t public_len = out->len;
+    rc = private_settings_save(c, out, e);
+    if (rc != 0)
+        return rc;
+    *has_private = out->len > public_len;
     (void)buf_cstr(out);
     if (out->failed)
         return err_set(e, ERR_NOMEM, "out of memory");
@@ -75,10 +83,11 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     struct err e = {.code = 0};
     enum export_outcome outcome = EXPORT_WRITTEN;
     struct buf head = {0};
+    bool has_private = false;
     int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
-    struct export x = {.cli = cli, .format = &format_services, .requires_instances = true, .path = a->operands[0]};
+    struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0]};
     if (strcmp(x.path, "-") == 0)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
@@ -89,9 +98,11 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     if (rc == 0)
         rc = server_info_read(&c, &info, &e);
     if (rc == 0)
-        rc = write_head(&c, &info, &head, &e);
+        rc = write_head(&c, &info, &head, &has_private, &e);
     if (rc == 0) {
         x.options.backup = buf_cstr(&head);
+        bool replaces_file = x.path != NULL && access(x.path, F_OK) == 0;
+        x.requires_instances = replaces_file || !has_private;
         x.expected = info.instances;
         rc = export_write(&x, &c, &outcome, &e);
     }

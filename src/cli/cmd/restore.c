@@ -3,7 +3,7 @@
  * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
  * `import`, with the same error handling. If the registry ID still matches the backup, no data was lost: the missing
  * instances were deregistered or have expired. They are listed, but restored only with --deregistered.
- * Overrides and host drains follow the same rules.
+ * Overrides, host drains, tokens and shared settings follow the same rules.
  *
  * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it
  * registers again. */
@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/writer.h"
+#include "cli/backup/private_settings.h"
 #include "cli/cmd/table.h"
 #include "cli/export/catalog.h"
 #include "cli/json.h"
@@ -36,6 +37,7 @@ struct restore {
     struct service_file skipped; /* deregistered instances that will not be restored */
     size_t n_overrides_present;
     struct override_list skipped_overrides; /* reset after the backup */
+    struct private_restore private;
     bool is_dry_run, includes_deregistered, is_same_registry;
 };
 
@@ -207,6 +209,7 @@ static void write_skipped_json(const struct restore *r, struct buf *out)
 static void write_json(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
+    buf_append(out, r->private.report.data, r->private.report.len);
     write_skipped_json(r, out);
     write_skipped_overrides_json(&r->skipped_overrides, out);
     struct json j = json_line(out);
@@ -221,7 +224,7 @@ static void write_json(const struct restore *r, struct buf *out)
     json_int(&j, "overrides_present", (int64_t)r->n_overrides_present);
     json_int(&j, "overrides_restored", (int64_t)count_restored_overrides(r));
     json_int(&j, "overrides_reset", (int64_t)r->skipped_overrides.n);
-    json_int(&j, "refused", (int64_t)(g->n_refused + g->n_undrained));
+    json_int(&j, "refused", (int64_t)(g->n_refused + g->n_undrained + r->private.n_refused));
     json_line_end(&j);
 }
 
@@ -253,6 +256,7 @@ static void write_text(const struct restore *r, struct buf *out)
     if (r->skipped.n > 0)
         write_skipped(r, out);
     write_overrides_text(r, out);
+    buf_append(out, r->private.report.data, r->private.report.len);
 }
 
 /* Prints the summary. Returns CLI_REFUSED if the server rejected anything or the output fails, and otherwise CLI_OK. */
@@ -266,10 +270,23 @@ static int print_result(const struct restore *r)
         write_text(r, &out);
     int status = cli_print(&out);
     int refused = registrar_end(&r->registrar);
+    if (r->private.n_refused > 0 || r->private.report.failed)
+        return CLI_REFUSED;
     return refused != CLI_OK ? refused : status;
 }
 
 /* ── command ── */
+
+/* Comes before the instances, so that their clients can renew them and the service defaults apply to them. */
+static int restore_private(struct restore *r, struct client *c)
+{
+    r->private = (struct private_restore){.cli = r->registrar.cli,
+                                          .file = &r->registrar.file,
+                                          .is_dry_run = r->is_dry_run,
+                                          .skips_missing = r->is_same_registry && !r->includes_deregistered};
+    buf_init(&r->private.report, 0);
+    return private_settings_restore(&r->private, c);
+}
 
 /* Compares the loaded backup with the registry and, unless this is a dry run, registers what is missing. Prints a
  * summary if the comparison succeeded. Rejects a file that is not a backup. Returns the exit status. */
@@ -285,6 +302,8 @@ static int restore(struct restore *r)
     if (client_open(&c, &e) != 0)
         return cli_fail_err(&e);
     int status = compare_with_registry(r, &c);
+    if (status == CLI_OK)
+        status = restore_private(r, &c);
     if (status == CLI_OK && !r->is_dry_run)
         status = registrar_run(&r->registrar, &c);
     client_close(&c);
@@ -297,7 +316,7 @@ static int restore(struct restore *r)
 
 int cli_cmd_restore(struct cli *cli, struct args *a)
 {
-    struct restore r = {.registrar = {.cli = cli}};
+    struct restore r = {.registrar = {.cli = cli, .is_restore = true}};
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
         r.is_dry_run |= row->key == KEY_DRY_RUN;
@@ -308,6 +327,7 @@ int cli_cmd_restore(struct cli *cli, struct args *a)
     int status = registrar_read(&r.registrar, a->operands[0], NULL);
     if (status == CLI_OK)
         status = restore(&r);
+    buf_fini(&r.private.report);
     free(r.sorted);
     free(r.skipped_overrides.items);
     service_file_fini(&r.skipped);

@@ -66,13 +66,15 @@ const struct cli_command cli_commands[] = {
      "unless the whole file is valid. Instances with a lease expire unless it is renewed; the others are\n"
      "permanent. Importing an instance that is already registered renews its lease.\n",
      import_options, cli_cmd_import},
-    {"backup", "FILE", "save all registered instances to a file for `rollcall restore`",
+    {"backup", "FILE", "save the instances, shared settings and tokens for `rollcall restore`",
      "The backup is a service file that also records the time and the registry ID; - means standard output.\n"
      "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n",
      NULL, cli_cmd_backup},
-    {"restore", "[--dry-run] [--deregistered] FILE", "restore missing instances from a backup",
+    {"restore", "[--dry-run] [--deregistered] FILE",
+     "restore missing instances, shared settings and tokens from a backup",
      "Registered instances are not modified. If the registry ID still matches the backup, missing instances were\n"
-     "deregistered or expired rather than lost. They are listed, but restored only with --deregistered.\n",
+     "deregistered or expired rather than lost. They are listed, but restored only with --deregistered.\n"
+     "Shared settings and tokens follow the same rules. Each restored token is listed; a revoked one stays revoked.\n",
      restore_options, cli_cmd_restore},
     {"status", "[SECTION]", "print the server's status and metrics", NULL, NULL, cli_cmd_status},
     {"flush", "[NAME]", "remove the responses that the server has cached from its upstreams",
