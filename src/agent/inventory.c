@@ -359,9 +359,10 @@ static int fill_reports(const struct inventory *v, const struct local_instance *
 {
     const struct instance_checks *checks = checks_of(v, i);
     int rc = 0;
+    item->awaits_result = i->stated.has_health && i->stated.health == CHECK_NONE;
     for (size_t k = 0; checks != NULL && k < checks->n && rc == 0; k++) {
         enum check_status status = reported_status(&checks->states[k]);
-        item->awaits_probe |= status == CHECK_NONE;
+        item->awaits_result |= status == CHECK_NONE;
         rc = set_report(&item->reports[local_stated_index(i, k)], status, checks->states[k].output);
     }
     if (rc == 0 && i->stated.has_health)

@@ -23,7 +23,7 @@ struct manifest_item {
     struct instance_spec *spec;      /* counted reference; exactly as it is registered */
     struct manifest_report *reports; /* owned; one for each check of `spec` */
     bool is_draining;
-    bool awaits_probe; /* A check that the agent runs has no result yet. */
+    bool awaits_result; /* A delegated check has no result yet. */
 };
 
 struct manifest {

@@ -29,6 +29,7 @@ include tests/unit/etcdsync/Makefile.inc
 include tests/unit/http/Makefile.inc
 include tests/unit/daemon/Makefile.inc
 include tests/unit/cli/Makefile.inc
+include tests/unit/agent/Makefile.inc
 
 check_PROGRAMS += $(unit_tests)
 TESTS += $(unit_tests)

@@ -18,6 +18,8 @@
 #include "base/map.h"
 #include "servicefile/file.h"
 
+#define COPIES_NAME "valid-services"
+
 struct agent_file {
     struct map_node node;        /* in directory->files */
     struct service_file content; /* the last valid contents */
@@ -35,6 +37,7 @@ struct file_id {
 
 struct directory {
     struct directory_options options;
+    char *copies; /* the directory with copies of the valid files, or NULL */
     struct source *source;
     struct services_watch *watch;
     struct map files;
@@ -103,7 +106,7 @@ static bool is_left_to_server(const struct directory *d, const struct agent_file
 static void save_copy(const struct directory *d, const struct services_file *f)
 {
     char path[PATH_MAX], temporary[PATH_MAX];
-    if (!join_path(d->options.state_path, f->name, path) || !join_path(d->options.state_path, ".new", temporary))
+    if (!join_path(d->copies, f->name, path) || !join_path(d->copies, ".new", temporary))
         return;
     int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     bool is_saved = fd >= 0 && write(fd, f->text, f->len) == (ssize_t)f->len && rename(temporary, path) == 0;
@@ -116,7 +119,7 @@ static void save_copy(const struct directory *d, const struct services_file *f)
 static void remove_copy(const struct directory *d, const char *name)
 {
     char path[PATH_MAX];
-    if (join_path(d->options.state_path, name, path))
+    if (join_path(d->copies, name, path))
         (void)unlink(path);
 }
 
@@ -272,9 +275,23 @@ static int on_copy(void *arg, const struct services_file *f)
     struct agent_file *file = get_file(d, f->name);
     if (file == NULL)
         return ERR_NOMEM;
-    if (load(d, file, d->options.state_path, f, &e) != 0)
+    if (load(d, file, d->copies, f, &e) != 0)
         remove_copy(d, f->name);
     return 0;
+}
+
+/* The copies have a subdirectory, because the state directory may be that of a unit which has started the agent. */
+static int load_copies(struct directory *d)
+{
+    char path[PATH_MAX];
+    if (!join_path(d->options.state_path, COPIES_NAME, path))
+        return 0;
+    d->copies = strdup(path);
+    if (d->copies == NULL)
+        return ERR_NOMEM;
+    (void)mkdir(path, 0700); /* save_copy reports a failure. */
+    int rc = services_dir_read(path, on_copy, d, NULL);
+    return rc == ERR_NOMEM ? rc : 0;
 }
 
 /* ── the directory ── */
@@ -353,8 +370,8 @@ int directory_start(struct ev_loop *loop, struct inventory *inventory, const str
         rc = inventory_add_source(inventory, &d->source);
     if (rc == 0)
         rc = services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch);
-    if (rc == 0 && o->state_path != NULL && services_dir_read(o->state_path, on_copy, d, NULL) == ERR_NOMEM)
-        rc = ERR_NOMEM;
+    if (rc == 0)
+        rc = load_copies(d);
     if (rc != 0) {
         directory_free(d);
         return rc;
@@ -373,5 +390,6 @@ void directory_free(struct directory *d)
     map_fini(&d->files);
     buf_fini(&d->server_files);
     services_watch_free(d->watch);
+    free(d->copies);
     free(d);
 }

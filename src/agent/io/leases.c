@@ -31,7 +31,7 @@ struct agent_lease {
     bool may_be_on_server;
     bool is_registered; /* The server has accepted `spec` on this connection. */
     bool is_drained;    /* by an agent, as opposed to an operator */
-    bool is_suspect;    /* An earlier agent has left it unserved. */
+    bool is_suspect;    /* An earlier agent has left it critical or drained. */
     bool is_announced;  /* Its registration has been logged. */
     bool has_failed;    /* A request has failed in the latest round that had any. */
 };
@@ -130,8 +130,8 @@ static void adopt(struct leases *l, const struct reply *listed)
     if (a == NULL)
         return; /* Its lease will expire. */
     a->may_be_on_server = true;
-    a->is_suspect = !reply_field_is_true(listed, "served");
     a->is_drained = strncmp(source, SOURCE_STOPPING, strlen(SOURCE_STOPPING)) == 0;
+    a->is_suspect = a->is_drained || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
 }
 
 static int survey(struct leases *l, struct client *c, struct err *e)
@@ -189,6 +189,20 @@ static void on_error(struct lease_round *r, struct agent_lease *a, enum lease_re
         (void)err_set(&r->trouble, ERR_UNAVAILABLE, "%s", reply->text);
 }
 
+/* Logs a new registration. A program from Consul expects to send the heartbeats of a TTL check to the agent. */
+static void announce(const struct agent_lease *a)
+{
+    bool has_ttl_check = false;
+    for (size_t k = 0; k < a->spec->n_checks; k++)
+        has_ttl_check |= a->spec->more->checks[k].type == CHECK_TTL && !a->spec->more->checks[k].is_delegated;
+    log_event(LOG_LEVEL_INFO, "registered", "service", a->service, "id", a->id, "source", source_of(a), NULL);
+    if (!has_ttl_check)
+        return;
+    char remedy[ERR_TEXT_MAX];
+    snprintf(remedy, sizeof(remedy), "the program must run `rollcall report %s %s passing`", a->service, a->id);
+    log_event(LOG_LEVEL_WARN, "ttl_check", "reason", "the agent does not receive heartbeats", "remedy", remedy, NULL);
+}
+
 static void on_registered(struct leases *l, struct agent_lease *a, const struct reply *reply)
 {
     a->is_registered = a->may_be_on_server = true;
@@ -198,7 +212,7 @@ static void on_registered(struct leases *l, struct agent_lease *a, const struct 
         l->renew_ms = clock_earlier(l->renew_ms, keepalive_interval_ms((uint64_t)reply->items[1].number, timeout_s));
     }
     if (!a->is_announced)
-        log_event(LOG_LEVEL_INFO, "registered", "service", a->service, "id", a->id, "source", source_of(a), NULL);
+        announce(a);
     a->is_announced = true;
 }
 
@@ -286,7 +300,7 @@ static bool must_wait(const struct agent_lease *a)
     if (a->item->is_draining && !a->may_be_on_server)
         return true;
     /* The server's results are old, and a renewal would end the RENEW_TIMEOUT that overrules them. */
-    return a->is_suspect && a->item->awaits_probe;
+    return a->is_suspect && a->item->awaits_result;
 }
 
 /* Queues REGISTER or RENEW, after what must precede it. */

@@ -54,7 +54,7 @@ def test_a_file_without_an_address_gets_the_one_of_rollcall_run(server, start_ag
 
 def test_an_invalid_file_keeps_its_last_valid_contents_even_across_a_restart(server, start_agent, files, tmp_path):
     s = server()
-    (tmp_path / "state").mkdir()
+    put(tmp_path / "state", "other.json", "{}")
     put(files, "web.json", WEB)
     put(files, "gone.json", {**WEB, "name": "gone"})
     agent = start_agent(s, env={"STATE_DIRECTORY": str(tmp_path / "state")})
@@ -72,7 +72,8 @@ def test_an_invalid_file_keeps_its_last_valid_contents_even_across_a_restart(ser
     assert [i["revision"] for i in listed(s, "web")] == [before["revision"]]
     agent.signal(signal.SIGHUP)
     agent.wait_log("web.json:3", 3)
-    assert sorted(os.listdir(tmp_path / "state")) == ["web.json", "zz-one.json"]
+    assert sorted(os.listdir(tmp_path / "state/valid-services")) == ["web.json", "zz-one.json"]
+    assert (tmp_path / "state/other.json").exists()
 
 
 def test_the_first_of_two_files_defines_an_instance(server, start_agent, files):
@@ -130,6 +131,7 @@ def test_the_program_reports_a_ttl_check_but_cannot_overrule_the_agent(server, s
         put(files, "web.json", {**WEB, "checks": [tcp_check(port_of(sock)), {"ttl": "10m"}]})
         agent = start_agent(s)
         [web] = wait_states(s, "web", "starting")
+        agent.wait_log(f"`rollcall report web {web['id']} passing`")
         s.cli("report", "web", web["id"], "passing")
         wait_states(s, "web", "passing")
     wait_states(s, "web", "critical")

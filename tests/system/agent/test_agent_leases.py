@@ -172,4 +172,18 @@ def test_a_cluster_node_fails(cluster, start_agent, files):
         c[0].kill()
         wait_until(lambda: [i["owner"] for i in listed(c[1], "web")] == [None], what="the other node owns the lease")
         assert served(c[1], "web") == ["127.0.0.2"]
+        assert "old=passing" not in c[1].log().replace("old=passing new=passing", "")
     wait_states(c[1], "web", "critical")
+
+
+def test_a_silent_agent_leaves_dns_on_every_node(cluster, start_agent, files):
+    c = cluster(nodes=2)
+    c[1].call("REGISTER", "web", "127.0.0.3", 80)
+    with listener() as sock:
+        put(files, "web.json", {**WEB, "renew_timeout": 1, "check": tcp_check(port_of(sock))})
+        agent = start_agent(c.nodes)
+        c.wait_answer("web", ["127.0.0.2", "127.0.0.3"])
+        agent.signal(signal.SIGSTOP)
+        c.wait_answer("web", ["127.0.0.3"])
+        agent.signal(signal.SIGCONT)
+        c.wait_answer("web", ["127.0.0.2", "127.0.0.3"])

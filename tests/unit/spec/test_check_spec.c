@@ -45,6 +45,7 @@ static void test_valid_specs(void **state)
         {"http://h/?q=\"a rise=5", CHECK_HTTP, 0, 0, 5, 3, 10000, 2000, 0, "h", "/?q=\"a"},
         {"udp://:53 body=\"a  rise=5\"", CHECK_UDP, 53, 0, 2, 3, 10000, 2000, 0, "", ""},
         {"ttl 15s remove=10m", CHECK_TTL, 0, 0, 2, 3, 15000, 2000, 600000, "", ""},
+        {"agent:http://[::1]:80/x remove=1m", CHECK_TTL, 0, 0, 2, 3, 86400000, 2000, 60000, "", ""},
         {"script:disk_free.sh interval=30s", CHECK_SCRIPT, 0, 0, 2, 3, 30000, 0, 0, "",
          "disk_free.sh"}, /* A timeout of 0 selects the one configured for the script. */
     };
@@ -138,6 +139,9 @@ static void test_invalid_specs(void **state)
         {"ttl x", "duration"},
         {"ttl 15s interval=1s", "valid options are remove"},
         {"ttl 15s 16s", "valid options are remove"},
+        {"agent:", "agent:NAME"},
+        {"agent:http://user@host", "agent:NAME"},
+        {"agent:x 15s", "valid options are remove"},
         {"script:", "script:NAME"},
         {"script:../etc", "script:NAME"},
         {"script:a;b", "script:NAME"},

@@ -1,0 +1,285 @@
+/* Tests what the inventory makes of its sources' instances and of the results of their checks, on virtual time. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "agent/inventory.h"
+#include "tests/lib/c/heap.h"
+
+struct fixture {
+    struct inventory *inventory;
+    struct source *source;
+    struct manifest *manifest;
+    uint64_t now_ms;
+};
+
+static void ignore_status(const char *service, const struct instance_spec *registered, size_t check,
+                          enum check_status status, const char *output)
+{
+}
+
+static const struct inventory_options options = {.host_name = "app1", .on_status = ignore_status};
+
+static int setup(void **state)
+{
+    static struct fixture f;
+    f = (struct fixture){.now_ms = 1000};
+    assert_int_equal(inventory_new(&options, f.now_ms, &f.inventory), 0);
+    assert_int_equal(inventory_add_source(f.inventory, &f.source), 0);
+    inventory_set_address(f.inventory, "10.0.0.1");
+    *state = &f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+    manifest_free(f->manifest);
+    inventory_free(f->inventory);
+    return 0;
+}
+
+/* Puts the instance "a" of the service "web", with the other members of `in`. `check` may be NULL. */
+static int put(struct source *s, const char *key, const char *address, const char *check, struct source_instance in)
+{
+    const struct spec_input input = {
+        .id = "a", .address = address, .port = "80", .checks = &check, .n_checks = check != NULL};
+    struct err e;
+    heap_suspend();
+    assert_int_equal(spec_new(&input, &spec_default_limits, &in.spec, &e), 0);
+    heap_resume();
+    in.service = "web";
+    if (in.origin == NULL)
+        in.origin = "container c";
+    int rc = source_put(s, key, &in, 1, &e);
+    spec_unref(in.spec);
+    return rc;
+}
+
+static const struct source_instance plain = {.service = NULL};
+
+static const struct manifest *manifest(struct fixture *f)
+{
+    manifest_free(f->manifest);
+    f->manifest = inventory_manifest(f->inventory);
+    assert_false(inventory_has_changed(f->inventory));
+    return f->manifest;
+}
+
+static const struct manifest_item *only_item(struct fixture *f)
+{
+    assert_int_equal(manifest(f)->n, 1);
+    return &f->manifest->items[0];
+}
+
+/* Advances the time to the next probe, and returns it. */
+static struct probe_job next_probe(struct fixture *f)
+{
+    struct inventory_probe p;
+    for (uint64_t end_ms = f->now_ms + 60000; !inventory_due(f->inventory, f->now_ms, &p); f->now_ms += 10)
+        assert_true(f->now_ms < end_ms);
+    return p.job;
+}
+
+static void run_probe(struct fixture *f, enum check_status status, const char *output)
+{
+    uint64_t probe = next_probe(f).probe;
+    inventory_done(f->inventory, probe, status, output, f->now_ms);
+}
+
+static void confined_checks_reach_only_the_instance(void **state)
+{
+    static const struct {
+        const char *address, *check_address, *check;
+        bool is_allowed;
+    } rows[] = {
+        {"10.0.0.2", NULL, "http://:80/", true},
+        {"10.0.0.2", NULL, "tcp://10.0.0.2:81", true},
+        {SOURCE_HOST_ADDRESS, NULL, "tcp://:80", true},
+        {"db.example.com", "172.17.0.2", "tcp://172.17.0.2:80", true},
+        {"db.example.com", NULL, "tcp://:80", false},
+        {"10.0.0.2", "172.17.0.2", "tcp://10.0.0.2:80", false},
+        {"10.0.0.2", NULL, "tcp://localhost:80", false},
+        {"10.0.0.2", NULL, "http://:80/ redirects=1", false},
+        {"10.0.0.2", NULL, "http://:80/ mode=consul", false}, /* Consul follows redirects. */
+        {"10.0.0.2", NULL, "script:x", false},
+        {"10.0.0.2", NULL, "ttl 1s", false},
+        {"10.0.0.2", NULL, "agent:x", false},
+    };
+    struct fixture *f = *state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const struct source_instance in = {.is_confined = true, .check_address = rows[i].check_address};
+        assert_int_equal(put(f->source, "k", rows[i].address, rows[i].check, in), rows[i].is_allowed ? 0 : ERR_BADARG);
+    }
+    assert_string_equal(only_item(f)->spec->more->checks[0].text, "agent:tcp://172.17.0.2:80");
+}
+
+static void checks_go_to_the_check_address(void **state)
+{
+    struct fixture *f = *state;
+    char address[ADDRESS_TEXT_MAX];
+    const struct source_instance in = {.check_address = "172.17.0.2", .check_port = 8080};
+    assert_int_equal(put(f->source, "k", SOURCE_HOST_ADDRESS, "grpc:///shop", in), 0);
+    struct probe_job job = next_probe(f);
+    assert_string_equal(spec_address(job.spec, address), "172.17.0.2");
+    assert_int_equal(job.spec->port, 8080);
+    assert_string_equal(spec_address(only_item(f)->spec, address), "10.0.0.1");
+    assert_int_equal(only_item(f)->spec->port, 80);
+    assert_string_equal(only_item(f)->spec->more->checks[0].text, "agent:grpc:///shop");
+}
+
+static void an_initial_status_is_left_to_the_server(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://[::1]:80 initial=passing", plain), 0);
+    assert_string_equal(only_item(f)->spec->more->checks[0].text, "agent:tcp://[::1]:80 initial=passing");
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_NONE);
+    assert_true(only_item(f)->awaits_result);
+    run_probe(f, CHECK_PASSING, "connected");
+    assert_true(inventory_has_changed(f->inventory));
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    assert_false(only_item(f)->awaits_result);
+}
+
+static void results_outlast_a_put_and_only_news_are_changes(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=2", plain), 0);
+    run_probe(f, CHECK_PASSING, "connected");
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=2", plain), 0);
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    run_probe(f, CHECK_PASSING, "connected");
+    assert_false(inventory_has_changed(f->inventory));
+    run_probe(f, CHECK_CRITICAL, "refused");
+    assert_true(inventory_has_changed(f->inventory));
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    assert_string_equal(only_item(f)->reports[0].output, "refused");
+    run_probe(f, CHECK_CRITICAL, "refused");
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_CRITICAL);
+}
+
+static void a_removed_instance_is_not_probed(void **state)
+{
+    struct fixture *f = *state;
+    struct inventory_probe p;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80", plain), 0);
+    uint64_t probe = next_probe(f).probe;
+    source_remove(f->source, "k");
+    inventory_done(f->inventory, probe, CHECK_PASSING, "", f->now_ms);
+    assert_false(inventory_due(f->inventory, f->now_ms + 60000, &p));
+    assert_int_equal(inventory_next_ms(f->inventory), UINT64_MAX);
+    assert_int_equal(manifest(f)->n, 0);
+}
+
+static void health_that_becomes_unknown_is_critical(void **state)
+{
+    struct fixture *f = *state;
+    struct source_instance in = {.has_health = true};
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
+    assert_true(only_item(f)->awaits_result);
+    assert_int_equal(only_item(f)->reports[1].status, CHECK_NONE);
+    in.health = CHECK_PASSING;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
+    assert_int_equal(only_item(f)->reports[0].status, CHECK_NONE);
+    assert_int_equal(only_item(f)->reports[1].status, CHECK_PASSING);
+    assert_false(only_item(f)->awaits_result);
+    in.health = CHECK_NONE;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
+    assert_int_equal(only_item(f)->reports[1].status, CHECK_CRITICAL);
+}
+
+static void the_source_text_is_printable_and_marks_a_drain(void **state)
+{
+    struct fixture *f = *state;
+    const struct source_instance in = {.origin = "file \xc3\xa4~\x7f\n.json", .is_draining = true};
+    assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, in), 0);
+    assert_true(only_item(f)->is_draining);
+    assert_string_equal(attribute_text(only_item(f)->spec, ATTRIBUTE_SOURCE), "stopping file ??~??.json on app1");
+}
+
+static void a_listing_removes_and_moves_only_its_own_instances(void **state)
+{
+    struct fixture *f = *state;
+    struct source *other;
+    assert_int_equal(inventory_add_source(f->inventory, &other), 0);
+    assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
+    source_begin_listing(f->source);
+    assert_int_equal(put(other, "k", "10.0.0.2", NULL, plain), ERR_BADARG);
+    assert_int_equal(put(f->source, "moved", "10.0.0.2", NULL, plain), 0);
+    source_end_listing(f->source);
+    assert_false(manifest(f)->is_complete);
+    source_begin_listing(f->source);
+    source_keep(f->source, "moved");
+    source_end_listing(f->source);
+    assert_false(inventory_has_changed(f->inventory));
+    source_end_listing(other);
+    assert_true(inventory_has_changed(f->inventory));
+    assert_true(manifest(f)->is_complete);
+    assert_int_equal(f->manifest->n, 1);
+    source_begin_listing(f->source);
+    source_end_listing(f->source);
+    assert_int_equal(manifest(f)->n, 0);
+}
+
+/* The suffix must not change between versions, or an upgrade would replace every instance. */
+static void ids_follow_the_address_of_the_host(void **state)
+{
+    struct fixture *f = *state;
+    char address[ADDRESS_TEXT_MAX];
+    assert_int_equal(put(f->source, "k", SOURCE_HOST_ADDRESS, NULL, plain), 0);
+    assert_string_equal(only_item(f)->spec->id, "a-yk8rdsax");
+    inventory_set_address(f->inventory, "10.0.0.9");
+    assert_string_not_equal(only_item(f)->spec->id, "a-yk8rdsax");
+    assert_string_equal(spec_address(only_item(f)->spec, address), "10.0.0.9");
+}
+
+static void a_failed_allocation_is_reported_or_repaired(void **state)
+{
+    const struct source_instance in = {.has_health = true, .health = CHECK_PASSING, .output = "healthy"};
+    for (unsigned n = 0;; n++) {
+        long live = heap_live();
+        setup(state);
+        struct fixture *f = *state;
+        heap_fail_at(n);
+        int rc = put(f->source, "k", SOURCE_HOST_ADDRESS, "tcp://:80", in);
+        inventory_set_address(f->inventory, "10.0.0.9");
+        manifest_free(inventory_manifest(f->inventory));
+        bool has_failed = heap_reset();
+        if (rc == 0) {
+            f->now_ms += 1000;
+            run_probe(f, CHECK_PASSING, "connected");
+            assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+            assert_string_equal(only_item(f)->spec->id + strlen("a-"), f->manifest->suffix);
+        } else {
+            assert_int_equal(rc, ERR_NOMEM);
+            assert_int_equal(manifest(f)->n, 0);
+        }
+        teardown(state);
+        assert_int_equal(heap_live(), live);
+        if (!has_failed)
+            return;
+    }
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(confined_checks_reach_only_the_instance),
+        TEST(checks_go_to_the_check_address),
+        TEST(an_initial_status_is_left_to_the_server),
+        TEST(results_outlast_a_put_and_only_news_are_changes),
+        TEST(a_removed_instance_is_not_probed),
+        TEST(health_that_becomes_unknown_is_critical),
+        TEST(the_source_text_is_printable_and_marks_a_drain),
+        TEST(a_listing_removes_and_moves_only_its_own_instances),
+        TEST(ids_follow_the_address_of_the_host),
+        cmocka_unit_test(a_failed_allocation_is_reported_or_repaired),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
