@@ -10,7 +10,6 @@ EXTRA_DIST += \
 	contrib/debian \
 	contrib/package \
 	contrib/packages.sh \
-	contrib/setup-cluster \
 	contrib/stage.sh \
 	contrib/systemd/rollcall-agent.service.in \
 	contrib/systemd/rollcalld.service.in \
@@ -22,8 +21,28 @@ EXTRA_DIST += \
 	tests/runner/retry_once \
 	tests/install
 
-# Both targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-container
+# The parts are joined in this order, so that the installed script needs no other file.
+cluster_parts = \
+	$(srcdir)/contrib/cluster/base.sh \
+	$(srcdir)/contrib/cluster/certificates.sh \
+	$(srcdir)/contrib/cluster/invitation.sh \
+	$(srcdir)/contrib/cluster/etcd.sh \
+	$(srcdir)/contrib/cluster/services.sh \
+	$(srcdir)/contrib/cluster/resolver.sh \
+	$(srcdir)/contrib/cluster/init.sh \
+	$(srcdir)/contrib/cluster/hosts.sh \
+	$(srcdir)/contrib/cluster/main.sh
+EXTRA_DIST += contrib/cluster
+bin_SCRIPTS = rollcall-cluster
+CLEANFILES += rollcall-cluster
+rollcall-cluster: $(cluster_parts) Makefile
+	$(AM_V_GEN)sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' -e '/^# shellcheck shell=/d' \
+		$(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+
+# These targets need root and a Debian mirror. The scripts list their variables.
+.PHONY: check-packages check-cluster check-container
+check-cluster:
+	$(srcdir)/tests/install/cluster
 check-packages:
 	$(srcdir)/tests/install/packages
 check-container:

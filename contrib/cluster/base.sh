@@ -1,0 +1,243 @@
+#!/bin/bash
+# rollcall-cluster: sets up a cluster, and adds or removes its hosts. See rollcall-cluster(8) and docs/design/setup.md.
+#
+# The build joins the files of contrib/cluster into one script, from base.sh to main.sh. This part has the paths, the
+# output, and the record of what this host is. Secrets travel only through files, pipes and shell builtins.
+# shellcheck disable=SC2034 # The other parts use these variables.
+set -euo pipefail
+shopt -s inherit_errexit nullglob
+export LC_ALL=C
+umask 077
+
+etc=@sysconfdir@/rollcall
+units=/etc/systemd/system
+run=/run/rollcall-cluster
+state=$etc/cluster
+bin=$(dirname "$(readlink -f "$0")")
+PATH=$bin:$PATH:@sbindir@
+unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
+
+registry_port=5380 https_port=8501 client_port=2379 peer_port=2380
+generated='# Written by rollcall cluster, which overwrites any change.'
+
+# ── output ──
+
+# Standard output is reserved for invitations and lists.
+say() { printf '%s\n' "$*" >&2; }
+
+fail() {
+    say "rollcall cluster: $*"
+    exit 1
+}
+
+usage_error() {
+    say "rollcall cluster: $*; see rollcall cluster --help"
+    exit 2
+}
+
+# step DESCRIPTION COMMAND...: every change is made in a step, so that a dry run only has to skip the command.
+step() {
+    if [ -n "$is_dry_run" ]; then
+        say "would $1"
+        return
+    fi
+    say "- $1"
+    "${@:2}"
+}
+
+conclude() { [ -n "$is_dry_run" ] || say "$@"; }
+
+# Asks on the terminal, because standard input may carry an invitation.
+confirm() { # WARNING
+    local answer=''
+    say "$1"
+    if [ -n "$is_confirmed" ] || [ -n "$is_dry_run" ]; then
+        return
+    fi
+    { : </dev/tty; } 2>/dev/null || fail "there is no terminal to confirm this; add --yes"
+    printf 'Continue? [y/N] ' >/dev/tty
+    read -r answer </dev/tty || :
+    [[ $answer == [yY]* ]] || fail "cancelled; nothing has changed"
+}
+
+# Runs a command, and shows its output only if it fails.
+quietly() {
+    local output
+    output=$("$@" 2>&1 </dev/null) || fail "${1##*/} failed: $output"
+}
+
+# retry SECONDS GOAL COMMAND...: repeats the command until it succeeds.
+retry() {
+    local deadline=$((SECONDS + $1)) output
+    until output=$("${@:3}" 2>&1 </dev/null); do
+        [ $SECONDS -lt $deadline ] || fail "cannot $2: $(tail -n 1 <<<"${output#rollcall cluster: }")"
+        sleep 0.3
+    done
+}
+
+need() { # PROGRAM PACKAGE
+    command -v "$1" >/dev/null || fail "$1 is not installed; run: apt-get install $2"
+}
+
+# ── files ──
+
+# put FILE MODE [GROUP]: replaces the file atomically with standard input, unless it is already the same.
+put() {
+    local new=${1%/*}/.${1##*/}.new
+    (umask 022 && mkdir -p "${1%/*}")
+    cat >"$new"
+    [ -s "$new" ] || fail "cannot generate $1"
+    [ $# -lt 3 ] || chgrp "$3" "$new"
+    chmod "$2" "$new"
+    if [ ! -L "$1" ] && cmp -s "$new" "$1"; then
+        chmod --reference="$new" "$1"
+        chgrp --reference="$new" "$1"
+        rm "$new"
+    else
+        sync "$new"
+        mv "$new" "$1"
+    fi
+}
+
+# when_changed NAME FILE... -- COMMAND...: runs the command unless it has succeeded with these contents before. A flag
+# in memory would be lost if the script were interrupted between writing a file and restarting its reader.
+when_changed() {
+    local stamp=$state/applied/$1 sum
+    shift
+    local files=()
+    while [ "$1" != -- ]; do
+        files+=("$1")
+        shift
+    done
+    sum=$(cat "${files[@]}" | sha256sum)
+    if [ "$sum" != "$(cat "$stamp" 2>/dev/null)" ]; then
+        "${@:2}"
+        put "$stamp" 600 <<<"$sum"
+    fi
+}
+
+# put_unit FILE: installs standard input below the directory of systemd's units.
+put_unit() {
+    put "$units/$1" 644
+    when_changed "unit-${1//\//-}" "$units/$1" -- systemctl daemon-reload
+}
+
+enable_unit() { systemctl --quiet is-enabled "$1" || quietly systemctl enable "$1"; }
+
+start_unit() {
+    enable_unit "$1"
+    systemctl start "$1"
+}
+
+is_active() { systemctl --quiet is-active "$1"; }
+
+# ── names and addresses ──
+
+name_pattern='[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?'
+byte_pattern='(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'
+address_pattern="(($byte_pattern\\.){3}$byte_pattern|[0-9a-f]{1,4}(:[0-9a-f]{0,4}){2,7})"
+
+endpoint() { # ADDRESS PORT
+    if [[ $1 == *:* ]]; then
+        echo "[$1]:$2"
+    else
+        echo "$1:$2"
+    fi
+}
+
+# endpoints PREFIX PORT ADDRESS...: prints a comma-separated list.
+endpoints() {
+    local list='' each
+    for each in "${@:3}"; do
+        list+=,$1$(endpoint "$each" "$2")
+    done
+    echo "${list#,}"
+}
+
+# Prints the address of an endpoint or URL.
+address_of() {
+    local text=${1#*://}
+    text=${text%:*}
+    echo "${text//[][]/}"
+}
+
+check_own_address() { # ADDRESS
+    local own
+    own=$(hostname -I)
+    [[ " $own " == *" $1 "* ]] || fail "this host does not have the address $1; it has ${own% }"
+}
+
+# ── this host ──
+
+# The role is `server` (a node and an etcd member), `node` (a node without a member) or `host` (only clients).
+cluster_id='' name='' role='' address=''
+servers=() # the addresses of the servers, in the order in which this host uses them
+
+has_identity() { [ -e "$state/identity" ]; }
+runs_node() { [ "$role" != host ]; }
+
+load_identity() {
+    has_identity || fail "this host is not part of a cluster; start with init or join"
+    read -r cluster_id name role address <"$state/identity"
+    # shellcheck disable=SC2046 # Addresses contain no spaces.
+    order_servers $(cut -d ' ' -f 1 "$state/servers")
+}
+
+load_server_identity() {
+    load_identity
+    [ "$role" = server ] || fail "this host is not a server; run the command on one of ${servers[*]}"
+}
+
+save_identity() {
+    save_servers 0
+    put "$state/identity" 644 <<<"$cluster_id $name $role $address"
+}
+
+# Sets `servers` to the arguments. A server prefers itself. The other hosts spread over the servers by their names.
+order_servers() {
+    local sorted first i
+    mapfile -t sorted < <(printf '%s\n' "$@" | sort -u)
+    first=$(cksum <<<"$name")
+    first=$((${first%% *} % ${#sorted[@]}))
+    for i in "${!sorted[@]}"; do
+        [ "${sorted[i]}" != "$address" ] || first=$i
+    done
+    servers=("${sorted[@]:first}" "${sorted[@]:0:first}")
+}
+
+# Prints the Unix time since which this host knows the server, or nothing.
+known_since() { # ADDRESS
+    [ ! -e "$state/servers" ] || awk -v address="$1" '$1 "" == address { print $2 }' "$state/servers"
+}
+
+save_servers() { # TIME at which the new ones became known
+    local each since
+    for each in "${servers[@]}"; do
+        since=$(known_since "$each")
+        echo "$each ${since:-$1}"
+    done | put "$state/servers" 644
+}
+
+other_servers() { printf '%s\n' "${servers[@]}" | grep -vxF "$address" || :; }
+
+# ── the rollcall client ──
+
+credentials=$state # the directory with this host's certificates and tokens
+
+# ask SERVERS TOKEN_NAME ARGUMENT...: runs the client independently of the operator's settings.
+ask() {
+    env -u ROLLCALL_PASSWORD_FILE ROLLCALL_CONFIG=/dev/null \
+        rollcall -s "$1" --tls-ca "$credentials/ca.pem" --token-file "$credentials/$2.token" "${@:3}"
+}
+
+as_admin() { ask "$(endpoints '' $registry_port "${servers[@]}")" admin "$@"; }
+as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
+
+# Prints the value of a line of `rollcall status`, from standard input.
+status_field() { awk -v key="$1" '$1 == key { print $2 }'; }
+
+# Prints NAME ENDPOINT STATE for each node.
+list_nodes() {
+    as_admin status cluster |
+        awk '$1 == "NODE" { on = 1; next } NF == 0 { on = 0 } on { sub(/,/, "", $3); print $1, $2, $3 }'
+}

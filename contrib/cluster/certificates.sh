@@ -1,0 +1,152 @@
+# The cluster's CA and certificates. A key and its certificate share one file, so that they are replaced together.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+ca_key=$state/ca-key.pem           # the CA that signs
+next_ca_key=$state/ca-key.next.pem # the CA that `ca add` has created
+ca_days=7300
+certificate_days=1095
+member_common_name=rollcall-etcd-member
+new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes)
+
+create_ca() { # FILE
+    quietly openssl req -x509 "${new_key[@]}" -days $ca_days -subj "/CN=rollcall CA $(openssl rand -hex 4)" \
+        -addext keyUsage=critical,keyCertSign -keyout "$tmp/new.key" -out "$tmp/new.pem"
+    cat "$tmp/new.key" "$tmp/new.pem" | put "$1" 600
+}
+
+is_signed_by() { openssl verify -CAfile "$1" "$2" >/dev/null 2>&1; }
+
+need_ca_key() {
+    local advice='run the command on the server that has it, or replace the CA; see "ca" in rollcall-cluster(8)'
+    [ -e "$ca_key" ] || fail "this host does not have the CA key $ca_key; $advice"
+    is_signed_by "$state/ca.pem" "$ca_key" || fail "$ca_key is not the key of this cluster's CA; $advice"
+}
+
+# issue SIGNER COMMON_NAME NAME ADDRESS: prints a new key and its certificate.
+issue() {
+    cat >"$tmp/extensions" <<END
+basicConstraints=critical,CA:FALSE
+keyUsage=critical,digitalSignature
+extendedKeyUsage=serverAuth,clientAuth
+subjectAltName=IP:$4,IP:127.0.0.1,DNS:$3,DNS:localhost
+END
+    quietly openssl req "${new_key[@]}" -subj "/CN=$2" -keyout "$tmp/new.key" -out "$tmp/new.csr"
+    quietly openssl x509 -req -in "$tmp/new.csr" -CA "$1" -CAkey "$1" -set_serial "0x$(openssl rand -hex 16)" \
+        -days "$certificate_days" -extfile "$tmp/extensions" -out "$tmp/new.pem"
+    cat "$tmp/new.key" "$tmp/new.pem"
+}
+
+# issue_certificates ROLE NAME ADDRESS: adds those of the role to $bundle. Only a member's certificate opens etcd's peer
+# port.
+issue_certificates() {
+    [ "$1" = host ] || issue "$ca_key" "node $2" "$2" "$3" >"$bundle/node.pem"
+    [ "$1" != server ] || issue "$ca_key" $member_common_name "$2" "$3" >"$bundle/member.pem"
+}
+
+# Installs the files in $bundle, each readable only by the program that needs it.
+install_credentials() {
+    local file
+    for file in "$bundle"/*; do
+        case ${file##*/} in
+        ca.pem) put "$state/ca.pem" 644 ;;
+        node.pem) put "$state/node.pem" 640 rollcall ;;
+        member.pem) put "$state/member.pem" 640 etcd ;;
+        *) put "$state/${file##*/}" 600 ;;
+        esac <"$file"
+    done
+    credentials=$state
+}
+
+# ── replacing the CA ──
+
+# Names the hosts for which `renew` has not run since the last stage.
+pending=$state/renewal-pending
+
+check_stage_complete() {
+    if [ -s "$pending" ] && [ -z "$is_forced" ]; then
+        fail "first renew or remove these hosts, or add --force: $(xargs <"$pending")"
+    fi
+}
+
+mark_renewed() { # NAME
+    [ ! -e "$pending" ] || sed -i "/^$1\$/d" "$pending"
+}
+
+begin_stage() {
+    list_hosts | awk -v own="$name" '$1 != own { print $1 }' >"$pending"
+}
+
+# Fails unless `FUNCTION ADDRESS` succeeds for every host whose role matches the pattern.
+check_hosts() { # ROLES FUNCTION PROBLEM
+    local hosts each each_role each_address
+    [ -z "$is_forced" ] || return 0
+    hosts=$(list_hosts)
+    while read -r each each_role each_address _; do
+        [[ $each_role =~ $1 ]] || continue
+        "$2" "$each_address" >/dev/null 2>&1 || fail "$each $3; renew or remove it first"
+    done <<<"$hosts"
+}
+
+accepts_next_ca() { # ADDRESS
+    issue "$next_ca_key" probe "$name" "$address" >"$tmp/probe.pem"
+    etcdctl --endpoints "https://$(endpoint "$1" "$client_port")" --cacert "$state/ca.pem" --cert "$tmp/probe.pem" \
+        --key "$tmp/probe.pem" endpoint status
+}
+
+presents_current_ca() { # ADDRESS
+    openssl x509 -in "$ca_key" >"$tmp/current.pem"
+    ask "$(endpoint "$1" "$registry_port")" admin --tls-ca "$tmp/current.pem" status server
+}
+
+add_ca() {
+    begin_stage
+    [ -e "$next_ca_key" ] || create_ca "$next_ca_key"
+    if ! is_signed_by "$state/ca.pem" "$next_ca_key"; then
+        { cat "$state/ca.pem" && openssl x509 -in "$next_ca_key"; } | put "$state/ca.pem" 644
+    fi
+}
+
+switch_ca() {
+    begin_stage
+    [ ! -e "$next_ca_key" ] || mv "$next_ca_key" "$ca_key"
+    need_ca_key
+    issue_certificates "$role" "$name" "$address"
+    install_credentials
+}
+
+retire_other_cas() {
+    begin_stage
+    openssl x509 -in "$ca_key" | put "$state/ca.pem" 644
+}
+
+command_ca() {
+    check_operands 1 1 "add, switch or retire"
+    [[ ${operands[0]} =~ ^(add|switch|retire)$ ]] || usage_error "ca: expected add, switch or retire"
+    begin
+    load_server_identity
+    case ${operands[0]} in
+    add)
+        step "create a CA, and trust it in addition to the present one" add_ca
+        ;;
+    switch)
+        if [ -e "$next_ca_key" ]; then
+            check_stage_complete
+            check_hosts server accepts_next_ca "does not accept the new CA"
+        else
+            need_ca_key
+        fi
+        step "sign with the new CA, and renew this host's certificates" switch_ca
+        ;;
+    retire)
+        [ ! -e "$next_ca_key" ] || fail "the new CA is not in use yet; run: rollcall cluster ca switch"
+        need_ca_key
+        if [ "$(openssl x509 -in "$ca_key")" != "$(cat "$state/ca.pem")" ]; then
+            check_stage_complete
+        fi
+        check_hosts 'server|node' presents_current_ca "has no certificate of the new CA"
+        step "trust only the new CA" retire_other_cas
+        ;;
+    esac
+    step "apply the change to this host" apply_all
+    conclude "Next, for every other host: rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join"
+}

@@ -1,0 +1,486 @@
+# The commands that add, renew and remove hosts.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+# Prints NAME ROLE ADDRESS STATE for each host. The list is derived from etcd's members, the nodes and the tokens, so
+# there is no record that could disagree with them.
+list_hosts() {
+    need_quorum
+    {
+        list_members | sed 's/^/member /'
+        list_nodes | sed 's/^/node /'
+        list_tokens | sed -n 's/^host-/token /p'
+    } | awk '
+        $1 == "member" {
+            host = $5 == "" ? $3 : $5
+            role[host] = "server"
+            address[host] = $3
+            state[host] = $4 == "learner" ? "joining" : "down"
+        }
+        $1 == "node" && !($2 in role) {
+            gsub(/:[0-9]+$|\[|\]/, "", $3)
+            role[$2] = "node"
+            address[$2] = $3
+        }
+        $1 == "node" && state[$2] != "joining" { state[$2] = $4 }
+        $1 == "token" && !($2 in role) { role[$2] = "host"; address[$2] = "-"; state[$2] = "-" }
+        END { for (host in role) print host, role[host], address[host], state[host] }' | sort
+}
+
+# Sets known_name, known_role, known_address and known_state for the host with that name or address, or empties them.
+find_host() {
+    local hosts
+    hosts=$(list_hosts)
+    read -r known_name known_role known_address known_state \
+        <<<"$(awk -v key="$1" '$1 "" == key || $3 "" == key' <<<"$hosts")"
+}
+
+# Prepares a command that manages other hosts.
+begin_on_server() {
+    begin
+    load_server_identity
+    need_quorum
+    load_servers_from_etcd
+}
+
+command_list() {
+    check_operands 0 0
+    is_dry_run=yes # It needs no lock.
+    begin_on_server
+    { echo NAME ROLE ADDRESS STATE && list_hosts; } | xargs printf '%-20s %-7s %-16s %s\n'
+}
+
+# ── invite ──
+
+invite() { # ROLE
+    local contents='a token'
+    [ "$1" = host ] || contents='tokens and certificates'
+    step "create $contents for $target" create_invitation "$1"
+    step "print the invitation of the $1 $target" print_invitation join "$1" "$target" "$target_address"
+}
+
+create_invitation() { # ROLE
+    issue_certificates "$1" "$target" "$target_address"
+    grant_tokens as_admin "$1" "$target"
+}
+
+# An invitation may be repeated, but must not give away the name or the address of another host.
+check_target_is_free() { # ROLE
+    local advice='choose another, or use rollcall cluster remove or replace'
+    find_host "$target"
+    if [[ $known_role =~ ^(server|node)$ ]]; then
+        [ "$known_address" = "$target_address" ] || fail "$target is the $known_role at $known_address; $advice"
+        [ "$known_role" != server ] || [ "$1" = server ] || fail "$target is a server; $advice"
+    fi
+    [ "$1" != host ] || return 0
+    find_host "$target_address"
+    if [ -n "$known_name" ] && [ "$known_name" != "$target" ] && [ "$known_state" != joining ]; then
+        fail "$target_address is the address of $known_name; $advice"
+    fi
+}
+
+command_invite() {
+    check_operands 0 0
+    case $invited_role in
+    '') usage_error "invite: expected --server NAME=ADDRESS, --node NAME=ADDRESS or --host NAME" ;;
+    host) parse_name "$invited" ;;
+    *) parse_host "$invited" ;;
+    esac
+    if [ "$invited_role" != server ]; then
+        [ -n "$write_scope" ] || usage_error "invite: name the services that $target may register, as in --write web,db"
+        [ -z "$with_ca_key" ] || usage_error "invite: --with-ca-key applies only to a server"
+    fi
+    check_invitation_output
+    begin_on_server
+    [ "$invited_role" = host ] || need_ca_key
+    check_target_is_free "$invited_role"
+    invite "$invited_role"
+}
+
+# ── join ──
+
+need_programs() { # ROLE
+    [ "$1" != host ] || return 0
+    need rollcalld rollcall-server
+    need openssl openssl
+    [ "$1" = server ] || return 0
+    need etcd etcd-server
+    need etcdctl etcd-client
+}
+
+adopt_invitation() {
+    if has_identity; then
+        load_identity
+        if [ "$cluster_id" != "${invitation[cluster]}" ]; then
+            fail "this host is part of another cluster; run rollcall cluster leave first"
+        fi
+        if [ "$name $role $address" != "${invitation[name]} ${invitation[role]} ${invitation[address]}" ]; then
+            fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]}"
+        fi
+    elif [ "${invitation[kind]}" = renew ]; then
+        fail "this host has not joined, so there is nothing to renew; use rollcall cluster invite"
+    fi
+    cluster_id=${invitation[cluster]} name=${invitation[name]} role=${invitation[role]} address=${invitation[address]}
+    # shellcheck disable=SC2086 # Addresses contain no spaces.
+    order_servers ${invitation[servers]}
+}
+
+confirm_standalone_is_unused() {
+    local services
+    if is_standalone && [ ! -e "$node_config" ]; then
+        read_standalone
+        services=$(services_in_backup . | paste -s -d ' ')
+        [ -z "$services" ] || confirm "This host's server has instances of: $services
+Only those in service files will move to the cluster. Save the others with rollcall backup."
+    fi
+}
+
+install_invitation() {
+    save_identity
+    install_credentials
+}
+
+join_as_server() {
+    check_etcd_unused
+    need_quorum
+    find_member "$address"
+    if [ "$member_kind" = voter ]; then
+        if [ ! -d "$etcd_data/member" ]; then
+            fail "this server has lost its etcd data; use: rollcall cluster replace $name=$address"
+        fi
+        step "install the certificates and tokens in $state" install_invitation
+        step "start etcd" start_learner
+        step "run rollcalld as a node, with $node_config" start_node
+    else
+        check_members
+        step "install the certificates and tokens in $state" install_invitation
+        step "add this host to etcd as a learner, which has no vote" add_learner
+        step "start etcd" start_learner
+        step "run rollcalld as a node, with $node_config" start_node
+        step "promote this host to a voting member" promote_learner
+    fi
+    step "update this host's list of servers" follow_servers
+}
+
+# The last steps of `init` and `join`.
+finish_joining() {
+    step "write $client_config, and start the agent" start_agent
+    step "start the timer that follows changes of the servers" start_refresh_timer
+    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" configure_resolver
+}
+
+join_cluster() {
+    local output
+    credentials=$bundle
+    output=$(as_host status server 2>&1) || fail "cannot use the invitation: $output"
+    if runs_node; then
+        check_settings
+        confirm_standalone_is_unused
+    fi
+    case $role in
+    server)
+        join_as_server
+        ;;
+    node)
+        step "install the certificate and the token in $state" install_invitation
+        step "run rollcalld as a node, with $node_config" start_node
+        ;;
+    host)
+        step "install the CA certificate and the token in $state" install_invitation
+        ;;
+    esac
+    finish_joining
+    conclude "$name has joined as a $role."
+    if [ "$role" = server ] && [ $((${#servers[@]} % 2)) -eq 0 ]; then
+        conclude "${#servers[@]} servers tolerate no more failures than $((${#servers[@]} - 1)); add another."
+    fi
+}
+
+command_join() {
+    check_operands 0 1 FILE
+    make_temporary_directory
+    # Read before locking, because the command at the other end of the pipe may hold the lock.
+    if [ "${operands[0]:--}" != - ]; then
+        [ -r "${operands[0]}" ] || fail "cannot read ${operands[0]}"
+        read_invitation <"${operands[0]}"
+    else
+        [ ! -t 0 ] || usage_error "join: expected an invitation on standard input, or its file"
+        read_invitation
+    fi
+    begin
+    adopt_invitation
+    need_programs "$role"
+    if runs_node; then
+        check_own_address "$address"
+        check_certificates
+    fi
+    [ -z "$with_resolver" ] || detect_resolver >/dev/null
+    if [ "${invitation[kind]}" = join ]; then
+        join_cluster
+    else
+        step "install the renewed certificates in $state" install_credentials
+        step "apply them" apply_all
+    fi
+}
+
+# ── refresh ──
+
+follow_servers() {
+    if [ "$role" = server ]; then
+        need_quorum
+        load_servers_from_etcd
+    else
+        load_servers_from_node
+    fi
+    apply_servers
+}
+
+command_refresh() {
+    local before
+    check_operands 0 1 ADDRESS
+    [[ ${operands[0]:-10.0.0.1} =~ ^$address_pattern$ ]] || usage_error "refresh: invalid address \"${operands[0]}\""
+    begin
+    load_identity
+    before=${servers[*]}
+    [ ${#operands[@]} -eq 0 ] || servers=("${operands[0]}")
+    if [ -n "$is_dry_run" ]; then
+        say "would ask ${servers[*]} for the list of servers, and apply it"
+        return
+    fi
+    follow_servers
+    [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
+    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" configure_resolver
+}
+
+# ── renew ──
+
+renew_own_certificates() {
+    issue_certificates "$role" "$name" "$address"
+    install_credentials
+    apply_all
+}
+
+print_renewal() {
+    print_invitation renew "$known_role" "$known_name" "$known_address"
+    mark_renewed "$known_name"
+}
+
+command_renew() {
+    check_operands 0 1 NAME
+    if [ ${#operands[@]} -eq 0 ]; then
+        begin
+        load_server_identity
+        need_ca_key
+        step "renew this host's certificates" renew_own_certificates
+        return
+    fi
+    parse_name "${operands[0]}"
+    check_invitation_output
+    begin_on_server
+    find_host "$target"
+    [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
+    [ -z "$with_ca_key" ] || [ "$known_role" = server ] || fail "--with-ca-key applies only to a server"
+    # Between `ca add` and `ca switch`, the hosts need only the list of CAs, and the old key may be lost.
+    if [ ! -e "$next_ca_key" ] && [ "$known_role" != host ]; then
+        need_ca_key
+        step "create certificates for $target" issue_certificates "$known_role" "$target" "$known_address"
+    fi
+    step "print the renewal of the $known_role $target" print_renewal
+}
+
+# ── remove, replace and leave ──
+
+try_forget_node() {
+    local nodes
+    nodes=$(list_nodes) || return
+    ! grep -q "^$1 " <<<"$nodes" || as_admin forget "$1"
+}
+
+forget_node() { retry 60 "forget the node $1" try_forget_node "$1"; }
+
+# Removing a working server while another is down would cost the quorum, or leave no margin.
+check_other_members() { # ADDRESS of the one that goes
+    local each
+    for each in "${servers[@]}"; do
+        if [ "$each" != "$1" ] && ! member_responds "$each"; then
+            fail "the server $each does not respond; start or remove it first"
+        fi
+    done
+}
+
+# A host learns of a server within two refreshes. It would be cut off if all the servers that it knows left sooner.
+wait_for_successors() { # ADDRESS of the one that goes
+    local each since oldest=$EPOCHSECONDS left
+    for each in "${servers[@]}"; do
+        since=$(known_since "$each")
+        if [ "$each" != "$1" ] && [ "${since:-$oldest}" -lt "$oldest" ]; then
+            oldest=$since
+        fi
+    done
+    left=$((oldest + 2 * refresh_interval_s + 30 - EPOCHSECONDS))
+    [ $left -le 0 ] || step "wait $left s, until all hosts know another server (--force skips this)" sleep $left
+}
+
+prepare_removal() { # ADDRESS of a member
+    if [ -z "$is_forced" ] && [[ " ${servers[*]} " == *" $1 "* ]] && member_responds "$1"; then
+        check_other_members "$1"
+        wait_for_successors "$1"
+    fi
+}
+
+remove_known_host() { # after find_host
+    [ "$known_role" != server ] || prepare_removal "$known_address"
+    [ "$known_role" = host ] || step "forget the node $known_name, so that it raises no alert" forget_node "$known_name"
+    [ "$known_role" != server ] || step "remove the etcd member $known_name" remove_member "$known_address"
+    step "deregister the leased instances of $known_name, and revoke its tokens" revoke_host "$known_name"
+    [ "$known_role" != server ] || step "update this host's list of servers" follow_servers
+}
+
+# Prints SERVICE ID for each instance that the host's token has registered under a lease.
+list_leases() { # NAME
+    local services service
+    services=$(as_admin ls | awk '$1 == "SERVICE" { on = 1; next } NF == 0 { on = 0 } on { print $1 }')
+    for service in $services; do
+        matching_instances as_admin "$service" '"lease_ms":[1-9].*"author":"[a-z]*:host-'"$1"'"'
+    done
+}
+
+# The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
+revoke_host() { # NAME
+    local leases service id
+    leases=$(list_leases "$1")
+    revoke_tokens "$1"
+    while read -r service id; do
+        [ -z "$id" ] || as_admin deregister "$service" "$id" >/dev/null || :
+    done <<<"$leases"
+    mark_renewed "$1"
+}
+
+command_remove() {
+    check_operands 1 1 NAME
+    [[ ${operands[0]} =~ ^$address_pattern$ ]] || parse_name "${operands[0]}"
+    begin_on_server
+    find_host "${operands[0]}"
+    if [ -z "$known_name" ]; then
+        say "${operands[0]} is not part of the cluster."
+    elif [ "$known_name" = "$name" ]; then
+        leave_cluster
+    else
+        remove_known_host
+        [ "$known_state" = down ] || say "If $known_name is still running, run there: rollcall cluster leave"
+        if [ "$known_role" != host ]; then
+            say "A certificate stays valid until it expires. If $known_name is in the wrong hands, replace the CA."
+        fi
+    fi
+}
+
+command_replace() {
+    check_operands 1 1 NAME=ADDRESS
+    parse_host "${operands[0]}"
+    check_invitation_output
+    begin_on_server
+    need_ca_key
+    [ "$target" != "$name" ] || fail "a server cannot replace itself; run the command on another one"
+    find_host "$target"
+    if [ "$known_role" = server ] && ! member_responds "$known_address"; then
+        remove_known_host
+    fi
+    # What remains is either the successor, if the command is repeated, or a server that is not dead.
+    [ -n "$is_dry_run" ] || check_target_is_free server
+    invite server
+}
+
+use_other_servers() {
+    mapfile -t servers < <(other_servers)
+    need_quorum
+}
+
+# The member leaves while it still votes, which a cluster of two needs. Stopping a leader first hands over its role.
+leave_etcd() {
+    if [ "$member_kind" = voter ] && [ ${#servers[@]} -eq 1 ]; then
+        systemctl start etcd
+    else
+        [ ! -e "$units/$etcd_drop_in" ] || systemctl stop etcd
+    fi
+    remove_member "$address"
+}
+
+# The node's files have the cluster's instances, token hashes and settings.
+remove_node() {
+    local directory
+    [ -e "$node_config" ] || [ -e "$state/applied/node" ] || return 0
+    directory=$(server_state_dir)
+    systemctl stop rollcalld
+    rm -f "$directory/snapshot-$name"-* "$directory/shared-settings-$name"
+    [ ! -e "$was_open" ] || rm -f "$directory/closed"
+    rm -f "$node_config"
+    systemctl start rollcalld
+    rm -f "$state/applied/node"
+}
+
+# The agent stops first, so that it can still deregister its instances.
+stop_services() {
+    [ ! -e "$state/resolver" ] || step "restore the resolver" restore_resolver
+    step "stop the agent and the timer, and remove $client_config" remove_clients
+    ! runs_node || step "run rollcalld as a standalone server again" remove_node
+}
+
+# Sets `others_remain` unless the cluster needs no notice, or ends with this host.
+others_remain=''
+plan_departure() {
+    # A join may have stopped before it installed these. The token is invalid if this host has been removed already.
+    [ -e "$state/admin.token" ] && [ -e "$state/node.pem" ] && [ -e "$state/ca.pem" ] || return 0
+    ! is_rejected as_admin || return 0
+    if [ -n "$(other_servers)" ] || member_responds "$address"; then
+        find_voter || fail "cannot reach an etcd quorum; add --force to clean up this host anyway"
+        load_servers_from_etcd
+    fi
+    if [ "${servers[*]}" = "$address" ]; then
+        confirm "This is the last server. Leaving deletes the cluster with all its registrations, tokens and settings."
+        return
+    fi
+    prepare_removal "$address"
+    use_other_servers
+    find_member "$address"
+    others_remain=yes
+}
+
+# The CA key stays, because it may be the only copy.
+remove_state() {
+    find "$state" -mindepth 1 ! -name identity ! -name servers ! -name ca-key.pem -delete
+    [ ! -e "$ca_key" ] || mv --backup=numbered "$ca_key" "$etc/former-ca-key.pem"
+    rm "$state/identity"
+    rm -r "$state"
+}
+
+leave_cluster() {
+    local advice=''
+    if [ -e "$ca_key" ] && [ -n "$(other_servers)" ]; then
+        confirm "This host has the CA key. Unless another server has it too, first pass it on with:
+    rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
+    fi
+    if [ "$role" != server ] || { [ -n "$is_forced" ] && ! find_voter; }; then
+        advice=" Unless you have done so, run on a server: rollcall cluster remove $name"
+    else
+        plan_departure
+    fi
+    [ -z "$others_remain" ] || step "forget the node $name, so that it raises no alert" forget_node "$name"
+    stop_services
+    if [ -n "$others_remain" ]; then
+        step "remove this host from etcd" leave_etcd
+        step "revoke the tokens of $name" revoke_tokens "$name"
+    fi
+    [ "$role" != server ] || step "stop etcd, and delete its data" remove_etcd
+    step "delete the certificates and tokens in $state" remove_state
+    conclude "$name has left the cluster.$advice"
+}
+
+command_leave() {
+    check_operands 0 0
+    begin
+    if has_identity; then
+        load_identity
+        leave_cluster
+    else
+        say "This host is not part of a cluster."
+    fi
+}

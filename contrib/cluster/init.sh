@@ -1,0 +1,240 @@
+# init and restore: the commands that start a cluster of one server.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+standalone_backup=$state/standalone.json # exists until the node has all of its instances
+file_instances=$state/standalone-files   # SERVICE ID of each instance that came from a service file
+
+# The operator's options and client.conf apply, because the standalone server may need a token.
+ask_standalone() { rollcall "${client_options[@]}" "$@"; }
+
+is_standalone() { is_active rollcalld && [ ! -e "$state/applied/node" ]; }
+
+# Writes the standalone server's backup to $tmp/backup.json. The file is missing if there is nothing to save.
+read_standalone() {
+    local output status=0
+    output=$(ask_standalone backup "$tmp/backup.json" 2>&1) || status=$?
+    if [ $status -ne 0 ] && [ $status -ne 4 ]; then
+        fail "cannot read the registrations of the running server; name an admin token with --token-file: $output"
+    fi
+}
+
+# Prints the services in $tmp/backup.json that have an instance whose line matches the pattern.
+services_in_backup() {
+    [ ! -e "$tmp/backup.json" ] || sed -n "/$1/"'s/^ *{"name": "\([^"]*\)", "id".*/\1/p' "$tmp/backup.json" | sort -u
+}
+
+confirm_leases() {
+    local leased
+    leased=$(services_in_backup '"lease": "' | paste -s -d ' ')
+    [ -z "$leased" ] || confirm "Clients hold leases for: $leased
+A cluster requires a token and TLS. Clients without them can no longer renew, and their instances will expire."
+}
+
+# Prints SERVICE ID for the instances whose JSON matches the pattern.
+matching_instances() { # CLIENT SERVICE PATTERN
+    "$1" ls --json "$2" | sed 's/{"id":"[^"]*","address"/\n&/g' |
+        sed -n "/$3/"'s/^{"id":"\([^"]*\)".*/'"$2"' \1/p'
+}
+
+save_standalone() {
+    read_standalone
+    [ ! -e "$tmp/backup.json" ] || put "$standalone_backup" 600 <"$tmp/backup.json"
+}
+
+note_file_instances() {
+    local service
+    [ "$(ask_standalone status services | status_field service_file_instances)" != 0 ] || return 0
+    for service in $(services_in_backup .); do
+        matching_instances ask_standalone "$service" '"file":"'
+    done >"$file_instances"
+}
+
+restore_standalone() { # CLIENT
+    [ ! -e "$standalone_backup" ] || quietly "$1" restore "$standalone_backup"
+}
+
+# A token file is local, so the other nodes accept its tokens only if the store has them too.
+store_local_tokens() {
+    local tokens token secret rights
+    local -A seen=()
+    tokens=$(setting access tokens)
+    [ -z "$(setting registry password_file)" ] || say "warning: [registry] password_file is valid only at this server"
+    [ -n "$tokens" ] || return 0
+    sed 's/\(^\|[ \t]\)#.*//' "$tokens" | awk NF >"$tmp/tokens"
+    while read -r token secret rights; do
+        seen[$token]=$((${seen[$token]:-0} + 1))
+        [ "${seen[$token]}" -eq 1 ] || token+=.${seen[$token]}
+        printf '%s\n' "$secret" >"$tmp/secret"
+        read -r -a rights <<<"$rights"
+        as_private_admin token create "$token" "${rights[@]}" --output "$tmp/secret" --yes &>/dev/null </dev/null ||
+            say "warning: the token $token is valid only at this server; the store takes only generated secrets"
+    done <"$tmp/tokens"
+}
+
+# Fills etcd while the standalone server is still answering, so that DNS is complete from the node's first query.
+fill_store() {
+    grant_own_tokens
+    store_local_tokens
+    if is_standalone && [ ! -e "$node_config" ]; then
+        note_file_instances
+        save_standalone
+    fi
+    restore_standalone as_private_admin
+    share_local_settings
+}
+
+# Prints the local values of the options that all nodes should share. A notifier that names a program or a CA file can
+# only be local.
+print_sharable_settings() {
+    as_private_admin config show --json | tr '{' '\n' |
+        sed -n '/"source":"shared"/d; s/^"section":"\([^"]*\)","key":"\([^"]*\)".*/\1 \2/p' >"$tmp/sharable"
+    rollcalld --show-config -c "$main_config" | awk '
+        FILENAME != "-" { gsub(/[][]/, ""); is_sharable[$0] = 1; next }
+        { sub(/(^|[ \t]+)#.*/, "") }
+        /^\[/ { section = substr($0, 2, length($0) - 2); sections[++n] = section }
+        section ~ /^notify / && ($1 == "command" || $1 == "ca_file") { is_local[section] = 1 }
+        (section " " $1) in is_sharable { lines[section] = lines[section] $0 "\n" }
+        END {
+            for (i = 1; i <= n; i++)
+                if (sections[i] in lines && !(sections[i] in is_local))
+                    printf "[%s]\n%s", sections[i], lines[sections[i]]
+        }' "$tmp/sharable" -
+}
+
+# Without this, the other servers would start with the defaults, and serve another domain for example.
+share_local_settings() {
+    print_sharable_settings >"$tmp/local.conf"
+    [ -s "$tmp/local.conf" ] || return 0
+    { as_private_admin config show 2>/dev/null && cat "$tmp/local.conf"; } >"$tmp/shared.conf"
+    quietly as_private_admin config apply "$tmp/shared.conf"
+    say "  Now shared, and changed with rollcall config apply: $(grep '^\[' "$tmp/local.conf" | xargs)"
+}
+
+# The second backup has what was registered while the store was filled.
+switch_to_node() {
+    if is_standalone && [ ! -e "$node_config" ]; then
+        save_standalone
+    fi
+    start_node
+    restore_standalone as_admin
+    rm -f "$standalone_backup"
+}
+
+agent_has() { # SERVICE
+    [ -n "$(matching_instances as_admin "$1" '"source":"file ')" ] || fail "it is not registered"
+}
+
+# The copies of the service files' instances are permanent, and keep DNS complete until the agent has taken over.
+drop_file_instances() {
+    local service id copies
+    [ -e "$file_instances" ] || return 0
+    while read -r service id; do
+        retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
+        copies=$(matching_instances as_admin "$service" '"source":null')
+        if grep -qxF "$service $id" <<<"$copies"; then
+            quietly as_admin deregister "$service" "$id"
+        fi
+    done <"$file_instances"
+    rm "$file_instances"
+}
+
+create_credentials() {
+    save_identity
+    [ -e "$ca_key" ] || create_ca "$ca_key"
+    [ ! -e "$state/node.pem" ] || return 0
+    openssl x509 -in "$ca_key" >"$bundle/ca.pem"
+    issue_certificates server "$name" "$address"
+    install_credentials
+}
+
+choose_identity() {
+    local own
+    if [ ${#operands[@]} -eq 1 ]; then
+        parse_host "${operands[0]}"
+    else
+        read -r -a own <<<"$(hostname -I)"
+        [ ${#own[@]} -eq 1 ] || usage_error "init: choose one of this host's addresses (${own[*]}): init NAME=ADDRESS"
+        parse_host "$(hostname -s | tr '[:upper:]' '[:lower:]')=${own[0]}"
+    fi
+    cluster_id=$(openssl rand -hex 8) name=$target role=server address=$target_address servers=("$address")
+}
+
+# The file marks a host on which `init`, rather than `join`, has begun.
+founder=$state/founder
+
+command_init() {
+    check_operands 0 1 NAME=ADDRESS
+    [ ${#operands[@]} -eq 0 ] || parse_host "${operands[0]}"
+    begin
+    need_programs server
+    if has_identity; then
+        load_identity
+        [ -e "$founder" ] || fail "this host has joined a cluster; run rollcall cluster leave first"
+        if [ "${operands[0]:-$name=$address}" != "$name=$address" ]; then
+            fail "this host is already the server $name=$address"
+        fi
+    else
+        choose_identity
+    fi
+    check_own_address "$address"
+    check_etcd_unused
+    check_settings
+    if is_standalone && [ ! -e "$node_config" ]; then
+        read_standalone
+        confirm_leases
+    elif ! has_identity && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
+        confirm "rollcalld is not running, so the cluster will start without its registrations."
+    fi
+    step "mark this host as the first server, $name=$address" put "$founder" 644 <<<"$name"
+    step "create the CA and this host's certificates in $state" create_credentials
+    step "start etcd" found_etcd
+    if [ ! -e "$node_config" ]; then
+        step "create this host's tokens, and copy the registrations and settings to etcd" with_private_node fill_store
+    fi
+    step "run rollcalld as a node, with $node_config" switch_to_node
+    finish_joining
+    step "hand the service files to the agent" drop_file_instances
+    conclude "The cluster is running. Keep a copy of $ca_key in a safe place."
+}
+
+# ── restore ──
+
+# A snapshot may be older than this host's tokens, or come from another installation.
+regain_access() {
+    local deadline=$((SECONDS + 20))
+    until as_admin token list >/dev/null 2>&1 && ask_own_node status cluster >/dev/null 2>&1; do
+        if [ $SECONDS -ge $deadline ]; then
+            systemctl stop rollcalld
+            with_private_node grant_own_tokens
+            systemctl start rollcalld
+            break
+        fi
+        sleep 0.5
+    done
+    wait_for_node
+}
+
+command_restore() {
+    local each others
+    check_operands 0 1 SNAPSHOT
+    begin
+    load_server_identity
+    [ ${#operands[@]} -eq 0 ] || [ -s "${operands[0]}" ] || fail "cannot read the snapshot ${operands[0]}"
+    others=$(other_servers)
+    for each in $others; do
+        if member_responds "$each"; then
+            fail "etcd is running on $each, which would become a second cluster; run there: systemctl stop etcd"
+        fi
+    done
+    if [ ${#operands[@]} -eq 1 ]; then
+        confirm "This host will become the only server, with the data of ${operands[0]}."
+        step "restore etcd from ${operands[0]}" restore_etcd_data "${operands[0]}"
+    else
+        confirm "This host will become the only server, with the data that it has."
+        step "make this etcd member a cluster of its own" force_new_cluster
+    fi
+    servers=("$address")
+    step "verify this host's tokens" regain_access
+    step "update this host's list of servers" apply_all
+    [ -z "$others" ] || conclude "Next, add the other servers again with rollcall cluster replace."
+}

@@ -1,0 +1,163 @@
+# Invitations. An invitation is text that is validated as data, line by line, before any of it is used:
+#
+#     rollcall-invitation 1
+#     FIELD VALUE               see field_patterns
+#     file NAME BASE64          see files_of
+#     sha256 SUM                of the lines above; it detects a transfer that was cut short, but not a forgery
+#
+# Errors do not quote the input, which contains secrets.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+invitation_header='rollcall-invitation 1'
+invitation_max=65536
+declare -A invitation=()
+declare -A field_patterns=(
+    [kind]='join|renew'
+    [cluster]='[0-9a-f]{16}'
+    [name]=$name_pattern
+    [role]='server|node|host'
+    [address]="$address_pattern|-"
+    [servers]="$address_pattern( $address_pattern)*"
+)
+
+# files_of KIND ROLE: prints the files that such an invitation carries. A question mark makes one optional.
+files_of() {
+    case $1-$2 in
+    join-server) echo 'ca.pem host.token node.pem member.pem admin.token ca-key.pem?' ;;
+    join-node) echo 'ca.pem host.token node.pem' ;;
+    join-host) echo 'ca.pem host.token' ;;
+    renew-server) echo 'ca.pem node.pem? member.pem? ca-key.pem?' ;;
+    renew-node) echo 'ca.pem node.pem?' ;;
+    renew-host) echo 'ca.pem' ;;
+    esac
+}
+
+check_invitation_output() {
+    if [ -t 1 ] && [ -z "$is_dry_run" ]; then
+        fail "an invitation contains secrets; pipe it to \`ssh HOST sudo rollcall cluster join\`, or to a file"
+    fi
+}
+
+# print_invitation KIND ROLE NAME ADDRESS: includes the files in $bundle.
+print_invitation() {
+    local file
+    cp "$state/ca.pem" "$bundle"
+    [ -z "$with_ca_key" ] || cp "$ca_key" "$bundle"
+    {
+        printf '%s\n' "$invitation_header" "kind $1" "cluster $cluster_id" "role $2" "name $3" "address $4"
+        echo "servers ${servers[*]}"
+        for file in "$bundle"/*; do
+            echo "file ${file##*/} $(base64 -w 0 "$file")"
+        done
+    } >"$tmp/invitation"
+    [ ! -f /dev/stdout ] || chmod 600 /dev/stdout
+    cat "$tmp/invitation"
+    echo "sha256 $(sha256sum <"$tmp/invitation" | cut -d ' ' -f 1)"
+}
+
+invalid_invitation() { fail "invalid invitation: $1; nothing has changed"; }
+
+read_invitation_line() { # NUMBER KEY VALUE
+    local file_pattern='^([a-z][a-z-]*\.(pem|token)) ([A-Za-z0-9+/=]+)$'
+    if [ "$2" = file ] && [[ $3 =~ $file_pattern ]]; then
+        base64 -d <<<"${BASH_REMATCH[3]}" >"$bundle/${BASH_REMATCH[1]}" || invalid_invitation "line $1 is damaged"
+        return
+    fi
+    # The key must be harmless before it is used as a subscript.
+    [[ $2 =~ ^[a-z]+$ ]] || invalid_invitation "line $1 is malformed"
+    [ -n "${field_patterns[$2]:-}" ] || invalid_invitation "line $1 is malformed"
+    [[ $3 =~ ^(${field_patterns[$2]})$ ]] || invalid_invitation "line $1 has an invalid $2"
+    invitation[$2]=$3
+}
+
+check_invitation_files() {
+    local expected file
+    read -r -a expected <<<"$(files_of "${invitation[kind]}" "${invitation[role]}")"
+    for file in "${expected[@]}"; do
+        [[ $file == *\? ]] || [ -s "$bundle/$file" ] || invalid_invitation "it lacks $file"
+    done
+    for file in "$bundle"/*; do
+        [[ " ${expected[*]%\?} " == *" ${file##*/} "* ]] || invalid_invitation "it has a file of another role"
+    done
+}
+
+# Reads standard input into `invitation` and $bundle.
+read_invitation() {
+    local text=$tmp/received number=1 key value
+    head -c $invitation_max | tr -d '\r\0' >"$text"
+    [ -s "$text" ] || invalid_invitation "it is empty; see the error of the command that should have printed it"
+    [ "$(head -n 1 "$text")" = "$invitation_header" ] || invalid_invitation "it has an unknown format or version"
+    if [ "$(tail -n 1 "$text")  -" != "sha256 $(sed '$d' "$text" | sha256sum)" ]; then
+        invalid_invitation "it is incomplete or was changed"
+    fi
+    while read -r key value; do
+        number=$((number + 1))
+        read_invitation_line $number "$key" "$value"
+    done < <(sed '1d; $d' "$text")
+    for key in "${!field_patterns[@]}"; do
+        [ -n "${invitation[$key]:-}" ] || invalid_invitation "it lacks the field $key"
+    done
+    check_invitation_files
+}
+
+# Refuses certificates that would not work here, before they replace those that do.
+check_certificates() {
+    local file output
+    for file in "$bundle"/node.pem "$bundle"/member.pem; do
+        [ -e "$file" ] || continue
+        # A certificate is valid from the second in which it was issued, and this host's clock may be behind.
+        retry 30 "use the certificate ${file##*/}; compare the clocks of the hosts" is_in_force "$file"
+        output=$(openssl verify -CAfile "$bundle/ca.pem" -verify_ip "$address" "$file" 2>&1) ||
+            invalid_invitation "$(grep -m 1 '^error' <<<"$output")"
+    done
+}
+
+is_in_force() { [[ $(openssl verify -CAfile "$bundle/ca.pem" "$1" 2>&1) != *'not yet valid'* ]]; }
+
+# ── tokens ──
+
+# The server keeps the tokens that it has issued, so that repeating an invitation does not lock the host out.
+issued=$state/issued
+
+is_rejected() { [[ $("$@" status server 2>&1) =~ WRONGPASS|NOAUTH ]]; } # CLIENT...
+
+# grant CLIENT KIND NAME RIGHTS...: adds the token KIND-NAME to $bundle. CLIENT runs rollcall with admin rights.
+grant() {
+    local file=$issued/$2-$3.token output
+    local create=("$1" token create "$2-$3" "${@:4}" --output "$file" --yes)
+    mkdir -p "$issued"
+    # Another server may have revoked it, and that secret must not become valid again.
+    if [ -e "$file" ] && is_rejected "$1" --token-file "$file"; then
+        rm "$file"
+    fi
+    if ! output=$("${create[@]}" 2>&1); then
+        [[ $output == *BADARG* ]] || fail "$output"
+        rm -f "$file"
+        quietly "${create[@]}" --replace
+        say "  The token $2-$3 has a new secret. $3 cannot register until it has joined with this invitation."
+    fi
+    cp "$file" "$bundle/$2.token"
+}
+
+grant_tokens() { # CLIENT ROLE NAME
+    local rights=("write=${write_scope:-*}")
+    [ -z "$read_scope" ] || rights+=("read=$read_scope")
+    [ "$2" != server ] || grant "$1" admin "$3" admin
+    grant "$1" host "$3" "${rights[@]}"
+}
+
+# Prints the names of the valid tokens.
+list_tokens() {
+    as_admin token list --json | tr '{' '\n' | sed -n '/"revoked":true/d; s/^"name":"\([^"]*\)".*/\1/p'
+}
+
+revoke_tokens() { # NAME
+    local tokens kind
+    tokens=$(list_tokens)
+    rm -f "$issued/host-$1.token" "$issued/admin-$1.token"
+    for kind in host admin; do
+        if grep -qxF "$kind-$1" <<<"$tokens"; then
+            quietly as_admin token revoke "$kind-$1" --yes
+        fi
+    done
+}

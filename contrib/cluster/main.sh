@@ -1,0 +1,212 @@
+# The command line.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+print_help() {
+    cat <<END
+usage: rollcall cluster COMMAND [OPTIONS]
+
+cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run it as root.
+
+  init [NAME=ADDRESS]           make this host the first server, keeping its registrations
+  invite --server NAME=ADDRESS  print an invitation for a server (a node and an etcd member)
+  invite --node NAME=ADDRESS    print an invitation for an application host with a node of its own
+  invite --host NAME            print an invitation for an application host
+  join [FILE]                   apply an invitation or a renewal from standard input or FILE
+  leave                         take this host out of the cluster, or undo an interrupted join
+  remove NAME                   remove a host, dead or alive, and revoke its tokens
+  replace NAME=ADDRESS          remove a dead server, and print an invitation for its successor
+  renew [NAME]                  renew this server's certificates, or print a renewal for NAME
+  ca add|switch|retire          replace the CA in three stages
+  restore [SNAPSHOT]            make this the only server, with an etcd snapshot or its own data
+  refresh [ADDRESS]             update this host's list of servers now; a timer does this every minute
+  list                          list the hosts
+  etcdctl ARGUMENT...           run etcdctl against this server's member
+
+options:
+  -n, --dry-run                 print the steps without changing anything
+  -y, --yes                     do not ask for confirmation
+      --write SERVICES          invite, replace: the services that the host may register, such as 'web,api-*'
+      --read SERVICES           invite, replace: further services that the host may list and watch
+      --with-ca-key             invite, replace, renew: give the server a copy of the CA key
+      --days N                  init, invite, replace, renew: lifetime of the certificates (default: $certificate_days)
+      --resolver                init, join, refresh: point the resolver at the cluster; undone if resolution breaks
+      --verify NAME             with --resolver: a name that must still resolve; repeatable
+      --force                   remove, leave, ca: skip the checks that depend on other hosts
+  -s, --server ADDRESS          init, join: the address of the standalone server on this host
+      --token-file FILE         init, join: an admin token of that server
+  -h, --help                    show this help
+
+example:
+  rollcall cluster invite --server b=10.0.0.2 | ssh b sudo rollcall cluster join
+
+See rollcall-cluster(8).
+END
+}
+
+declare -A options_of=(
+    [init]='--days --resolver --verify --server --token-file'
+    [invite]='--server --node --host --write --read --with-ca-key --days'
+    [join]='--resolver --verify --server --token-file'
+    [leave]='--force'
+    [remove]='--force'
+    [replace]='--write --read --with-ca-key --days'
+    [renew]='--with-ca-key --days'
+    [ca]='--force'
+    [restore]=' '
+    [refresh]='--resolver --verify'
+    [list]=' '
+    [etcdctl]=' '
+)
+
+command='' operands=() given_options=() client_options=() verified_names=()
+is_dry_run='' is_confirmed='' is_forced='' with_ca_key='' with_resolver=''
+invited='' invited_role='' write_scope='' read_scope=''
+target='' target_address=- # the host that the command is about
+
+parse_name() {
+    if [[ ! $1 =~ ^$name_pattern$ ]]; then
+        usage_error "$command: invalid name \"$1\": expected up to 50 lower-case letters, digits and hyphens"
+    fi
+    target=$1
+}
+
+parse_host() {
+    [[ $1 == *=* ]] || usage_error "$command: invalid host \"$1\": expected NAME=ADDRESS, such as b=10.0.0.2"
+    parse_name "${1%%=*}"
+    target_address=${1#*=}
+    if [[ ! $target_address =~ ^$address_pattern$ || $target_address =~ ^(0|127)\. ]]; then
+        usage_error "$command: invalid address \"$target_address\": expected an IP address other than loopback"
+    fi
+}
+
+check_operands() { # MIN MAX [WHAT]
+    [ ${#operands[@]} -ge "$1" ] || usage_error "$command: expected $3"
+    [ ${#operands[@]} -le "$2" ] || usage_error "$command: unexpected argument \"${operands[$2]}\""
+}
+
+check_value() { # OPTION VALUE PATTERN EXPECTED
+    [[ $2 =~ ^($3)$ ]] || usage_error "invalid $1 \"$2\": expected $4"
+}
+
+read_option_with_value() { # OPTION VALUE
+    local scope='[A-Za-z0-9_*-]+(,[A-Za-z0-9_*-]+)*'
+    case $command$1 in
+    invite--server | *--node | *--host)
+        [ -z "$invited_role" ] || usage_error "invite: an invitation is for one host"
+        invited_role=${1#--} invited=$2
+        ;;
+    *--server | *--token-file)
+        client_options+=("$1" "$2")
+        ;;
+    *--write)
+        check_value "$1" "$2" "$scope" "names or prefixes, such as 'web,api-*'"
+        write_scope+=${write_scope:+,}$2
+        ;;
+    *--read)
+        check_value "$1" "$2" "$scope" "names or prefixes, such as 'web,api-*'"
+        read_scope+=${read_scope:+,}$2
+        ;;
+    *--days)
+        check_value "$1" "$2" '[1-9][0-9]{0,3}' "a number from 1 to 9999"
+        certificate_days=$2
+        ;;
+    *--verify)
+        check_value "$1" "$2" '[A-Za-z0-9_][A-Za-z0-9_.-]*' "a host name"
+        verified_names+=("$2")
+        ;;
+    esac
+}
+
+read_arguments() {
+    while [ $# -gt 0 ] && [ "$command" != etcdctl ]; do
+        case $1 in
+        --?*=*) set -- '' "${1%%=*}" "${1#*=}" "${@:2}" ;;
+        -s) set -- '' --server "${@:2}" ;;
+        -h | --help) print_help && exit ;;
+        --version) exec rollcall --version ;;
+        -n | --dry-run) is_dry_run=yes ;;
+        -y | --yes) is_confirmed=yes ;;
+        --force) is_forced=yes given_options+=("$1") ;;
+        --resolver) with_resolver=yes given_options+=("$1") ;;
+        --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
+        --server | --node | --host | --write | --read | --days | --verify | --token-file)
+            [ $# -ge 2 ] || usage_error "$1 needs a value"
+            given_options+=("$1")
+            read_option_with_value "$1" "$2"
+            shift
+            ;;
+        -?*) usage_error "unknown option $1" ;;
+        *)
+            if [ -z "$command" ]; then
+                command=$1
+            else
+                operands+=("$1")
+            fi
+            ;;
+        esac
+        shift
+    done
+    operands+=("$@")
+}
+
+check_command() {
+    local option
+    [ -n "$command" ] || usage_error "missing command"
+    if [[ ! $command =~ ^[a-z]+$ ]] || [ -z "${options_of[$command]:-}" ]; then
+        usage_error "unknown command \"$command\""
+    fi
+    for option in "${given_options[@]}"; do
+        [[ " ${options_of[$command]} " == *" $option "* ]] || usage_error "$option does not apply to $command"
+    done
+    [ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
+}
+
+# ── running a command ──
+
+tmp='' bundle='' # The bundle is a directory with the certificates and tokens of one host.
+on_failure=:
+
+clean_up() {
+    local status=$?
+    trap '' HUP INT TERM PIPE
+    [ $status -eq 0 ] || "$on_failure"
+    rm -rf "$tmp"
+}
+
+# Root's directory is in /run, which keeps keys off the disk even if the script is killed.
+make_temporary_directory() {
+    local parent=${TMPDIR:-/tmp}
+    [ -z "$tmp" ] || return 0
+    if [ -w "${run%/*}" ]; then
+        parent=$run
+        install -d -m 711 "$run"
+    fi
+    tmp=$(mktemp -d "$parent/rollcall-cluster.XXXXXX")
+    trap clean_up EXIT
+    trap 'exit 1' HUP INT TERM PIPE
+    bundle=$tmp/bundle
+    mkdir "$bundle"
+}
+
+# Each command calls this once it has validated its arguments.
+begin() {
+    make_temporary_directory
+    if has_identity && [ ! -w "$state" ]; then
+        fail "$command needs root"
+    fi
+    [ -z "$is_dry_run" ] || return 0
+    [ -w "${run%/*}" ] || fail "$command needs root"
+    systemctl show -P Version >/dev/null 2>&1 || fail "$command needs systemd"
+    exec 9>"$run/lock"
+    flock -w 300 9 || fail "another rollcall cluster command is still running"
+}
+
+command_etcdctl() {
+    load_server_identity
+    [ -z "$is_dry_run" ] || usage_error "--dry-run does not apply to etcdctl"
+    etcd_at "$address" "${operands[@]}"
+}
+
+read_arguments "$@"
+check_command
+"command_$command"

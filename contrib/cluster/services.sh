@@ -1,0 +1,302 @@
+# The generated configuration of the node, the clients and the agent. Each apply_ function writes its files, and
+# restarts or reloads only what they affect.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+main_config=$etc/rollcalld.conf
+node_config=$etc/conf.d/cluster.conf
+client_config=$etc/client.conf.d/cluster.conf
+agent_drop_in=rollcall-agent.service.d/cluster.conf
+refresh_unit=rollcall-cluster-refresh
+was_open=$state/was-open # rollcalld remembers that it was closed, which `leave` must undo
+replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
+
+# ── the operator's settings ──
+
+# setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's file.
+setting() {
+    local files=(/dev/null) file
+    for file in "$main_config" "$etc"/conf.d/*.conf; do
+        if [ -e "$file" ] && [ "$file" != "$node_config" ]; then
+            files+=("$file")
+        fi
+    done
+    awk -v section="[$1]" -v key="$2" -v value="${3:-}" '
+        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
+        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
+        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
+        END { print value }' "${files[@]}"
+}
+
+server_state_dir() { setting server state_dir /var/lib/rollcall; }
+
+# Refuses to override a setting that the operator has chosen.
+check_settings() {
+    local pair
+    for pair in registry.tls_{cert,key,ca,mode} etcd.{endpoints,prefix,node,address,tls,user,{ca,cert,key}_file}; do
+        if [ -n "$(setting "${pair%.*}" "${pair#*.}")" ]; then
+            fail "the cluster sets [${pair%.*}] ${pair#*.} itself; remove it from $main_config or $etc/conf.d"
+        fi
+    done
+    if [[ $(setting access anonymous) =~ (^| )(write=|admin) ]]; then
+        fail "[access] anonymous would let anyone on the network write; remove that right, and use tokens"
+    fi
+    if [ -n "$(setting etcd import)$(setting etcd export)" ] && [ ! -e "$node_config" ]; then
+        confirm "[etcd] import and export will use the cluster's etcd instead of the present one."
+    fi
+}
+
+# add_listener LIST ADDRESS PORT: prints the list, with the endpoint added unless the list covers it.
+add_listener() {
+    local wanted wildcard=0.0.0.0:$3 items=" ${1//,/ } "
+    wanted=$(endpoint "$2" "$3")
+    [[ $2 != *:* ]] || wildcard="[::]:$3"
+    if [[ $items == *" $wanted "* || $items == *" $wildcard "* ]]; then
+        echo "$1"
+    else
+        echo "${1:+$1, }$wanted"
+    fi
+}
+
+# ── the node ──
+
+print_node_config() {
+    local dns registry
+    dns=$(setting dns listen 127.0.0.1:53)
+    registry=$(setting registry listen "127.0.0.1:$registry_port, unix:/run/rollcall/rollcall.sock")
+    cat <<END
+$generated
+# The listen options are your own, with this host's address added.
+[dns]
+listen = $(add_listener "$dns" "$address" 53)
+
+[access]
+closed = yes
+
+[registry]
+listen = $(add_listener "$registry" "$address" "$registry_port")
+tls_cert = $state/node.pem
+tls_key = $state/node.pem
+tls_ca = $state/ca.pem
+# The agent registers this host's service files.
+services_dir =
+
+[store]
+type = etcd
+
+[etcd]
+node = $name
+address = $(endpoint "$address" "$registry_port")
+endpoints = $(endpoints '' "$client_port" "${servers[@]}")
+tls = yes
+ca_file = $state/ca.pem
+cert_file = $state/node.pem
+key_file = $state/node.pem
+END
+    [ -n "$(setting http tls_listen)" ] || cat <<END
+
+[http]
+tls_listen = $(endpoint "$address" "$https_port")
+tls_cert = $state/node.pem
+tls_key = $state/node.pem
+END
+}
+
+# Writes the node's configuration. If rollcalld rejects it, the previous one stays, so that a restart still works.
+configure_node() {
+    local output
+    print_node_config >"$tmp/node.conf"
+    ! cmp -s "$tmp/node.conf" "$node_config" || return 0
+    if [ -e "$node_config" ]; then
+        cp "$node_config" "$tmp/previous.conf"
+    elif [ ! -e "$(server_state_dir)/closed" ]; then
+        : >"$was_open"
+    fi
+    put "$node_config" 644 <"$tmp/node.conf"
+    output=$(rollcalld -t -c "$main_config" 2>&1) && return
+    rm "$node_config"
+    [ ! -e "$tmp/previous.conf" ] || put "$node_config" 644 <"$tmp/previous.conf"
+    fail "the configuration is invalid: $output"
+}
+
+ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
+
+node_is_ready() {
+    local status
+    status=$(ask_own_node status cluster) || return
+    grep -qE "^$name +[^ ]+ +live" <<<"$status" || fail "it has not joined yet"
+}
+
+wait_for_node() { retry 60 "use this host's node; see journalctl -u rollcalld" node_is_ready; }
+
+# A running node hands its sockets to a new process, which loses no query. A change of the store needs a restart.
+restart_node() {
+    if [ -e "$state/applied/node" ] && is_active rollcalld; then
+        install -m 644 /dev/null $replace_request
+        systemctl reload rollcalld
+        # Each list of endpoints has its own snapshot.
+        find "$(server_state_dir)" -maxdepth 1 -name "snapshot-$name-*" -mtime +30 -delete
+    else
+        systemctl restart rollcalld
+    fi
+}
+
+apply_node() {
+    configure_node
+    when_changed node "$node_config" -- restart_node
+    when_changed node-certificates "$state/node.pem" "$state/ca.pem" -- systemctl try-reload-or-restart rollcalld
+}
+
+start_node() {
+    apply_node
+    start_unit rollcalld
+    # A node that was forgotten while it ran becomes a member again by restarting.
+    if grep -qE "^$name +[^ ]+ +leaving" <<<"$(ask_own_node status cluster 2>&1)"; then
+        restart_node
+    fi
+    wait_for_node
+}
+
+# with_private_node FUNCTION: runs the function while a second rollcalld uses etcd under this node's name. That process
+# has a password of its own, which as_private_admin presents, and no listener that clients know.
+with_private_node() {
+    local directory=$run/private pid
+    rm -rf "$directory"
+    install -d -m 700 -o rollcall "$directory"
+    openssl rand -hex 16 | install -m 600 -o rollcall /dev/stdin "$directory/password"
+    local options=(
+        "server.state_dir=$directory" dns.listen=127.0.0.1:0 dns.dnstap= http.listen= http.tls_listen= access.tokens=
+        access.closed=yes "registry.listen=unix:$directory/socket" "registry.password_file=$directory/password"
+        registry.services_dir= store.type=etcd store.path= "etcd.node=$name" etcd.tls=yes etcd.import= etcd.export=
+        "etcd.address=$(endpoint "$address" "$registry_port")" "etcd.endpoints=$(endpoint "$address" "$client_port")"
+        "etcd.ca_file=$state/ca.pem" "etcd.cert_file=$state/node.pem" "etcd.key_file=$state/node.pem"
+    )
+    # timeout forwards the signal that it receives when this script dies.
+    setpriv --pdeathsig TERM timeout 1h rollcalld -c "$main_config" "${options[@]/#/--option=}" &>"$run/private.log" &
+    pid=$!
+    retry 60 "start a temporary node; see $run/private.log" as_private_admin token list
+    "$1"
+    kill $pid
+    wait $pid || :
+    rm -rf "$directory"
+}
+
+as_private_admin() {
+    env -u ROLLCALL_TLS_CA -u ROLLCALL_PASSWORD_FILE ROLLCALL_CONFIG=/dev/null \
+        rollcall -s "unix:$run/private/socket" --token-file "$run/private/password" "$@"
+}
+
+grant_own_tokens() {
+    grant_tokens as_private_admin server "$name"
+    install_credentials
+}
+
+# ── clients ──
+
+print_client_config() {
+    local token=host preferred=("${servers[@]}") directory=''
+    [ "$role" != server ] || token='admin'
+    [ "$role" != node ] || preferred=("$address" "${servers[@]}")
+    cat <<END
+$generated
+[client]
+server = $(endpoints '' "$registry_port" "${preferred[@]}")
+tls_ca = $state/ca.pem
+token_file = $state/$token.token
+END
+    ! runs_node || directory=$(setting registry services_dir)
+    [ -z "$directory" ] || printf '\n[agent]\nservices = %s\n' "$directory"
+}
+
+apply_clients() {
+    print_client_config | put "$client_config" 644
+    [ "$role" != server ] || put_unit $agent_drop_in <<END
+$generated
+[Service]
+# The token in client.conf has admin rights on a server.
+Environment=ROLLCALL_TOKEN_FILE=$state/host.token
+END
+    when_changed agent "$client_config" "$state/ca.pem" "$state/host.token" -- systemctl try-restart rollcall-agent
+}
+
+start_agent() {
+    apply_clients
+    start_unit rollcall-agent
+}
+
+# ── following the servers ──
+
+refresh_interval_s=60
+
+start_refresh_timer() {
+    put_unit $refresh_unit.service <<END
+$generated
+[Unit]
+Description=Update the list of rollcall servers
+Documentation=man:rollcall-cluster(8)
+ConditionFileIsExecutable=$bin/rollcall-cluster
+
+[Service]
+Type=oneshot
+ExecStart=$bin/rollcall-cluster refresh
+TimeoutStartSec=5min
+SyslogLevel=notice
+LogLevelMax=notice
+END
+    put_unit $refresh_unit.timer <<END
+$generated
+[Timer]
+OnActiveSec=$refresh_interval_s
+OnUnitInactiveSec=$refresh_interval_s
+AccuracySec=1
+
+[Install]
+WantedBy=timers.target
+END
+    start_unit $refresh_unit.timer
+}
+
+# Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
+load_servers_from_node() {
+    local found=() each
+    for each in $(as_host --json status cluster | grep -o '"endpoint":"[^"]*"' | cut -d '"' -f 4); do
+        each=$(address_of "$each")
+        [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
+        found+=("$each")
+    done
+    [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: rollcall cluster refresh ADDRESS"
+    order_servers "${found[@]}"
+}
+
+# Brings the files and services of a host that has joined in line with `servers`. It starts nothing that is stopped.
+apply_servers() {
+    save_servers "$EPOCHSECONDS"
+    ! runs_node || apply_node_if_running
+    apply_clients
+    apply_resolver
+}
+
+apply_node_if_running() {
+    if is_active rollcalld; then
+        apply_node
+    else
+        configure_node
+    fi
+}
+
+apply_all() {
+    if [ "$role" = server ]; then
+        apply_etcd
+        wait_for_quorum
+    fi
+    apply_servers
+    ! runs_node || wait_for_node
+}
+
+remove_clients() {
+    if [ -e "$units/$refresh_unit.timer" ]; then
+        quietly systemctl disable --now $refresh_unit.timer
+    fi
+    [ ! -e "$client_config" ] || quietly systemctl disable --now rollcall-agent
+    rm -f "$units/$refresh_unit".{timer,service} "$units/$agent_drop_in" "$client_config"
+    systemctl daemon-reload
+}

@@ -1,0 +1,73 @@
+# The hosts of cluster_guest. Each is an overlay on $work/root with its own namespaces, cgroup and systemd.
+# shellcheck shell=sh disable=SC2154 # tests/install/cluster exports $top, $work and $cgroup.
+
+hosts='10.0.0.1 a
+10.0.0.2 b
+10.0.0.3 c
+10.0.0.4 d
+10.0.0.5 app1
+10.0.0.6 app2'
+gateway=10.0.0.100
+
+address_of() { echo "$hosts" | sed -n "s/ $1\$//p"; }
+
+create_network() {
+    mount -t tmpfs tmpfs /run
+    ip link set lo up
+    ip link add lan type bridge
+    ip address add $gateway/24 dev lan
+    ip link set lan up
+    "$top/tests/install/cluster_network" $gateway >"$work/alerts" 2>"$work/network.log" &
+}
+
+# Starts a newly installed host.
+boot() {
+    directory=$work/hosts/$1
+    mkdir -p "$directory/upper" "$directory/work" "$directory/root" "$cgroup/$1"
+    mount -t overlay -o "lowerdir=$work/root,upperdir=$directory/upper,workdir=$directory/work,volatile" overlay \
+        "$directory/root"
+    echo "$1" >"$directory/root/etc/hostname"
+    printf '127.0.0.1 localhost\n%s\n' "$hosts" >"$directory/root/etc/hosts"
+    echo "nameserver $gateway" >"$directory/root/etc/resolv.conf"
+    tr -d - </proc/sys/kernel/random/uuid >"$directory/root/etc/machine-id"
+    ip netns add "$1"
+    ip link add "to-$1" type veth peer name eth0 netns "$1" address "02:00:00:00:00:0$(address_of "$1" | cut -d . -f 4)"
+    ip link set "to-$1" master lan up
+    ip -n "$1" address add "$(address_of "$1")/24" dev eth0
+    ip -n "$1" link set eth0 up
+    ip -n "$1" route add default via $gateway
+    sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$cgroup/$1" nsenter --net="/run/netns/$1" \
+        unshare --mount-proc --pid --fork --uts --ipc --cgroup \
+        "$top/tests/install/enter" "$directory/root" /lib/systemd/systemd >"$directory/console" 2>&1 &
+    echo $! >"$directory/pid"
+}
+
+wait_for_boot() {
+    for host; do
+        eventually on "$host" systemctl is-active multi-user.target
+    done
+}
+
+# Disconnects a host, kills it and discards its disk.
+destroy() {
+    ip link delete "to-$1"
+    echo 1 >"$cgroup/$1/cgroup.kill"
+    eventually grep -q 'populated 0' "$cgroup/$1/cgroup.events"
+    find "$cgroup/$1" -depth -type d -delete
+    ip netns delete "$1"
+    umount -l "$work/hosts/$1/root"
+    rm -rf "$work/hosts/$1"
+}
+
+# on HOST COMMAND...: runs the command as root, without a terminal.
+on() {
+    init=$(cat "$work/hosts/$1/pid")
+    init=$(cat "/proc/$init/task/$init/children")
+    shift
+    # Until it has changed its root, the host's first process sees the test machine's files.
+    [ "$(cat "/proc/${init% }/comm")" = systemd ] &&
+        nsenter --target "${init% }" --all setsid --wait env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@"
+}
+
+# as_operator HOST SCRIPT: runs a script as the user who has sudo and ssh access to all hosts.
+as_operator() { on "$1" runuser -l operator -s /bin/bash -c "set -e -o pipefail; $2" </dev/null; }

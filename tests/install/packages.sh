@@ -1,0 +1,27 @@
+# Builds the packages in a minimal Debian system, and leaves them in $debs. In addition to the variables of host.sh:
+#
+#     DEBS               directory that keeps the packages between runs; they are built only if it has none
+#     BUILD_USER         root, or the name of a user to create, who uses sudo (default: builder)
+#     DEB_BUILD_OPTIONS  for example "noopt nocheck"
+# shellcheck shell=sh disable=SC2154 # The sourcing script sets $top.
+. "$top/tests/install/host.sh"
+debs=${DEBS:-$work/debs}
+user=${BUILD_USER:-builder}
+install="apt-get install -qy --no-install-recommends"
+
+in_root() { succeeds isolated "$top/tests/install/enter" "$root" sh -ec "$1"; }
+
+if ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1; then
+    heading "contrib/package as $user"
+    root=$work/build
+    bootstrap "$root"
+    mkdir -p "$root/src" "$debs"
+    tar -C "$top" --anchored --exclude=./.git --exclude=./build --exclude='./build-*' -c . | tar -C "$root/src" -x
+    [ "$user" = root ] || in_root "apt-get update; $install sudo; useradd -m $user; chown -R $user /src
+        echo '$user ALL=NOPASSWD: ALL' >/etc/sudoers.d/build"
+    in_root "cd /src; DEB_BUILD_OPTIONS='${DEB_BUILD_OPTIONS:-}' runuser -u $user contrib/package /tmp/debs"
+    cp "$root"/tmp/debs/rollcall-server_*.deb "$root"/tmp/debs/rollcall-client_*.deb "$debs"
+    heading "lintian"
+    in_root "$install lintian; lintian --fail-on error /tmp/debs/rollcall-server_* /tmp/debs/rollcall-client_*"
+    grep '^W: rollcall' "$work/log" || :
+fi

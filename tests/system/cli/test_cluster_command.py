@@ -1,0 +1,118 @@
+"""The parts of `rollcall cluster` that need no systemd. `make check-cluster` tests the rest."""
+
+import base64
+import hashlib
+import os
+import pty
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from waiting import TIMEOUT_S
+
+FAILED, USAGE = 1, 2
+SECRET = "the-secret-of-the-host"
+FIELDS = {"kind": "join", "cluster": "0123456789abcdef", "role": "host", "name": "app1", "address": "-",
+          "servers": "10.0.0.1 10.0.0.2"}
+FILES = {"ca.pem": "certificate", "host.token": SECRET}
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """Runs a copy of the script that has its directories in tmp_path, and a client that always succeeds."""
+    text = (Path(os.environ["ROLLCALL"]).parent / "rollcall-cluster").read_text()
+    text, count = re.subn(r"^(etc|units|run)=.*", rf"\1={tmp_path}/\1", text, flags=re.MULTILINE)
+    assert count == 3
+    for name, content in [("rollcall-cluster", text), ("rollcall", "#!/bin/sh\n")]:
+        (tmp_path / name).write_text(content)
+        (tmp_path / name).chmod(0o755)
+
+    def run(*args, input="", stdout=subprocess.PIPE):
+        done = subprocess.run([tmp_path / "rollcall-cluster", *args], input=input, stdout=stdout, text=True,
+                              stderr=subprocess.PIPE, timeout=TIMEOUT_S, cwd=tmp_path)
+        assert {path.name for path in tmp_path.rglob("*")} <= {"rollcall-cluster", "rollcall", "run"}
+        assert SECRET not in done.stderr and encode(SECRET) not in done.stderr
+        return done
+
+    return run
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def invitation(files=FILES, extra="", **fields):
+    text = "rollcall-invitation 1\n"
+    text += "".join(f"{key} {value}\n" for key, value in {**FIELDS, **fields}.items() if value is not None)
+    text += "".join(f"file {name} {encode(content)}\n" for name, content in files.items()) + extra
+    return f"{text}sha256 {hashlib.sha256(text.encode()).hexdigest()}\n"
+
+
+def test_client_runs_the_script():
+    done = subprocess.run([os.environ["ROLLCALL"], "help", "cluster"], capture_output=True, text=True, check=True)
+    assert "invite --server NAME=ADDRESS" in done.stdout
+
+
+@pytest.mark.parametrize("arguments, message", [
+    ("", "missing command"),
+    ("start", 'unknown command "start"'),
+    ("init a", "expected NAME=ADDRESS"),
+    ("init a=127.0.0.1", "invalid address"),
+    ("init a=10.0.0.256", "invalid address"),
+    ("init --write web", "--write does not apply to init"),
+    ("invite", "expected --server"),
+    ("invite --server", "--server needs a value"),
+    ("invite --host app1", "name the services"),
+    ("invite --host=../x --write web", "invalid name"),
+    ("invite --host app1 --write web;admin", "invalid --write"),
+    ("invite --host app1 --write web --with-ca-key", "only to a server"),
+    ("invite --host app1 --server b=10.0.0.2", "for one host"),
+    ("join --verify example.com", "needs --resolver"),
+    ("remove", "expected NAME"),
+    ("renew a b", 'unexpected argument "b"'),
+    ("ca new", "expected add, switch or retire"),
+])
+def test_usage_errors(cluster, arguments, message):
+    done = cluster(*arguments.split())
+    assert (done.returncode, done.stdout) == (USAGE, "") and message in done.stderr
+
+
+@pytest.mark.parametrize("arguments", ["invite --server b=10.0.0.2", "replace b=fd00::2", "renew b"])
+def test_secrets_are_not_printed_to_a_terminal(cluster, arguments):
+    terminal = pty.openpty()
+    done = cluster(*arguments.split(), stdout=terminal[1])
+    for fd in terminal:
+        os.close(fd)
+    assert done.returncode == FAILED and "contains secrets" in done.stderr
+
+
+def test_dry_run_lists_the_steps(cluster):
+    done = cluster("join", "--dry-run", input=invitation().replace("\n", "\r\n"))
+    assert done.returncode == 0, done.stderr
+    assert [line.split()[:2] for line in done.stderr.splitlines()] == [
+        ["would", "install"], ["would", "write"], ["would", "start"]]
+
+
+INVALID = {
+    "empty": ("", "it is empty"),
+    "other text": (f"{SECRET}\n", "unknown format"),
+    "cut short": (invitation()[:-20], "incomplete"),
+    "changed": (invitation().replace("app1", "app2"), "incomplete or was changed"),
+    "command in a value": (invitation(name="$(touch executed)"), "invalid name"),
+    "command in a key": (invitation(extra="x[$(touch${IFS}executed)] 1\n"), "malformed"),
+    "option in a value": (invitation(servers="10.0.0.1 --tls"), "invalid servers"),
+    "path": (invitation({**FILES, "../../../escaped.pem": "x"}), "malformed"),
+    "missing field": (invitation(servers=None), "lacks the field servers"),
+    "missing file": (invitation({"host.token": SECRET}), "lacks ca.pem"),
+    "file of a server": (invitation({**FILES, "admin.token": SECRET}), "another role"),
+    "renewal before joining": (invitation({"ca.pem": "x"}, kind="renew"), "has not joined"),
+}
+
+
+@pytest.mark.parametrize("case", INVALID)
+def test_invalid_invitations_change_nothing(cluster, case):
+    text, message = INVALID[case]
+    done = cluster("join", "--dry-run", input=text)
+    assert done.returncode == FAILED and message in done.stderr
