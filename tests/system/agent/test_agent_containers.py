@@ -174,6 +174,19 @@ def test_restart_of_the_agent_changes_nothing(host):
     assert not [line for line in changes for c in (plain, checked, stopping) if c.id[:12] in line]
 
 
+def test_drain_ends_if_the_container_restarts_while_the_agent_is_down(host):
+    web = host.engine.run("web", WEB, stop_timeout=600)
+    host.start_agent()
+    host.wait_served(web)
+    web.begin_stop()
+    host.wait_state(web, "draining")
+    host.agent.kill()
+    web.exit()
+    web.start()
+    host.start_agent()
+    host.wait_served(web)
+
+
 @every_flavor
 def test_listing_repairs_lost_events(host):
     gone, sick, paused = [host.engine.run(f"web{i}", WEB, health="healthy") for i in range(3)]
