@@ -117,10 +117,7 @@ static uint64_t hash_text(const char *text, uint64_t previous)
 
 uint64_t api_summary_hash(const json_t *summary)
 {
-    uint64_t hash = hash_text(object_text(summary, "State"), 0);
-    const char *health = strchr(object_text(summary, "Status"), '('); /* as in "Up 9 seconds (healthy)" */
-    if (health != NULL)
-        hash = hash_text(health, hash);
+    uint64_t hash = 0;
     const char *name = json_string_value(json_array_get(json_object_get(summary, "Names"), 0));
     if (name != NULL)
         hash = hash_text(name, hash);
@@ -228,6 +225,21 @@ struct api_state api_read_state(const json_t *container)
         out.stop_signal = API_SIGTERM;
     read_health(state, &out);
     return out;
+}
+
+bool api_summary_contradicts(const json_t *summary, const struct api_state *state)
+{
+    const char *listed = object_text(summary, "State");
+    if (strcmp(listed, "paused") == 0)
+        return !state->is_paused;
+    if (strcmp(listed, "running") != 0)
+        return state->is_running;
+    if (!state->is_running || state->is_paused)
+        return true;
+    const char *health = strchr(object_text(summary, "Status"), '('); /* as in "Up 9 seconds (healthy)" */
+    if (health == NULL)
+        return false;
+    return (strcmp(health, "(healthy)") == 0) != (state->health == CHECK_PASSING);
 }
 
 const char *api_network_owner(const json_t *container)

@@ -43,7 +43,7 @@ struct api_event {
 /* Reads an element of GET /events. Returns false if it does not concern a container. */
 bool api_read_event(const json_t *event, struct api_event *out);
 
-/* Returns a hash, never 0, of the state, health, name and addresses in an element of GET /containers/json. */
+/* Returns a hash, never 0, of the name, ports and addresses in an element of GET /containers/json. */
 uint64_t api_summary_hash(const json_t *summary);
 
 /* The state in GET /containers/ID/json. */
@@ -58,6 +58,8 @@ struct api_state {
 };
 
 struct api_state api_read_state(const json_t *container);
+/* Returns whether an element of GET /containers/json shows another state or health than `state`. */
+bool api_summary_contradicts(const json_t *summary, const struct api_state *state);
 /* Returns the ID of the container whose network namespace this one has joined, or NULL. */
 const char *api_network_owner(const json_t *container);
 

@@ -401,8 +401,7 @@ def change_container(rng, container):
 
 @every_flavor
 def test_random_events_converge(server, start_agent, flavor):
-    seed = int(os.environ.get("ROLLCALL_TEST_SEED", FLAVORS.index(flavor)))
-    rng = random.Random(seed)
+    rng = random.Random(random.random())  # ROLLCALL_SEED decides, whatever the engine's threads draw.
     s = server(registry=f"127.0.0.1:{free_port()}")
     with FakeEngine(s.path("engine.sock"), flavor) as engine:
         host = Host(s, engine, start_agent)

@@ -233,7 +233,7 @@ static void translate(struct container *c, const struct inspection *i)
     buf_fini(&warnings);
 }
 
-static void apply_running(struct container *c, const struct inspection *i, const struct api_state *state)
+static void apply_running(struct container *c, const struct inspection *i)
 {
     const char *owner_id = api_network_owner(i->container);
     if (owner_id != NULL && c->owner_id[0] == '\0') {
@@ -247,7 +247,7 @@ static void apply_running(struct container *c, const struct inspection *i, const
         settle(c);
         return;
     }
-    if (lifecycle_inspected(&c->lifecycle, state, t->probe_port != 0 && !t->is_udp, c->inspected_ms)) {
+    if (lifecycle_inspected(&c->lifecycle, &c->state, t->probe_port != 0 && !t->is_udp, c->inspected_ms)) {
         withdraw(c);
         port_probe_cancel(&c->probe);
     }
@@ -256,18 +256,18 @@ static void apply_running(struct container *c, const struct inspection *i, const
 /* Returns false if the container is of no further interest. */
 static bool apply(struct container *c, const struct inspection *i)
 {
-    struct api_state state = api_read_state(i->container);
+    c->state = api_read_state(i->container);
     if (!labels_are_relevant(object_child(i->container, "Config", "Labels"), c->table->options.compose))
         return false;
     c->inspected_ms = clock_mono_ms();
     c->retry_ms = 0;
-    if (state.is_running) {
-        apply_running(c, i, &state);
+    if (c->state.is_running) {
+        apply_running(c, i);
         return true;
     }
     end_run(c);
     settle(c);
-    return state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
+    return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
 
 /* The instance stays as it is. */

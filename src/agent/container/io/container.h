@@ -51,6 +51,7 @@ struct container {
     json_t *inherited;      /* labels_of_image, once it is known */
     uint64_t problems_hash; /* of the messages that were logged last */
 
+    struct api_state state; /* at the last inspection */
     struct translation translation;
     struct container_lifecycle lifecycle;
     struct port_probe probe;

@@ -140,7 +140,7 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
     if (c == NULL)
         return;
     uint64_t hash = api_summary_hash(summary);
-    if (hash != c->summary_hash)
+    if (hash != c->summary_hash || api_summary_contradicts(summary, &c->state))
         container_request_inspection(c);
     c->summary_hash = hash;
     c->listed = engine->n_listings;
@@ -160,7 +160,7 @@ static bool differs_from_listing(const struct container *c)
     bool has_lost_owner = c->owner_id[0] != '\0' && c->owner_listed != engine->n_listings;
     if (c->listed != engine->n_listings || has_lost_owner)
         return true;
-    enum check_status health = c->lifecycle.state.health;
+    enum check_status health = c->state.health;
     if (!engine->version.is_podman || health == CHECK_NONE)
         return false;
     return (health == CHECK_CRITICAL) != (c->listed_unhealthy == engine->n_listings);

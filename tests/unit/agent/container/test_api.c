@@ -166,9 +166,6 @@ static void test_summary_hash(void **state)
 {
     static const char *const different[] = {
         "",
-        "'State':'paused'",
-        "'Status':'Up (healthy)'",
-        "'Status':'Up (unhealthy)'",
         "'Names':['/a']",
         "'Ports':[{'PublicPort':1}]",
         "'Ports':[{'PublicPort':2}]",
@@ -183,6 +180,26 @@ static void test_summary_hash(void **state)
                      hash_of("'Status':'Up 2 minutes (healthy)','Ports':[{'PublicPort':2},{'PublicPort':1}]"));
 }
 
+static void test_summary_against_the_inspection(void **state)
+{
+    static const struct {
+        const char *summary, *inspected;
+    } rows[] = {
+        {"'State':'restarting','Status':'Restarting (1) 2 seconds ago'", "'Status':'restarting'"},
+        {"'State':'paused','Status':'Up (Paused)'", "'Status':'paused','Health':{'Status':'healthy'}"},
+        {"'State':'running','Status':'Up (healthy)'", "'Status':'running','Health':{'Status':'healthy'}"},
+        {"'State':'running','Status':'Up (health: starting)'", "'Status':'running','Health':{'Status':'starting'}"},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        json_t *summary = quoted_json("{%s}", rows[i].summary);
+        for (size_t k = 0; k < N_OF(rows); k++) {
+            struct api_state inspected = read_state(rows[k].inspected, "");
+            assert_int_equal(api_summary_contradicts(summary, &inspected), i != k);
+        }
+        json_decref(summary);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -194,6 +211,7 @@ int main(void)
         cmocka_unit_test(test_state),
         cmocka_unit_test(test_start_time),
         cmocka_unit_test(test_summary_hash),
+        cmocka_unit_test(test_summary_against_the_inspection),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
