@@ -45,6 +45,7 @@ class FakeContainer:
         self.network_of, self.host_network = network_of, host_network
         self.address = engine.new_address() if address is None else address
         self.status, self.started, self.port, self.listener = "created", 0, 0, None
+        self.n_inspections = 0
         self.unlock = threading.Event()  # While it is clear, an inspection waits, as it does for the container's lock.
         self.unlock.set()
         self.close_port()
@@ -316,6 +317,7 @@ class FakeEngine:
             return self._list(query)
         for container in list(self.containers.values()):
             if path == f"/containers/{container.id}/json":
+                container.n_inspections += 1
                 container.unlock.wait()
                 return container.inspect()
             if path == f"/images/{container.image}/json" and container.has_image:

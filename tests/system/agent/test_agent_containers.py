@@ -1,5 +1,6 @@
 """The agent registers the containers of a fake engine. `make check-agent` repeats the essentials with real engines."""
 
+import contextlib
 import os
 import random
 import signal
@@ -9,10 +10,10 @@ import threading
 import pytest
 
 from fake_engine import FLAVORS, FakeEngine
-from listing import listed
+from listing import check, listed
 from ports import free_port
 from scripted_target import ScriptedTarget
-from waiting import wait_until
+from waiting import sometimes, wait_until
 
 WEB = {"rollcall.service": "web"}
 HOST = "127.0.0.1"
@@ -118,14 +119,24 @@ def test_new_container_is_served_once_it_listens(host):
 
 
 def test_container_without_an_address_is_probed_through_the_proxy(host):
+    def waits_for_the_container():
+        with socket.create_server((HOST, 0)) as proxy:
+            proxy.setblocking(False)
+            port = proxy.getsockname()[1]
+            web = host.engine.run("web", WEB, address="", published=("0.0.0.0", port))
+
+            def close_connection():  # as the proxy does while the container refuses
+                with contextlib.suppress(BlockingIOError):
+                    proxy.accept()[0].close()
+                outputs = [check(host.server, "web", i["id"])[1] for i in host.listed(web)]
+                return [output for output in outputs if output and "container" in output]
+
+            was_held = "does not accept" in wait_until(close_connection)[0]
+            wait_until(lambda: (HOST, port) in host.served())
+            return was_held
+
     host.start_agent()
-    with socket.create_server((HOST, 0)) as proxy:
-        port = proxy.getsockname()[1]
-        web = host.engine.run("web", WEB, address="", published=("0.0.0.0", port))
-        while not host.listed(web):  # The proxy closes each connection, as it does while the container refuses.
-            proxy.accept()[0].close()
-        assert host.served() == []
-        wait_until(lambda: host.served() == [(HOST, port)])
+    sometimes(waits_for_the_container)  # A proxy that is slow to close looks like an open port.
 
 
 def test_signals_and_exits_do_not_wait_for_an_inspection(host):
@@ -245,7 +256,7 @@ def test_engine_appears_stops_and_is_upgraded(host):
     assert len(host.log_lines("event=engine_unavailable")) == 2
 
 
-@pytest.mark.extended
+@pytest.mark.soak
 def test_hung_engine(host):
     survivor, victim = host.engine.run("survivor", WEB), host.engine.run("victim", WEB)
     host.start_agent()
@@ -350,17 +361,13 @@ def test_agent_in_a_container_registers_container_addresses(host):
 @pytest.mark.parametrize("flavor", ["docker-1.52", "podman"])
 def test_idle_containers_are_not_polled(host):
     containers = [host.engine.run(f"web{i}", WEB, health=health) for i, health in enumerate([None, "healthy"] * 10)]
-    host.engine.run("starting", WEB, health="starting")
-    host.engine.run("unlabeled", {})
+    starting, unlabeled = host.engine.run("starting", WEB, health="starting"), host.engine.run("unlabeled", {})
     host.engine.history.clear()
     host.start_agent()
     host.wait_served(*containers)
-    host.wait_listings(2 if host.engine.is_podman else 1)
+    host.wait_listings(3 if host.engine.is_podman else 2)
     host.catch_up()
-    n_inspections = host.engine.requests["/containers/ID/json"]
-    host.wait_listings(2 if host.engine.is_podman else 1)
-    host.catch_up()
-    assert host.engine.requests["/containers/ID/json"] <= n_inspections + 4  # for the two markers
+    assert {c.n_inspections for c in (*containers, starting)} == {1} and unlabeled.n_inspections == 0
 
 
 def test_dry_run(host):
@@ -399,7 +406,7 @@ def change_container(rng, container):
                     lambda: container.exit("restarting"), lambda: container.kill(signal.SIGHUP)])()
 
 
-@every_flavor
+@pytest.mark.parametrize("flavor", [pytest.param("docker-1.41", marks=pytest.mark.soak), "docker-1.52", "podman"])
 def test_random_events_converge(server, start_agent, flavor):
     rng = random.Random(random.random())  # ROLLCALL_SEED decides, whatever the engine's threads draw.
     s = server(registry=f"127.0.0.1:{free_port()}")

@@ -109,7 +109,7 @@ static void put(struct container *c)
 {
     const struct translation *t = &c->translation;
     struct lifecycle_verdict verdict = lifecycle_verdict(&c->lifecycle);
-    /* The instance waits for its first result, so that a restart of the agent does not interrupt it. */
+    /* Without a result, a registration would renew whatever an earlier agent has reported. */
     if (t->spec == NULL || verdict.health == CHECK_NONE)
         return;
     char origin[sizeof("container ") + CONTAINER_NAME_MAX];
