@@ -79,7 +79,7 @@ static void warn_of_conflicts(const struct container *c)
     }
     if (same_address != NULL)
         log_event(LOG_LEVEL_WARN, "replicas_share_address", "service", own->service, "container", c->name, "other",
-                  same_address, "impact", "only clients that use SRV records can tell their ports apart", "fix",
+                  same_address, "impact", "only clients that use SRV records learn their ports", "fix",
                   "set rollcall.address=container, or run one replica per host", NULL);
     if (other_project != NULL)
         log_event(LOG_LEVEL_WARN, "projects_share_service", "service", own->service, "container", c->name, "other",

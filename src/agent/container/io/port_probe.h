@@ -1,5 +1,5 @@
-/* Finds out whether a container's TCP port accepts connections. Unlike a tcp check, it tells a refusal from silence,
- * and sees through a proxy that accepts a connection before it tries the container. */
+/* Finds out whether a container's TCP port accepts connections. Unlike a tcp check, it distinguishes a refusal from a
+ * timeout, and allows for a proxy that accepts a connection before it tries the container. */
 #ifndef AGENT_CONTAINER_IO_PORT_PROBE_H
 #define AGENT_CONTAINER_IO_PORT_PROBE_H
 
