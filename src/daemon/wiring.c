@@ -97,6 +97,7 @@ static int start_notify(struct server *s, void *self, const struct module_settin
         .role = s->node.role,
         .core = s->core,
         .node_name = s->node.name,
+        .nodes = s->node.nodes,
     };
     s->alerting = self;
     return notify_module_start(self, &deps, settings, e);

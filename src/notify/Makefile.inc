@@ -8,6 +8,8 @@ libnotify_a_SOURCES = \
 	src/notify/alert_line.h \
 	src/notify/alerts.c \
 	src/notify/alerts.h \
+	src/notify/announcement.c \
+	src/notify/announcement.h \
 	src/notify/certificates.c \
 	src/notify/certificates.h \
 	src/notify/compose.c \
@@ -22,6 +24,8 @@ libnotify_a_SOURCES = \
 	src/notify/options.c \
 	src/notify/options.h \
 	src/notify/private.h \
+	src/notify/senders.c \
+	src/notify/senders.h \
 	src/notify/silence.c \
 	src/notify/state.c \
 	src/notify/text.c \

@@ -179,6 +179,7 @@ struct alert_update {
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
     bool is_cluster_wide;
+    uint64_t excluded;
 };
 
 /* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless skips_history is
@@ -244,10 +245,13 @@ static bool needs_record(const struct alert *alert, const struct alert_update *u
 static void update_flags(struct alert_table *table, struct alert *alert, const struct alert_update *update)
 {
     bool is_failure = alert_kind_is_failure(update->event.kind);
-    /* If the alert becomes local, this node must send it. Updating it has it evaluated again. */
-    if (alert->is_cluster_wide && !update->is_cluster_wide)
+    bool becomes_local = alert->is_cluster_wide && !update->is_cluster_wide;
+    /* This node may now have to send the alert. Updating it has it evaluated again. */
+    if (becomes_local || (alert->excluded & ~update->excluded) != 0)
         alerts_update(table, alert, alert_record_ref(alert->newest));
     alert->is_cluster_wide = update->is_cluster_wide;
+    alert->excluded = update->excluded;
+    alert->notified &= ~update->excluded; /* The other node also sends the recovery. */
     bool has_left_registry = update->event.service != NULL && update->is_unregistered;
     alert->left_without_deregistering = has_left_registry && (is_failure || update->is_automatic_removal);
     alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
@@ -452,6 +456,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
                   .reason = c->reason},
         .is_unregistered = c->is_cluster_wide, /* A lost node may never return, so its alert must be evictable. */
         .is_cluster_wide = c->is_cluster_wide,
+        .excluded = c->excluded,
     };
     if (c->reason != NULL) {
         update.event.kind = ALERT_DEGRADED;

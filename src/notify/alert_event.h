@@ -65,12 +65,15 @@ void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
  * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
 void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us);
 
+#define CONDITION_ETCD "etcd" /* the subject of an etcd outage */
+
 /* The result of a self-check of one server component. */
 struct condition {
     const char *subject; /* component name, such as "store" */
     enum alert_severity severity;
     bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
     bool is_removed;      /* the component no longer exists; `reason` must be NULL */
+    uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
 /* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */

@@ -43,7 +43,7 @@ struct alert {
     uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
     uint64_t change;              /* value of alert_table.n_changes at the last update */
     enum alert_severity severity; /* severity of the failure, retained after recovery */
-    bool is_cluster_wide;         /* all cluster nodes see this alert, so only the leader sends it */
+    bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
     bool is_unverified;           /* possibly resolved already; must be compared with the registry */
     /* The subject left the registry through lease expiry or a check's `remove=`. */
     bool left_without_deregistering;
@@ -52,6 +52,7 @@ struct alert {
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
     uint64_t sent, sent_active;
     uint64_t matched;      /* bitmask of the notifiers whose filters match the alert */
+    uint64_t excluded;     /* see struct condition */
     bool is_silenced;      /* a silence covers the alert */
     uint64_t service_hash; /* hash of the service name, or 0 for an alert about the server */
     char key[];            /* normalised "service/id", "service/" or "/component" */

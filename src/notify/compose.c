@@ -30,7 +30,7 @@ static bool should_repeat(const struct notify *n, const struct notify_receiver *
     bool is_unregistered = !list_is_empty(&alert->evictable);
     if (is_about_instance && is_unregistered)
         return false;
-    return notify_is_responsible(n, alert) && !notify_is_muted(to, alert);
+    return (notify_responsibility(n, alert) & to->bit) != 0 && !notify_is_muted(to, alert);
 }
 
 /* Withdraws a due alert that need not be sent any more: the notifier already knows that it is active, or the notifier's

@@ -11,9 +11,10 @@
  * - Alerts muted by quiet hours or a silence are rechecked periodically. Those still active afterwards are sent in one
  *   message.
  * - Sending never waits until alerts or silences stop changing, because one client could keep changing them.
- * - state.c handles restarts and leader changes. */
+ * - state.c handles restarts and changes of the sending node. */
 #include "notify/private.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -455,22 +456,61 @@ static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_clus
     }
 }
 
-void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time *t)
+void notify_join_cluster(struct notify *n)
 {
-    if (is_leader == n->is_leader)
-        return;
+    n->is_clustered = true;
+}
+
+void notify_set_leader(struct notify *n, bool is_leader)
+{
     n->is_leader = is_leader;
+}
+
+void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_time *t)
+{
+    uint64_t changed = notifiers ^ n->sending;
+    if (changed == 0)
+        return;
+    clear_delivery_state(n, n->sending & ~notifiers, true); /* Another node now owns that of cluster-wide alerts. */
+    n->sending = notifiers;
     n->settle_ms = t->mono_ms + SETTLE_MS;
     n->evaluated = 0;
-    if (!is_leader)
-        clear_delivery_state(n, UINT64_MAX, true); /* the new leader now owns the state of cluster-wide alerts */
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         struct notify_receiver *to = &n->notifiers[i];
-        if (to->config == NULL)
+        if (to->config == NULL || (changed & to->bit) == 0)
             continue;
         schedule_reminder(to, t);
-        memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another leader may rewrite the saved state */
+        memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another node may rewrite the saved state */
     }
+}
+
+uint64_t notify_sending(const struct notify *n)
+{
+    return n->sending;
+}
+
+uint64_t notify_all_bits(const struct notify *n)
+{
+    uint64_t mask = 0;
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
+        mask |= n->notifiers[i].bit; /* It is 0 in an unused slot. */
+    return mask;
+}
+
+uint64_t notify_bit_of(const struct notify *n, const char *id)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
+        if (strcmp(n->notifiers[i].id, id) == 0)
+            return n->notifiers[i].bit;
+    return 0;
+}
+
+static void format_id(const struct notify *n, const struct config_notify *c, char out[NOTIFY_NOTIFIER_ID_MAX + 1])
+{
+    if (n->is_clustered)
+        (void)snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s@%08" PRIx32, c->name, notify_config_hash(c));
+    else
+        (void)snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s", c->name);
 }
 
 static const struct config_notify *section_of(const char *name, const struct config_notify *sections, size_t count)
@@ -492,22 +532,34 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
     *to = (struct notify_receiver){
         .config = c, .bit = UINT64_C(1) << slot, .window_end_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
+    format_id(n, c, to->id);
+    if (n->is_clustered)
+        n->sending &= ~to->bit;
     memcpy(to->dropped, n->alerts->dropped, sizeof(to->dropped));
     schedule_reminder(to, t);
 }
 
-/* Frees the notifier's slot, and deletes its delivery state from the alerts and from the store. */
+/* Frees the notifier's slot, and deletes its delivery state from the alerts and, unless another node may need it, from
+ * the store. */
 static void remove_receiver(struct notify *n, struct notify_receiver *to)
 {
     clear_delivery_state(n, to->bit, false);
-    notify_delete_state(n, to);
+    if (!n->is_clustered)
+        notify_delete_state(n, to);
     *to = (struct notify_receiver){.config = NULL};
 }
 
 /* Switches a notifier to its reloaded section and resets its retry state. A new repeat_interval restarts the reminder
  * timer. */
-static void reconfigure_receiver(struct notify_receiver *to, const struct config_notify *c, const struct loop_time *t)
+static void reconfigure_receiver(struct notify *n, struct notify_receiver *to, const struct config_notify *c,
+                                 const struct loop_time *t)
 {
+    char id[sizeof(to->id)];
+    format_id(n, c, id);
+    if (strcmp(id, to->id) != 0) { /* The delivery state moves to new keys. */
+        strcpy(to->id, id);
+        to->values = (struct notifier_values){.is_dirty = true};
+    }
     bool has_new_interval = c->repeat_ms != to->config->repeat_ms;
     to->config = c;
     if (has_new_interval)
@@ -526,7 +578,7 @@ void notify_configure(struct notify *n, const struct config_notify *sections, si
             continue;
         const struct config_notify *section = section_of(to->name, sections, count);
         if (section != NULL)
-            reconfigure_receiver(to, section, t);
+            reconfigure_receiver(n, to, section, t);
         else
             remove_receiver(n, to);
     }

@@ -6,8 +6,8 @@
  * those that the notifier has received. A receiver that was unreachable for an hour therefore gets one up-to-date
  * message, and there is no backlog to overflow.
  *
- * In a cluster, all nodes track alerts. The leader sends them and saves the delivery state for the next leader. If it
- * crashes between sending and saving, the message is sent again with the same ID.
+ * In a cluster, all nodes track alerts. For each notifier, one node (notify/senders.h) sends them and saves the
+ * delivery state for the next one. If it crashes between sending and saving, the message is repeated with its ID.
  *
  * Control thread only; performs no I/O and reads no clock. */
 #ifndef NOTIFY_NOTIFY_H
@@ -19,9 +19,11 @@
 #include "notify/message.h"
 #include "notify/options.h"
 
-#define NOTIFY_VALUE_MAX 30000
+#define NOTIFY_VALUE_MAX       30000
+#define NOTIFY_NOTIFIER_ID_MAX (CONFIG_NOTIFY_NAME_MAX + 9) /* with "@" and eight hexadecimal digits */
+#define NOTIFY_ALL             UINT64_MAX                   /* a mask of notifiers, in which each keeps one bit */
 /* The prefixes of the saved keys. */
-#define NOTIFY_STATE_KEY   "notify/"
+#define NOTIFY_STATE_KEY   "all/notify/"
 #define NOTIFY_SILENCE_KEY "all/silence/"
 
 struct notify;
@@ -40,19 +42,29 @@ struct notify_callbacks {
 int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender,
                struct notify **out) MUST_CHECK;
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
+/* Declares that other nodes may have the same notifiers. Call it before notify_configure. A new notifier then starts
+ * with its bit of notify_set_sending cleared, and the saved state of a removed one is left to them. */
+void notify_join_cluster(struct notify *n);
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
  * any message in flight. A new notifier receives the currently active alerts. A removed notifier's saved state is
  * deleted. */
 void notify_configure(struct notify *n, const struct config_notify *sections, size_t count, const struct loop_time *t);
-/* Loads a saved value, ignoring unrelated keys. Call for all values just before this node becomes the leader, and for a
- * silence whenever it changes. */
-void notify_load(struct notify *n, const char *key, const void *value, size_t len);
+uint64_t notify_all_bits(const struct notify *n);               /* Returns the mask of the configured notifiers. */
+uint64_t notify_bit_of(const struct notify *n, const char *id); /* Returns 0 if there is no such notifier. */
+/* Extracts the notifier's ID and the part number from a key of the saved state. Returns false for any other key. */
+bool notify_parse_key(const char *key, char id[NOTIFY_NOTIFIER_ID_MAX + 1], unsigned *index);
+/* Loads a silence, or a value of the delivery state of one of `notifiers`. Ignores other keys. Call it for all values
+ * just before this node starts to send through these notifiers, and for a silence whenever it changes. */
+void notify_load(struct notify *n, uint64_t notifiers, const char *key, const void *value, size_t len);
 /* Saves all unsaved delivery state immediately, for shutdown. */
 void notify_flush(struct notify *n, const struct loop_time *t);
-/* Sets whether this node sends cluster-wide alerts (initially false). A standalone server acts as the leader. Every
- * node sends its node-local alerts regardless. A change restarts the reminder timers, and a former leader forgets the
- * delivery state of cluster-wide alerts. */
-void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time *t);
+/* Sets whether this node deletes expired silences from the store (initially false). */
+void notify_set_leader(struct notify *n, bool is_leader);
+/* Sets the notifiers through which this node sends cluster-wide alerts, and whose delivery state it saves (initially
+ * none). A standalone server passes NOTIFY_ALL. Every node sends its node-local alerts regardless. A change restarts
+ * the notifier's reminder timer, and a former sender forgets the delivery state of cluster-wide alerts. */
+void notify_set_sending(struct notify *n, uint64_t notifiers, const struct loop_time *t);
+uint64_t notify_sending(const struct notify *n);
 
 struct notify_outcome {
     int code;               /* 0 if delivered, ERR_BADARG if permanently rejected; other errors are temporary */
@@ -104,6 +116,6 @@ struct notify_totals {
 void notify_totals(const struct notify *n, struct notify_totals *out);
 
 extern const struct metric_table notify_metrics;
-void notify_collect(const struct notify *n, bool is_leader, struct metric_sink *sink); /* Emits the metrics. */
+void notify_collect(const struct notify *n, struct metric_sink *sink); /* Emits the metrics. */
 
 #endif

@@ -1,8 +1,10 @@
 #include "notify/options.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "config/option.h"
 
 #define AT(field)      .offset = offsetof(struct config_notify, field)
@@ -358,3 +360,19 @@ const struct config_section notify_section = {
     .help = "Defines a notifier: a destination for alerts, reminders and recovery notifications. The type option "
             "determines which other options apply. In a cluster, one node "
             "sends the notifications. Run `rollcall notify test NAME` to send a test message."};
+
+static uint64_t hash_texts(uint64_t hash, char *const *texts, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        hash = hash_bytes(texts[i], strlen(texts[i]), hash);
+    return hash_bytes("", 1, hash); /* It separates the lists. */
+}
+
+uint32_t notify_config_hash(const struct config_notify *c)
+{
+    char numbers[64];
+    int len = snprintf(numbers, sizeof(numbers), "%d %" PRIu32 " %u", (int)c->type, c->events, c->severity);
+    uint64_t hash = hash_bytes(numbers, (size_t)len, 0);
+    hash = hash_texts(hash, c->services, c->n_services);
+    return (uint32_t)hash_texts(hash, c->tags, c->n_tags);
+}

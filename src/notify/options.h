@@ -40,6 +40,9 @@ extern const char *const config_event_words[], *const config_severity_words[];
 
 extern const struct config_section notify_section;
 
+/* Returns a hash of the notifier's type and filters, which is the same on all hosts. */
+uint32_t notify_config_hash(const struct config_notify *c);
+
 /* Returns an array of notify_config_count() sections. */
 static inline const struct config_notify *notify_config(const struct config *c)
 {

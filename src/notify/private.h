@@ -37,6 +37,9 @@ struct notifier_values {
 struct notify_receiver {
     const struct config_notify *config; /* NULL if the slot is unused */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
+    /* Identifies the notifier in the store. In a cluster, it is "NAME@HASH" (notify_config_hash), because a notifier
+     * can stand in for another node's only if it sends the same alerts. */
+    char id[NOTIFY_NOTIFIER_ID_MAX + 1];
     uint64_t bit;              /* this notifier's bit in the masks of struct alert */
     uint64_t window_end_ms;    /* end of the grouping window, or NEVER_MS if none is open */
     bool has_due;              /* some alerts may be due for delivery */
@@ -66,7 +69,8 @@ struct notify {
     struct alert_tracker *tracker;
     struct alert_table *alerts; /* owned by the tracker */
     const char *sender;
-    bool is_leader;
+    bool is_clustered, is_leader;
+    uint64_t sending;   /* see notify_set_sending */
     uint64_t settle_ms; /* until this time the registry may be incomplete, and unverified alerts block sending */
     /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
     uint64_t evaluated;
@@ -82,11 +86,12 @@ struct notify {
     struct alert_event *listed; /* storage for the events of the most recently composed message */
 };
 
-/* Returns true if this node sends the alert. The leader sends cluster-wide alerts, and every node its own local
- * ones. */
-static inline bool notify_is_responsible(const struct notify *n, const struct alert *alert)
+/* Returns the bitmask of the notifiers through which this node sends the alert. Every node sends its own local ones. */
+static inline uint64_t notify_responsibility(const struct notify *n, const struct alert *alert)
 {
-    return n->is_leader || !alert->is_cluster_wide;
+    if (alert->is_cluster_wide)
+        return n->sending & ~alert->excluded;
+    return ~alert->excluded;
 }
 
 /* Sets or clears a notifier's bit in one of the masks of struct alert. */
@@ -105,14 +110,13 @@ static inline bool notify_wants_kind(const struct notify_receiver *to, enum aler
 }
 
 /* Returns the bitmask of the notifiers that still need the alert's current state, except those for which it is already
- * due (queued for the next message). Returns 0 if another node sends the alert. */
+ * due (queued for the next message). Omits those for which another node sends the alert. */
 static inline uint64_t notify_unreported(const struct notify *n, const struct alert *alert)
 {
-    if (!notify_is_responsible(n, alert))
-        return 0;
+    uint64_t candidates = notify_responsibility(n, alert) & ~alert->due;
     if (alert_is_active(alert))
-        return alert->matched & ~alert->notified & ~alert->due;
-    return alert->notified & ~alert->due; /* A recovery goes to the notifiers that received the alert. */
+        return candidates & alert->matched & ~alert->notified;
+    return candidates & alert->notified; /* A recovery goes to the notifiers that received the alert. */
 }
 
 /* Returns true if a silence or quiet hours delay the alert. Quiet hours do not delay a critical alert. */

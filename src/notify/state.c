@@ -1,7 +1,8 @@
-/* Saves each notifier's delivered and pending alerts for the next process or leader. There is one line per alert, split
+/* Saves each notifier's delivered and pending alerts for the next process or sender. There is one line per alert, split
  * over as many store values as needed.
  *
- *     notify/ops/00    3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: HTTP 500
+ *     all/notify/ops/00
+ *                      3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: HTTP 500
  *                      │ └ the event (notify/alert_line.h), with the alert's severity and start time
  *                      └ flags: 1 notified, 2 due; 0 while the grouping window is open
  *
@@ -24,12 +25,15 @@
 #define WRITE_MS 1000 /* pause after a save, for each of its values, unless a window closes or a message is delivered */
 enum { FLAG_NOTIFIED = 1, FLAG_DUE = 2 };
 
-/* Stores part `index` of the notifier's delivery state. A `len` of 0 deletes that part. */
+/* Stores part `index` of the notifier's delivery state. A `len` of 0 deletes that part. Does nothing if
+ * another node sends through the notifier, and so owns these keys. */
 static void save_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
                        size_t len)
 {
-    char key[sizeof(NOTIFY_STATE_KEY "/4294967295") + CONFIG_NOTIFY_NAME_MAX];
-    snprintf(key, sizeof(key), NOTIFY_STATE_KEY "%s/%02" PRIu32, from->name, index);
+    char key[sizeof(NOTIFY_STATE_KEY "/4294967295") + NOTIFY_NOTIFIER_ID_MAX];
+    if ((n->sending & from->bit) == 0)
+        return;
+    snprintf(key, sizeof(key), NOTIFY_STATE_KEY "%s/%02" PRIu32, from->id, index);
     n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
@@ -38,7 +42,7 @@ static void save_value(struct notify *n, const struct notify_receiver *from, uin
 static void write_alert_line(const struct notify *n, const struct notify_receiver *from, const struct alert *alert,
                              struct buf *out)
 {
-    if (!notify_is_responsible(n, alert))
+    if ((notify_responsibility(n, alert) & from->bit) == 0)
         return;
     int flags = 0;
     if ((alert->notified & from->bit) != 0)
@@ -187,27 +191,26 @@ static void restore_value(struct notify *n, struct notify_receiver *to, unsigned
         restore_line(n, to, line);
 }
 
-/* Extracts the notifier's name and the part number from a key such as "notify/ops/00". Returns false for any other
- * key. */
-static bool parse_key(const char *key, char name[CONFIG_NOTIFY_NAME_MAX + 1], unsigned *index)
+bool notify_parse_key(const char *key, char id[NOTIFY_NOTIFIER_ID_MAX + 1], unsigned *index)
 {
+    _Static_assert(NOTIFY_NOTIFIER_ID_MAX == 72, "the format below has this width");
     int end = 0;
-    if (sscanf(key, NOTIFY_STATE_KEY "%63[^/]/%u%n", name, index, &end) != 2)
+    if (sscanf(key, NOTIFY_STATE_KEY "%72[^/]/%u%n", id, index, &end) != 2)
         return false;
     return key[end] == '\0' && *index < VALUES_MAX;
 }
 
-void notify_load(struct notify *n, const char *key, const void *value, size_t len)
+void notify_load(struct notify *n, uint64_t notifiers, const char *key, const void *value, size_t len)
 {
     if (strncmp(key, NOTIFY_SILENCE_KEY, strlen(NOTIFY_SILENCE_KEY)) == 0) {
         silence_restore(n, key + strlen(NOTIFY_SILENCE_KEY), value, len);
         return;
     }
-    char name[CONFIG_NOTIFY_NAME_MAX + 1];
+    char id[NOTIFY_NOTIFIER_ID_MAX + 1];
     unsigned index;
-    if (!parse_key(key, name, &index))
+    if (!notify_parse_key(key, id, &index))
         return;
-    struct notify_receiver *to = notify_find(n, name);
-    if (to != NULL && !n->is_leader)
-        restore_value(n, to, index, value, len);
+    uint64_t bit = notify_bit_of(n, id) & notifiers;
+    if (bit != 0)
+        restore_value(n, &n->notifiers[__builtin_ctzll(bit)], index, value, len);
 }

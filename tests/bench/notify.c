@@ -129,7 +129,8 @@ static void run(const struct row *r, const struct config *c)
          notify_new(&callbacks, s.alert_events, "node", &s.notify) == 0);
     struct loop_time t = now(&s);
     notify_configure(s.notify, notify_config(c), notify_config_count(c), &t);
-    notify_set_leader(s.notify, true, &t);
+    notify_set_leader(s.notify, true);
+    notify_set_sending(s.notify, NOTIFY_ALL, &t);
     silence(&s, r->silences);
     for (unsigned i = 0; i < r->instances; i++) {
         instance_name(service, id, i);

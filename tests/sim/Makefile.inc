@@ -46,7 +46,8 @@ tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
 	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=main_loop_wake \
 	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=log_event,--wrap=pthread_create \
 	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \
-	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=alerting_load_silence
+	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=alerting_load_value \
+	-Wl,--wrap=alerting_notifiers_of
 
 # Cluster simulations; see tests/sim/simulation.h
 simulation_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \

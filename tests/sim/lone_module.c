@@ -225,9 +225,15 @@ FAKE(void, alerting_check_certificate, void *arg, const char *subject, uint64_t 
     TRACE(TOPIC_ALERT, "%s expires at %" PRIu64, subject, expiry_us);
 }
 
-FAKE(void, alerting_load_silence, struct alerting *a, const char *key, const void *value, size_t len)
+FAKE(uint64_t, alerting_notifiers_of, const struct alerting *a, const char *name)
+{
+    return 1;
+}
+
+FAKE(int, alerting_load_value, struct alerting *a, const char *key, const void *value, size_t len)
 {
     TRACE(TOPIC_KV, "%s=%.*s", key, (int)len, (const char *)value);
+    return 0;
 }
 
 static void on_emit(void *arg, enum module_event event)

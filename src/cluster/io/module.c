@@ -102,13 +102,13 @@ static bool receive(void *arg, const struct proxy_request *q)
 }
 
 /* Called when a value of the key-value state has changed in etcd. Passes it to alerting, which stores its silences
- * there. */
+ * and announcements there. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
-    if (alerting != NULL)
-        alerting_load_silence(alerting, key, value, len);
-    return 0;
+    if (alerting == NULL)
+        return 0;
+    return alerting_load_value(alerting, key, value, len);
 }
 
 /* Called when the delete of the leader key has ended, so that the shutdown need not wait any longer. If etcd did not

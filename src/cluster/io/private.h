@@ -21,7 +21,10 @@
 
 /* State of the election of the node that reports an etcd outage (reporter.c). */
 struct outage_reporter {
-    bool is_self, is_probing;       /* This node is the reporter; a probe of another node is in flight. */
+    bool is_probing; /* A probe of another node is in flight. */
+    /* Masks of this node's notifiers: those through which it reports the outage, those that a responding node has in
+     * the current search, and those of the node that is being probed. */
+    uint64_t own, covered, probed;
     uint64_t probe_ms;              /* Earliest time of the next probe, on the monotonic clock. */
     char after[HOST_NAME_SIZE + 1]; /* Sort key of the last node probed. The search continues after it. */
 };

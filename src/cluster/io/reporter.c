@@ -1,8 +1,9 @@
 /* Alerts about etcd and the other nodes.
  *
- * During an etcd outage there is no leader to send notifications, so the nodes choose a reporter: the last leader or,
- * if it is unreachable, the first reachable node by name. Each node probes the nodes before it in that order until one
- * responds, and repeats this periodically. Nodes that cannot reach each other report the outage independently. */
+ * During an etcd outage, sessions do not show which nodes are alive, so the nodes choose a reporter for each notifier:
+ * of those that have it, the last leader or, if it is unreachable, the first reachable node by name. Each node probes
+ * the nodes before it in that order until those that respond have all its notifiers, and repeats this periodically.
+ * Nodes that cannot reach each other report the outage independently. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
@@ -45,16 +46,30 @@ static bool next_candidate(struct local_node *n, struct cluster_node *out)
     return is_found;
 }
 
-/* Receives the outcome of a probe of a candidate. If that node has replied, even with an error, it reports the outage,
- * and the search starts over after PROBE_INTERVAL_MS. Otherwise the search continues with the next candidate. */
+/* Returns the mask of this node's notifiers that have no reporter in the current search. */
+static uint64_t uncovered_notifiers(const struct local_node *n)
+{
+    return alerting_notifiers_of(n->late.alerting, n->name) & ~n->reporter.own & ~n->reporter.covered;
+}
+
+/* Lets the search start over after PROBE_INTERVAL_MS. */
+static void end_search(struct local_node *n)
+{
+    n->reporter.after[0] = '\0';
+    n->reporter.covered = 0;
+    n->reporter.probe_ms = n->time->mono_ms + PROBE_INTERVAL_MS;
+}
+
+/* Receives the outcome of a probe of a candidate. If that node has replied, even with an error, it reports the outage
+ * through its notifiers. The search continues with the next candidate while this node has others. */
 static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct local_node *n = arg;
     n->reporter.is_probing = false;
-    if (code != ERR_UNAVAILABLE) {
-        n->reporter.after[0] = '\0';
-        n->reporter.probe_ms = n->time->mono_ms + PROBE_INTERVAL_MS;
-    }
+    if (code != ERR_UNAVAILABLE)
+        n->reporter.covered |= n->reporter.probed;
+    if (uncovered_notifiers(n) == 0)
+        end_search(n);
 }
 
 /* Sends a request to find out whether the node is alive. on_probe_reply receives the outcome. */
@@ -68,30 +83,37 @@ static void probe(struct local_node *n, const struct cluster_node *node)
     n->peers->vtable->request(n->peers, &to, &q, PROBE_TIMEOUT_MS, on_probe_reply, n);
 }
 
-/* Advances the election of the node that reports an etcd outage: probes the next candidate if that is due. When none is
- * left before this node, sets reporter.is_self. */
+/* Advances the election: probes the next candidate that has an uncovered notifier, if that is due. When none is left
+ * before this node, it reports through these notifiers for the rest of the outage. */
 static void advance_election(struct local_node *n)
 {
     struct outage_reporter *reporter = &n->reporter;
     struct cluster_node candidate = {.name = NULL};
-    if (reporter->is_self || reporter->is_probing || n->time->mono_ms < reporter->probe_ms)
+    uint64_t uncovered = uncovered_notifiers(n);
+    if (uncovered == 0 || reporter->is_probing || n->time->mono_ms < reporter->probe_ms)
         return;
-    bool is_found = next_candidate(n, &candidate);
-    if (is_found && !candidate.is_self)
-        probe(n, &candidate);
-    else
-        reporter->is_self = true;
+    while (next_candidate(n, &candidate) && !candidate.is_self) {
+        reporter->probed = alerting_notifiers_of(n->late.alerting, candidate.name);
+        if ((reporter->probed & uncovered) != 0) {
+            probe(n, &candidate);
+            return;
+        }
+    }
+    reporter->own |= uncovered;
+    end_search(n);
 }
 
-/* Advances the election of the reporting node, and raises the alert about an etcd outage. Only the leader sends a
- * cluster-wide alert, so the elected reporter marks it as its own. */
+/* Advances the election, and raises the alert about an etcd outage. An elected reporter marks it as its own, because it
+ * may not be the node that sends cluster-wide alerts. */
 static void report_outage(struct local_node *n, const struct cluster_status *status)
 {
     advance_election(n);
-    const struct condition outage = {.subject = "etcd",
-                                     .severity = SEVERITY_CRITICAL,
-                                     .is_cluster_wide = !n->reporter.is_self,
-                                     .reason = node_outage_reason(status)};
+    struct condition outage = {.subject = CONDITION_ETCD,
+                               .severity = SEVERITY_CRITICAL,
+                               .is_cluster_wide = n->reporter.own == 0,
+                               .reason = node_outage_reason(status)};
+    if (n->reporter.own != 0)
+        outage.excluded = ~n->reporter.own;
     alerting_report(n->late.alerting, &outage);
 }
 
@@ -177,7 +199,7 @@ void node_self_check(struct local_node *n)
         report_outage(n, &status);
         return;
     }
-    alerting_report(n->late.alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
+    alerting_report(n->late.alerting, &(struct condition){.subject = CONDITION_ETCD, .severity = SEVERITY_CRITICAL});
     check_nodes(n);
     check_quota(n);
     check_compaction(n, &status);

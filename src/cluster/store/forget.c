@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "notify/senders.h"
+
 #define NO_PROCESS "-"
 #define RETRY_MS   5000
 
@@ -70,7 +72,7 @@ static void on_purged(void *arg, int code, const char *reason, const struct etcd
 /* Deletes the keys that a node has left behind, unless it has returned. */
 static void purge(struct cluster_store *s, const struct node *n)
 {
-    static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED};
+    static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED, KEY_STATE SENDERS_KEY};
     enum { N_KEYS = sizeof(directories) / sizeof(directories[0]) };
     struct etcd *etcd = s->ctx->deps.etcd;
     char node_key[KEY_MAX], keys[N_KEYS][KEY_MAX];

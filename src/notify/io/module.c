@@ -1,4 +1,4 @@
-/* A standalone server sends its own notifications; in a cluster the leader sends them. If the store fails to save the
+/* A standalone server sends its own notifications; in a cluster, see notify/senders.h. If the store fails to save the
  * delivery state, a notification may be repeated after a restart.
  *
  * Every saved value starts with VERSION_LINE, which this file adds and removes. A value with another first line is not
@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "config/shared.h"
 #include "notify/alerts.h"
+#include "notify/announcement.h"
 #include "sys/random.h"
 #include "sys/secret.h"
 
@@ -25,7 +26,7 @@
 #define CERTIFICATE_CHECK_MS (3600 * 1000)
 #define RENEWAL_CHECK_MS     (60 * 1000) /* the same while one expires; etcd's is renewed without a reload */
 
-#define STATE_VERSION    "1" /* covers the formats of history.h, state.c and silence.c */
+#define STATE_VERSION    "1" /* covers the formats of history.h, state.c, silence.c and announcement.h */
 #define VERSION_LINE     "version " STATE_VERSION "\n"
 #define VERSION_LINE_LEN (sizeof(VERSION_LINE) - 1)
 #define SAVED_VALUE_MAX  (VERSION_LINE_LEN + NOTIFY_VALUE_MAX)
@@ -43,6 +44,16 @@ static bool has_prefix(const char *key, const char *prefix)
     return strncmp(key, prefix, strlen(prefix)) == 0;
 }
 
+static bool is_alert_state(const char *key)
+{
+    return has_prefix(key, HISTORY_KEY) || has_prefix(key, NOTIFY_STATE_KEY);
+}
+
+static bool is_clustered(const struct alerting *n)
+{
+    return n->deps.nodes != NULL;
+}
+
 /* ── callbacks ── */
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
@@ -50,13 +61,12 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
 }
 
-/* Queues a value for the store, with the version line in front, or the deletion of the key if `len` is 0. Saves only
- * silences while the store has alert state of an unknown format version. */
+/* Queues a value for the store, with the version line in front, or the deletion of the key if `len` is 0. Saves neither
+ * delivery state nor history while the store has some of an unknown format version. */
 static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
-    /* A silence of another version was not loaded, so only a client's request can replace it. */
-    if (n->has_unknown_state && !has_prefix(key, NOTIFY_SILENCE_KEY))
+    if (n->has_unknown_state && is_alert_state(key))
         return;
     char saved[SAVED_VALUE_MAX];
     size_t saved_len = 0;
@@ -116,27 +126,50 @@ static void log_unknown_version(const char *key, const char *impact)
               "impact", impact, NULL);
 }
 
-void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len)
+/* An empty value is a deletion. One of an unknown format version is logged, and ends the silence on this node. */
+static void load_silence(struct alerting *n, const char *key, const void *value, size_t len)
 {
-    if (!has_prefix(key, NOTIFY_SILENCE_KEY))
-        return;
     if (has_known_version(value, len)) {
-        notify_load(n->notify, key, (const char *)value + VERSION_LINE_LEN, len - VERSION_LINE_LEN);
+        notify_load(n->notify, 0, key, (const char *)value + VERSION_LINE_LEN, len - VERSION_LINE_LEN);
         return;
     }
     if (len > 0)
         log_unknown_version(key, "the silence is left unchanged, but does not apply");
-    notify_load(n->notify, key, "", 0); /* Forget the previous silence, whose expiry would delete the key. */
+    notify_load(n->notify, 0, key, "", 0); /* Forget the previous silence, whose expiry would delete the key. */
 }
 
-/* Loads a value of the history or, on the leader, of a notifier's delivery state. Ignores other keys. A value of an
- * unknown format version is logged instead, and stops this node from saving alert state. */
-static void load_alert_state(struct alerting *n, const struct kv_entry *entry, bool is_leader)
+/* An announcement of an unknown format version counts as empty, so this node may repeat the other's notifications. */
+static int load_announcement(struct alerting *n, const char *node, const char *value, size_t len)
 {
-    bool is_history = has_prefix(entry->key, HISTORY_KEY);
-    bool is_delivery_state = has_prefix(entry->key, NOTIFY_STATE_KEY);
-    if (!is_history && !is_delivery_state)
-        return;
+    if (!node_name_is_valid(node))
+        return 0;
+    size_t skipped = len;
+    if (has_known_version(value, len))
+        skipped = VERSION_LINE_LEN;
+    n->has_announcement_changed = true;
+    n->may_have_orphans = true;
+    return senders_load(&n->senders, node, value + skipped, len - skipped, n->deps.time->wall_us);
+}
+
+int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
+{
+    if (has_prefix(key, NOTIFY_SILENCE_KEY))
+        load_silence(n, key, value, len);
+    else if (has_prefix(key, SENDERS_KEY) && is_clustered(n))
+        return load_announcement(n, key + strlen(SENDERS_KEY), value, len);
+    return 0;
+}
+
+/* What restore_state loads besides the silences. */
+struct restore_scope {
+    bool has_history;
+    uint64_t notifiers; /* mask of those whose delivery state is loaded */
+};
+
+/* Loads a value of the history or of a notifier's delivery state. A value of an unknown format version is logged
+ * instead, and stops this node from saving alert state. */
+static void load_alert_state(struct alerting *n, const struct kv_entry *entry, struct restore_scope scope)
+{
     const char *body = "";
     size_t len = 0;
     if (has_known_version(entry->data, entry->len)) {
@@ -148,10 +181,9 @@ static void load_alert_state(struct alerting *n, const struct kv_entry *entry, b
         n->has_unknown_state = true;
         return;
     }
-    if (is_history)
+    if (scope.has_history)
         history_load(&n->history, entry->key, body, len);
-    else if (is_leader)
-        notify_load(n->notify, entry->key, body, len);
+    notify_load(n->notify, scope.notifiers, entry->key, body, len);
 }
 
 /* Called for each stored value. Copies it into the struct kv `arg`. */
@@ -165,9 +197,9 @@ static int by_key(const void *a, const void *b)
     return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
 }
 
-/* Loads the silences, the history and, on the leader, the delivery state from `all`. Works in the order of the keys,
+/* Loads the silences and the values in `scope` from `all`. Works in the order of the keys,
  * which the history needs, and recomputes has_unknown_state. Loads nothing if memory runs out. */
-static void apply_state(struct alerting *n, const struct kv *all, bool is_leader)
+static void apply_state(struct alerting *n, const struct kv *all, struct restore_scope scope)
 {
     const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
     if (sorted == NULL)
@@ -180,16 +212,16 @@ static void apply_state(struct alerting *n, const struct kv *all, bool is_leader
     for (size_t i = 0; i < count; i++) {
         const struct kv_entry *entry = sorted[i];
         if (has_prefix(entry->key, NOTIFY_SILENCE_KEY))
-            alerting_load_silence(n, entry->key, entry->data, entry->len);
-        else
-            load_alert_state(n, entry, is_leader);
+            load_silence(n, entry->key, entry->data, entry->len);
+        else if (is_alert_state(entry->key))
+            load_alert_state(n, entry, scope);
     }
     free(sorted);
 }
 
-/* Reads the silences, the history and, on the leader, the delivery state from the store. If reading fails, logs a
+/* Reads the silences and the values in `scope` from the store. If reading fails, logs a
  * warning and applies what has been read. */
-static void restore_state(struct alerting *n, bool is_leader)
+static void restore_state(struct alerting *n, struct restore_scope scope)
 {
     struct store *store = current_store(n);
     struct kv all;
@@ -204,31 +236,110 @@ static void restore_state(struct alerting *n, bool is_leader)
         log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", reason, "impact",
                   "notifications that were already delivered may be sent again", NULL);
     }
-    apply_state(n, &all, is_leader);
+    apply_state(n, &all, scope);
     kv_fini(&all);
 }
 
-/* Tells the scheduler whether this node is the leader, if that has changed. Loads the saved state at the first call and
- * whenever the node becomes the leader. The first call also rebuilds the alerts of expired instances and services from
- * the history. */
-static void set_leader(struct alerting *n, bool is_leader)
+/* ── this node's role ── */
+
+/* Tells the scheduler whether this node leads, and through which notifiers it sends. Loads the history at the first
+ * call and whenever the node becomes the leader, and the delivery state of the notifiers that it takes over. The first
+ * call also rebuilds the alerts of expired instances and services from the history. */
+static void update_role(struct alerting *n)
 {
-    if (n->has_begun && is_leader == n->is_leader)
-        return;
-    if (is_leader || !n->has_begun)
-        restore_state(n, is_leader);
+    bool is_leader = n->deps.role->is_leader;
+    bool becomes_leader = is_leader && !n->is_leader;
+    uint64_t was_sending = notify_sending(n->notify);
+    uint64_t sending = NOTIFY_ALL;
+    if (is_clustered(n))
+        sending = senders_choose(&n->senders, is_leader, was_sending, n->deps.time->mono_ms);
+    const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
+                                        .notifiers = sending & ~was_sending};
+    if (scope.has_history || scope.notifiers != 0)
+        restore_state(n, scope);
     if (!n->has_begun)
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);
     n->has_begun = true;
     n->is_leader = is_leader;
-    notify_set_leader(n->notify, is_leader, n->deps.time);
+    notify_set_leader(n->notify, is_leader);
+    notify_set_sending(n->notify, sending, n->deps.time);
+}
+
+/* Saves this node's announcement, unless the store has it. */
+static void announce(struct alerting *n)
+{
+    char key[KV_KEY_MAX];
+    struct buf text;
+    buf_init(&text, 0);
+    announcement_write(n->notify, &text);
+    n->has_announcement_changed = text.failed;
+    if (!text.failed && !senders_is_announced(&n->senders, buf_cstr(&text), text.len)) {
+        snprintf(key, sizeof(key), SENDERS_KEY "%s", n->deps.node_name);
+        on_save(n, key, text.data, text.len);
+        if (senders_load(&n->senders, n->deps.node_name, buf_cstr(&text), text.len, n->deps.time->wall_us) != 0)
+            n->has_announcement_changed = true;
+        n->may_have_orphans = true;
+    }
+    buf_fini(&text);
+}
+
+struct orphans {
+    const struct senders *senders;
+    struct kv keys;
+};
+
+/* Called for each stored value. Notes its key in the struct orphans `arg` if no node has its notifier. */
+static int find_orphan(void *arg, const char *key, const void *value, size_t len)
+{
+    struct orphans *orphans = arg;
+    char id[NOTIFY_NOTIFIER_ID_MAX + 1];
+    unsigned index;
+    if (len == 0 || !notify_parse_key(key, id, &index) || senders_has_notifier(orphans->senders, id))
+        return 0;
+    return kv_set(&orphans->keys, key, "", 0);
+}
+
+/* Deletes the delivery state of the notifiers that no node has any more. If one of them came back, it would take
+ * today's alerts for those that it sent long ago. */
+static void delete_orphans(struct alerting *n)
+{
+    struct store *store = current_store(n);
+    struct orphans orphans = {.senders = &n->senders};
+    if (kv_init(&orphans.keys) == 0 && store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
+        LIST_FOR_EACH (const struct kv_entry, entry, &orphans.keys.values, link)
+            on_save(n, entry->key, NULL, 0);
+        n->may_have_orphans = false;
+    }
+    kv_fini(&orphans.keys);
+}
+
+/* Exchanges alerts and notifiers with the other nodes, and takes over or gives up notifiers accordingly. */
+static void coordinate(struct alerting *n)
+{
+    if (n->has_announcement_changed)
+        announce(n);
+    update_role(n);
+    senders_raise_alerts(&n->senders, n->deps.time->wall_us);
+    if (n->is_leader && n->may_have_orphans && !n->has_announcement_changed)
+        delete_orphans(n);
+    if (notify_sending(n->notify) != n->senders.wanted) /* A takeover is waiting. */
+        n->is_check_pending = true;
+}
+
+uint64_t alerting_notifiers_of(const struct alerting *n, const char *node)
+{
+    return senders_notifiers_of(&n->senders, node);
 }
 
 /* ── self-checks ── */
 
 void alerting_report(struct alerting *n, const struct condition *c)
 {
+    const struct alert_table *alerts = alert_tracker_table(n->tracker);
+    uint64_t n_changes = alerts->n_changes;
     alert_tracker_condition(n->tracker, c, n->deps.time->wall_us);
+    if (!c->is_cluster_wide && alerts->n_changes != n_changes)
+        n->has_announcement_changed = true;
 }
 
 /* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own. */
@@ -237,7 +348,7 @@ static void report_certificate(void *arg, const struct condition *c)
     struct alerting *n = arg;
     char subject[CERTIFICATE_NAME_MAX + sizeof(" of node ") + NODE_NAME_MAX];
     struct condition named = *c;
-    if (current_store(n)->vtable->is_shared) {
+    if (is_clustered(n)) {
         snprintf(subject, sizeof(subject), "%s of node %s", c->subject, n->deps.node_name);
         named.subject = subject;
     }
@@ -289,6 +400,8 @@ static void run_self_checks(struct alerting *n)
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SELF_CHECK);
     if (now_ms >= n->certificate_check_ms)
         check_certificates(n);
+    if (is_clustered(n))
+        coordinate(n);
 }
 
 /* ── module ── */
@@ -349,7 +462,10 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     if (rc != 0)
         return rc;
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
-    return 0;
+    if (!is_clustered(n))
+        return 0;
+    notify_join_cluster(n->notify);
+    return senders_init(&n->senders, n->notify, deps->nodes);
 }
 
 /* Applies the [notify] sections to the transports and then to the scheduler. After an error, neither has changed. */
@@ -358,9 +474,12 @@ static int configure(void *self, const struct module_settings *settings, struct 
     struct alerting *n = self;
     const struct config *c = settings->config;
     int rc = notifiers_configure(n->notifiers, c, e);
-    if (rc == 0)
-        notify_configure(n->notify, notify_config(c), notify_config_count(c), n->deps.time);
-    return rc;
+    if (rc != 0)
+        return rc;
+    notify_configure(n->notify, notify_config(c), notify_config_count(c), n->deps.time);
+    n->has_announcement_changed = true;
+    n->check_ms = 0; /* A changed notifier may now be another node's to send. */
+    return 0;
 }
 
 /* Has the certificates checked, which the reload may have replaced. */
@@ -380,7 +499,8 @@ static bool is_active(const struct alerting *n)
  * on the leader, saves the history. Announces new alert events to the other modules. */
 static void process_alerts(struct alerting *n)
 {
-    set_leader(n, n->deps.role->is_leader);
+    if (!n->has_begun || n->is_leader != n->deps.role->is_leader)
+        update_role(n);
     run_self_checks(n);
     notify_tick(n->notify, n->deps.time);
     n->history_ms = UINT64_MAX;
@@ -393,13 +513,13 @@ static void process_alerts(struct alerting *n)
     }
 }
 
-/* On the leader, saves the delivery state and the history at once. Other nodes save nothing. */
+/* Saves at once the delivery state of the notifiers through which this node sends and, on the leader, the history. */
 static void save_state(struct alerting *n)
 {
-    if (n->is_leader) {
+    if (n->has_begun)
         notify_flush(n->notify, n->deps.time);
+    if (n->is_leader)
         history_flush(&n->history);
-    }
 }
 
 /* Processes alerts after each round of registry changes, loads the saved state once the registry is restored, and saves
@@ -410,7 +530,7 @@ static void on_event(void *self, enum module_event event)
     if (event == MODULE_AFTER_CORE && is_active(n))
         process_alerts(n);
     else if (event == MODULE_RESTORED && is_active(n))
-        set_leader(n, n->deps.role->is_leader);
+        update_role(n);
     else if (event == MODULE_SAVE)
         save_state(n);
 }
@@ -436,7 +556,7 @@ static uint64_t next_ms(const void *self)
 static void collect(const void *self, struct metric_sink *sink)
 {
     const struct alerting *n = self;
-    notify_collect(n->notify, n->is_leader, sink);
+    notify_collect(n->notify, sink);
     certificates_collect(&n->certificates, n->deps.time->wall_us, sink);
 }
 
@@ -453,6 +573,8 @@ static void stop(void *self)
 static void fini(void *self)
 {
     struct alerting *n = self;
+    if (n->senders.nodes != NULL)
+        senders_fini(&n->senders);
     notify_free(n->notify);
     alert_tracker_free(n->tracker);
 }

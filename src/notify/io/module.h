@@ -12,6 +12,7 @@
 #include "notify/history.h"
 #include "notify/io/notifiers.h"
 #include "notify/notify.h"
+#include "notify/senders.h"
 #include "sys/module.h"
 
 struct alerting;
@@ -25,6 +26,7 @@ struct notify_module_deps {
     const struct cluster_role *role;
     struct core *core; /* for the registry, and for the store, which an upgrade replaces */
     const char *node_name;
+    const struct node_list *nodes; /* NULL on a standalone server */
 };
 
 extern const struct module notify_module;
@@ -42,7 +44,10 @@ struct alerting {
     struct notify_module_deps deps;
     struct history history;
     struct certificates certificates;
+    struct senders senders; /* only in a cluster */
     bool has_begun, is_leader;
+    bool has_announcement_changed; /* this node's announcement may differ from that in the store */
+    bool may_have_orphans;         /* the store may have the delivery state of a notifier that no node has */
     bool has_unknown_state;        /* the store has alerts or events of another format version, so none may be saved */
     bool is_check_pending;         /* a self-check was postponed until check_ms */
     uint64_t check_ms;             /* earliest time of the next self-check */
@@ -51,9 +56,11 @@ struct alerting {
     uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
 };
 
-/* Applies a silence as it is in the store, where an empty value is a deletion. Ignores the keys of other values. A
- * value of an unknown format version is logged and ends the silence on this node. */
-void alerting_load_silence(struct alerting *n, const char *key, const void *value, size_t len);
+/* Applies a silence or a node's announcement as it is in the store, where an empty value is a deletion. Ignores the
+ * keys of other values. Returns 0, or ERR_NOMEM, after which it must be called again. */
+int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len) MUST_CHECK;
+/* See senders_notifiers_of. Only in a cluster. */
+uint64_t alerting_notifiers_of(const struct alerting *n, const char *node);
 /* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
 /* See certificates_report. `alerting` is a struct alerting; it is untyped so that this can serve as a callback. */

@@ -21,15 +21,13 @@ def events(node, subject):
 
 
 def test_forgotten_before_the_stop(cluster):
-    c = cluster(nodes=0, options=SHORT)
+    c = cluster(nodes=0)
     a, b = c.add("a"), c.add("b")
-    b.call("REGISTER", "web", "10.0.0.1", 80, "ID", "w")
     assert "will be forgotten when it stops" in b.cli("forget", "b").stdout
     assert c.etcd.keys("/rollcall/state/all/forgotten/b")
     wait_until(lambda: states(a) == {"a": "live", "b": "leaving"}, what="the mark is shown")
     b.stop()
     wait_until(lambda: states(a) == {"a": "live"}, what="the node is not listed")
-    assert a.query_records(a.name("web"), "A") == ["10.0.0.1"]
     assert events(a, "node b") == []
 
     b.start()
@@ -40,12 +38,15 @@ def test_forgotten_before_the_stop(cluster):
 
 def test_forgotten_after_a_crash(cluster):
     c = cluster(nodes=0, options=SHORT)
-    a, b = c.add("a"), c.add("b")
+    a, b = c.add("a"), c.add("b", config="[notify log]\ntype = exec\ncommand = /bin/true\n")
+    b.call("REGISTER", "web", "10.0.0.1", 80, "ID", "w")
+    wait_until(lambda: c.etcd.keys("/rollcall/state/all/alerting/b"), what="the node has announced its notifier")
     b.kill()
     wait_until(lambda: events(a, "node b") == ["degraded"], what="the alert is raised")
     for _ in range(2):
         wait_until(lambda: a.cli("forget", "b", check=False).stdout == "forgot node b\n", what="it is forgotten")
-    assert states(a) == {"a": "live"}
+    wait_until(lambda: states(a) == {"a": "live"}, what="the node is not listed")
+    assert a.query_records(a.name("web"), "A") == ["10.0.0.1"]
     wait_until(lambda: events(a, "node b") == ["degraded", "removed"], what="the alert is resolved")
     wait_until(lambda: len([key for key in c.etcd.keys("/rollcall/") if key.endswith("/b")]) == 1,
                what="only the mark remains")

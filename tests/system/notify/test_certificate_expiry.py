@@ -77,8 +77,9 @@ def test_follower_watches_etcd_and_renews_without_losing_a_lease(cluster, tmp_pa
     wait_until(lambda: own_alerts(b) == expected, what="the node that does not lead raises the alerts")
     assert b.redis_unix().info("cluster")["leader"] == "a"
     assert days_left(b)["etcd CA certificate"] == 399
+    wait_until(lambda: expected <= alerts(a), what="the leader knows them too")
     issue(100)
-    wait_until(lambda: own_alerts(b) == set(), what="the renewal resolves the alerts")
+    wait_until(lambda: own_alerts(b) == set() and not expected & alerts(a), what="the renewal resolves the alerts")
     served = ssl.get_server_certificate((b.registry_host, b.registry_port))
     assert served == (tmp_path / "b.pem").read_text()
     assert b.redis_unix().execute_command("RENEW", "web", "w") > 0

@@ -115,8 +115,8 @@ static void on_store(void *arg, const char *key, const void *value, size_t len)
 {
     struct notify_node *node = arg;
     struct notify_fixture *f = node->fixture;
-    bool is_shared = strncmp(key, "all/", 4) == 0;
-    if (!step(node) || (!is_shared && f->leader != node - f->nodes))
+    bool is_shared = strncmp(key, NOTIFY_SILENCE_KEY, strlen(NOTIFY_SILENCE_KEY)) == 0;
+    if (!step(node))
         return;
     heap_suspend();
     must(kv_set(&f->kv, key, value, len) == 0 && len <= NOTIFY_VALUE_MAX);
@@ -124,7 +124,7 @@ static void on_store(void *arg, const char *key, const void *value, size_t len)
     f->n_writes++;
     for (size_t i = 0; is_shared && i < f->n_nodes; i++)
         if (&f->nodes[i] != node && f->nodes[i].notify != NULL)
-            notify_load(f->nodes[i].notify, key, value, len);
+            notify_load(f->nodes[i].notify, 0, key, value, len);
     (void)step(node);
 }
 
@@ -219,20 +219,23 @@ void notify_reload(struct notify_fixture *f, const char *config)
 
 static int load_value(void *notify, const char *key, const void *value, size_t len)
 {
-    notify_load(notify, key, value, len);
+    notify_load(notify, NOTIFY_ALL, key, value, len);
     return 0;
 }
 
 void notify_fixture_set_leader(struct notify_fixture *f, int leader)
 {
     struct loop_time t = notify_now(f);
-    if (f->leader >= 0)
-        notify_set_leader(f->nodes[f->leader].notify, false, &t);
+    if (f->leader >= 0) {
+        notify_set_leader(f->nodes[f->leader].notify, false);
+        notify_set_sending(f->nodes[f->leader].notify, 0, &t);
+    }
     f->leader = leader;
     if (leader < 0)
         return;
     (void)kv_each(&f->kv, load_value, f->nodes[leader].notify);
-    notify_set_leader(f->nodes[leader].notify, true, &t);
+    notify_set_leader(f->nodes[leader].notify, true);
+    notify_set_sending(f->nodes[leader].notify, NOTIFY_ALL, &t);
 }
 
 /* Replays all instances into a restarted node, as the store does before it loads the key-value state. */

@@ -308,12 +308,12 @@ static void malformed_state_is_skipped(void **state)
         "-1 0 1 5 5 5 1 1 web \t\n",
     };
     static const char *const keys[] = {
-        "notify/ops/0", "notify/ops/",     "notify/ops/0x", "notify/ops/77",   "notify/nobody/0",
-        "notify",       "all/silence/web", "all/silence/",  "all/silence/a b", "x"};
+        "all/notify/ops/0", "all/notify/ops/", "all/notify/ops/0x", "all/notify/ops/77", "all/notify/nobody/0",
+        "notify",           "all/silence/web", "all/silence/",      "all/silence/a b",   "x"};
     notify_fixture_init(&f, 2, OPS);
     for (size_t k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
         for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
-            notify_load(f.nodes[1].notify, keys[k], values[i], strlen(values[i]));
+            notify_load(f.nodes[1].notify, NOTIFY_ALL, keys[k], values[i], strlen(values[i]));
     notify_advance(&f, MINUTE);
     notify_fixture_set_leader(&f, 1);
     notify_advance(&f, MINUTE);

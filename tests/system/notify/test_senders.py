@@ -1,0 +1,108 @@
+"""An alert is sent as long as any node of a cluster has a notifier for it, and only once for each notifier."""
+
+import json
+import os
+
+import pytest
+
+from certificates import Authority, reload
+from waiting import wait_until
+
+SHORT = {"etcd.session": "3s", "etcd.max_staleness": "1s"}
+
+
+def notifier(name, filters=""):
+    return f"[notify {name}]\ntype = exec\ncommand = /usr/bin/tee -a {{directory}}/{name}\ngroup_wait = 0\n{filters}\n"
+
+
+def sent(node, name, about=""):
+    """Returns the events that `node` has sent through the notifier, such as "critical web/a"."""
+    if not os.path.exists(node.path(name)):
+        return []
+    with open(node.path(name), encoding="utf-8") as f:
+        messages = json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
+    events = (f"{e['event']} {e['service'] or ''}/{e['id'] or ''}" for m in messages for e in m["events"])
+    return [event for event in events if about in event]
+
+
+def report(node, service, status):
+    """The instance never passes before it fails, so there is no alert about its service."""
+    if status == "CRITICAL":
+        node.call("REGISTER", service, "10.0.0.1", 80, "ID", "x", "TTL", "1h", "CHECK", "ttl 1h")
+    wait_until(lambda: node.cli("report", service, "x", status.lower(), check=False).returncode == 0)
+
+
+def senders(c):
+    return [node.node for node in c.running() if node.redis().info("notify")["notify_sender"]]
+
+
+def wait_saved(c, text):
+    wait_until(lambda: text in c.etcd.ctl("get", "--prefix", "/rollcall/state/all/notify/"), what="the state is saved")
+
+
+def test_leader_without_notifiers_and_the_death_of_the_sender(cluster):
+    c = cluster(nodes=0)
+    leader = c.add("z")
+    a, b = (c.add(name, config=notifier("ops"), options=options) for name, options in (("a", SHORT), ("b", {})))
+    wait_until(lambda: leader.call("SILENCE", "db", "1h") and b.call("SILENCE"), what="the silence has spread")
+    report(leader, "db", "CRITICAL")
+    report(leader, "web", "CRITICAL")
+    wait_until(lambda: sent(a, "ops", "/x") == ["critical web/x"], what="the first node with the notifier sends")
+    wait_saved(c, "\n1 ")
+    assert senders(c) == ["a"]
+
+    a.kill()
+    report(leader, "mail", "CRITICAL")
+    wait_until(lambda: sent(b, "ops", "/x") == ["critical mail/x"], what="the next one continues")
+    wait_until(lambda: "degraded /node a" in sent(b, "ops"))
+    report(leader, "web", "PASSING")
+    leader.call("SILENCE", "db", 0)
+    wait_until(lambda: sorted(sent(b, "ops", "/x")[1:]) == ["critical db/x", "passing web/x"])
+
+
+def test_each_notifier_and_each_filter_is_served_once(cluster):
+    c = cluster(nodes=0)
+    a = c.add("a", config=notifier("all") + notifier("team", "services = web"))
+    b = c.add("b", config=notifier("all") + notifier("team", "services = db") + notifier("own"))
+    for service in "web", "db":
+        report(b, service, "CRITICAL")
+    both = ["critical db/x", "critical web/x"]
+    wait_until(lambda: sorted(sent(a, "all")) == both == sorted(sent(b, "own")))
+    wait_until(lambda: sent(a, "team") == ["critical web/x"] and sent(b, "team") == ["critical db/x"])
+    assert sent(b, "all") == []
+
+    def saved():
+        return sorted(key.split("/")[-2].split("@")[0] for key in c.etcd.keys("/rollcall/state/all/notify/"))
+
+    wait_until(lambda: saved() == ["all", "own", "team", "team"])
+    b.write("rollcalld.conf", "")
+    reload(b)
+    wait_until(lambda: saved() == ["all", "team"] and senders(c) == ["a"], what="only the unused state is deleted")
+
+
+def test_alert_of_a_node_without_the_notifier(cluster, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    pem, key = ca.issue(tmp_path / "b", days=10)
+    c = cluster(nodes=0)
+    a = c.add("a", config=notifier("both") + notifier("ops"))
+    b = c.add("b", config=notifier("both"),
+              options={"http.tls_listen": "127.0.0.1:0", "http.tls_cert": pem, "http.tls_key": key})
+    events = ["degraded /HTTPS certificate of node b", "restored /HTTPS certificate of node b"]
+    wait_until(lambda: sent(a, "ops") == events[:1] == sent(b, "both"))
+    ca.issue(tmp_path / "b")
+    reload(b)
+    wait_until(lambda: sent(a, "ops") == events == sent(b, "both"))
+    assert sent(a, "both") == []
+
+
+@pytest.mark.extended
+def test_etcd_outage_reaches_every_notifier(cluster):
+    """The sender of `ops` fails together with etcd, while the leader survives."""
+    c = cluster(nodes=0, options={"etcd.stale_after": "2s"})
+    a = c.add("a", config=notifier("all"))
+    b, last = (c.add(name, config=notifier("all") + notifier("ops")) for name in "bc")
+    wait_until(lambda: senders(c) == ["a", "b"])
+    b.kill()
+    c.etcd.members[0].kill()
+    wait_until(lambda: sent(a, "all", "/etcd") == ["degraded /etcd"] == sent(last, "ops", "/etcd"))
+    assert sent(last, "all") == []
