@@ -186,6 +186,26 @@ void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void
         warn_member(f, f->members.items[i], callback, arg);
 }
 
+/* Calls `callback` for each node whose settings differ from those of the others. `nodes` is the reply to NODES. */
+static void warn_differences(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg)
+{
+    for (const struct reply *node = nodes->items; node != NULL && node < nodes->items + nodes->n; node++) {
+        const struct reply *differences = reply_field(node, "differences");
+        if (differences == NULL || differences->n == 0)
+            continue;
+        struct buf text;
+        buf_init(&text, 0);
+        buf_printf(&text, "node %s differs from node %s in", reply_field_text(node, "name", "?"),
+                   reply_field_text(node, "differs_from", "?"));
+        for (size_t i = 0; i < differences->n; i++)
+            if (differences->items[i].type == REPLY_TEXT)
+                buf_printf(&text, "%s %s", i > 0 ? "," : "", differences->items[i].text);
+        buf_puts(&text, "; these settings should agree on all nodes (see `rollcall help config`)");
+        callback(arg, buf_cstr(&text));
+        buf_fini(&text);
+    }
+}
+
 /* ── text output ── */
 
 static int compare_names(const void *a, const void *b)
@@ -284,6 +304,7 @@ void cluster_summary_write(const struct cluster_summary *f, const struct reply *
         write_members(f, out);
     size_t before = out->len;
     cluster_summary_warn(f, write_warning, out);
+    warn_differences(nodes, write_warning, out);
     if (out->len > before)
         buf_putc(out, '\n');
     out->failed |= f->failed;
@@ -334,6 +355,7 @@ void cluster_summary_json(const struct cluster_summary *f, const struct reply *n
     json_close(j, ']');
     json_open(j, "warnings", '[');
     cluster_summary_warn(f, json_warning, j);
+    warn_differences(nodes, json_warning, j);
     json_close(j, ']');
     j->out->failed |= f->failed;
 }

@@ -149,6 +149,11 @@ int cluster_forget(struct cluster *c, const char *node, struct err *e)
     return cluster_store_forget(c->store, node, e);
 }
 
+void cluster_publish_digest(struct cluster *c, const char *digest)
+{
+    cluster_store_publish_digest(c->store, digest);
+}
+
 bool cluster_may_preload(const struct cluster *c)
 {
     return cluster_store_may_preload(c->store);

@@ -134,6 +134,9 @@ bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg);
  * ends. Returns 0, ERR_NOTFOUND, ERR_UNAVAILABLE or ERR_NOMEM. */
 int cluster_forget(struct cluster *c, const char *node, struct err *e) MUST_CHECK;
 
+/* Queues a write of this node's digest (config/digest.h), unless etcd has it or is unusable. Call it regularly. */
+void cluster_publish_digest(struct cluster *c, const char *digest);
+
 /* ── status ── */
 
 struct cluster_node {

@@ -3,6 +3,8 @@ libconfig_a_SOURCES = \
 	src/config/client.c \
 	src/config/client.h \
 	src/config/config.h \
+	src/config/digest.c \
+	src/config/digest.h \
 	src/config/docgen.c \
 	src/config/ini.c \
 	src/config/ini.h \

@@ -125,6 +125,7 @@ struct config {
         char *tokens;    /* path of the token file, or NULL */
         char *anonymous; /* rights of clients without a token, or NULL */
         bool is_closed;
+        uint64_t tokens_hash, password_hash; /* of the files, for config/digest.h; the daemon sets them */
     } access;
     struct {
         struct config_listen listen[CONFIG_LIST_MAX];

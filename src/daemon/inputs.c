@@ -12,6 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
+#include "config/digest.h"
 #include "config/io/file.h"
 #include "config/shared.h"
 #include "daemon/server.h"
@@ -25,13 +27,16 @@
 #define TOKEN_FILE_MAX (1024 * 1024)
 
 /* Reads the token file and the password. Leaves *out NULL if there is no access control. */
-static int load_tokens(const struct config *c, struct access_tokens **out, struct err *e)
+static int load_tokens(struct config *c, struct access_tokens **out, struct err *e)
 {
     struct access_sources from = {.path = c->access.tokens, .anonymous = c->access.anonymous};
     char *text = NULL, *password = NULL;
     int rc = password_load(c->registry.password_file, "password_file", &password, e);
     if (rc == 0 && from.path != NULL)
         rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, true, &text, &from.len, e);
+    c->access.tokens_hash = digest_of_lines(text);
+    if (password != NULL) /* It may start with a #. */
+        c->access.password_hash = hash_bytes(password, strlen(password), 0);
     from.text = text;
     from.password = password;
     bool has_access_control = text != NULL || password != NULL || from.anonymous != NULL;

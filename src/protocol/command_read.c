@@ -207,6 +207,7 @@ enum command_outcome command_nodes(struct command_call *call)
     const struct command_cluster *cluster = call->server->cluster;
     struct resp_backend backend;
 
-    render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL);
+    render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL,
+                 &call->client->access);
     return COMMAND_REPLIED;
 }

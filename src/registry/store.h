@@ -84,7 +84,8 @@ struct owner {
 struct node_report {
     const char *address; /* Its registration port, such as "10.0.0.5:5380", or NULL if it has no etcd session. */
     bool is_leader;
-    bool is_forgotten; /* It is being removed on purpose. */
+    const char *digest; /* Its settings that should agree (config/digest.h), or NULL. Secret. */
+    bool is_forgotten;  /* It is being removed on purpose. */
     uint64_t n_instances;
 };
 

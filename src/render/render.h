@@ -70,8 +70,9 @@ void render_audit(struct writer *w, const struct change *c, uint64_t number);
 
 /* ── node.c ── */
 
-/* Writes an array of the cluster's nodes. It is empty on a standalone server, where `nodes` is NULL. */
-void render_nodes(struct writer *w, const char *key, const struct node_list *nodes);
+/* Writes an array of the cluster's nodes, with the settings in which they differ. It is empty on a standalone
+ * server, where `nodes` is NULL. */
+void render_nodes(struct writer *w, const char *key, const struct node_list *nodes, const struct access_client *client);
 
 /* ── alerts.c; an alert event is described in notify, which also sends it to webhooks ── */
 

@@ -225,6 +225,10 @@ FAKE(void, alerting_check_certificate, void *arg, const char *subject, uint64_t 
     TRACE(TOPIC_ALERT, "%s expires at %" PRIu64, subject, expiry_us);
 }
 
+FAKE(void, digest_write, const struct config *initial, const struct config *current, struct buf *out)
+{
+}
+
 FAKE(uint64_t, alerting_notifiers_of, const struct alerting *a, const char *name)
 {
     return 1;

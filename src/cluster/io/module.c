@@ -17,6 +17,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "cluster/io/private.h"
+#include "config/digest.h"
 #include "etcd/io/open.h"
 #include "net/sockets.h"
 #include "notify/io/module.h"
@@ -225,6 +226,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     const char *password = settings->files;
     *n = (struct local_node){.deps = *deps,
                              .server_config = settings->config,
+                             .initial_config = settings->config,
                              .role = {.is_joining = true},
                              .time = deps->time,
                              .config = etcd_config(settings->config),
@@ -268,6 +270,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 {
     struct local_node *n = self;
     n->server_config = settings->config;
+    buf_reset(&n->digest);
     read_own_addresses(n);
 }
 
@@ -401,6 +404,17 @@ static void begin_iteration(struct local_node *n)
         cluster_run_checks(n->cluster, n->late.core, n->time);
 }
 
+/* Lets the other nodes compare their settings with those of this one. */
+static void publish_digest(struct local_node *n)
+{
+    if (n->digest.len == 0)
+        digest_write(n->initial_config, n->server_config, &n->digest);
+    if (n->digest.failed)
+        buf_reset(&n->digest);
+    if (n->digest.len > 0)
+        cluster_publish_digest(n->cluster, buf_cstr(&n->digest));
+}
+
 /* Handles an event of the daemon, and updates role.is_leader after each one. */
 static void on_event(void *self, enum module_event event)
 {
@@ -412,6 +426,7 @@ static void on_event(void *self, enum module_event event)
         node_snapshot_tick(n);
     } else if (event == MODULE_SELF_CHECK) {
         node_self_check(n);
+        publish_digest(n);
     } else if (event == MODULE_CERTIFICATE_CHECK) {
         etcd_client_check_certificates(n->etcd, alerting_check_certificate, n->late.alerting);
     } else if (event == MODULE_ADDRESSES_CHANGED) {
@@ -485,6 +500,7 @@ static void fini(void *self)
     struct local_node *n = self;
     cluster_free(n->cluster); /* Cancels its watch, so the etcd client must still exist. */
     buf_fini(&n->own_addresses);
+    buf_fini(&n->digest);
     buf_fini(&n->snapshot.file.nodes);
     peers_free(n->peers);
     etcd_client_free(n->etcd);

@@ -53,6 +53,8 @@ struct local_node {
     struct cluster_module_deps deps;
     struct cluster_module_late_deps late; /* Zero until cluster_module_connect. */
     const struct config *server_config;   /* The whole configuration; a reload replaces it. */
+    const struct config *initial_config;
+    struct buf digest; /* Of the settings in force (config/digest.h); empty if it must be computed. */
     struct cluster_role role;
     struct etcd *etcd;
     struct peers *peers;

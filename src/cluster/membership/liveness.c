@@ -21,6 +21,7 @@ static bool report_owner(const struct node_list *list, const struct owner *owner
     *out = (struct node_report){.address = node_has_session(n) ? n->address : NULL,
                                 .is_leader = n == leader_node(m),
                                 .is_forgotten = n->is_forgotten,
+                                .digest = n->digest,
                                 .n_instances = n->n_instances};
     return node_is_listed(n);
 }

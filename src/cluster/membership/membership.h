@@ -51,6 +51,7 @@ struct node {
     bool was_reached;       /* It has replied to such a ping, and the other nodes have not been informed yet. */
     char forget_mark[PEER_TOKEN_MAX]; /* See store/forget.c; "" if there is none. */
     bool is_forgotten;                /* By that mark, the node is gone on purpose, or its current process will go. */
+    char *digest;                     /* Its settings that should agree (config/digest.h), or NULL; owned. */
     struct heartbeat heartbeat;
     char name[];
 };
@@ -79,7 +80,9 @@ bool node_has_session(const struct node *n);
 bool node_is_working_peer(const struct node *n); /* It is another node, has a session and responds. */
 /* Returns true if it is this node, has a session, owns instances, or has left recently and is not forgotten. */
 bool node_is_listed(const struct node *n);
-void node_set_forget_mark(struct node *n, const char *mark, size_t len); /* A `len` of 0 removes the mark. */
+enum node_fact { NODE_FORGET_MARK, NODE_DIGEST }; /* What the key-value state says about a node. */
+/* Applies a new value, where a `len` of 0 removes it. Returns 0, or ERR_NOMEM unless it is a removal. */
+int node_fact_event(struct node *n, enum node_fact which, const char *value, size_t len) MUST_CHECK;
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;

@@ -54,6 +54,7 @@ void membership_free(struct membership *m)
     LIST_FOR_EACH_SAFE (struct node, n, &m->nodes, link) {
         free(n->address);
         free(n->token);
+        free(n->digest);
         free(n);
     }
     map_fini(&m->nodes_by_name);
@@ -156,10 +157,26 @@ static bool mark_applies(const struct node *n)
     return !node_has_session(n) || strcmp(n->forget_mark, n->token) == 0;
 }
 
-void node_set_forget_mark(struct node *n, const char *mark, size_t len)
+static int set_digest(struct node *n, const char *value, size_t len)
 {
-    (void)snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, mark);
+    char *digest = NULL;
+    if (len > 0) {
+        digest = strndup(value, len);
+        if (digest == NULL)
+            return ERR_NOMEM;
+    }
+    free(n->digest);
+    n->digest = digest;
+    return 0;
+}
+
+int node_fact_event(struct node *n, enum node_fact which, const char *value, size_t len)
+{
+    if (which == NODE_DIGEST)
+        return set_digest(n, value, len);
+    (void)snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, value);
     n->is_forgotten = mark_applies(n);
+    return 0;
 }
 
 void node_count_instance(struct node *n, int change)

@@ -271,6 +271,8 @@ int event_for_node(struct cluster_store *s, const char *name, const struct etcd_
     owner->generation = s->replica.generation;
     s->audit.has_node_changed = true;
     int rc = node_event(owner->node, kv, is_delete);
+    if (rc == 0)
+        rc = cluster_kv_recall_digest(s, owner->node);
     if (rc != 0)
         return rc;
     if (!node_has_session(owner->node))

@@ -35,20 +35,6 @@ int cluster_store_forget(struct cluster_store *s, const char *name, struct err *
     return 0;
 }
 
-int forget_event(struct cluster_store *s, const char *key, const char *value, size_t len)
-{
-    if (strncmp(key, KV_FORGOTTEN, strlen(KV_FORGOTTEN)) != 0)
-        return 0;
-    const char *name = key + strlen(KV_FORGOTTEN);
-    if (!node_name_is_valid(name))
-        return 0;
-    struct node *n = node_find_or_add(s->membership, name);
-    if (n == NULL)
-        return ERR_NOMEM;
-    node_set_forget_mark(n, value, len);
-    return 0;
-}
-
 /* Deletes a mark under this node's name that was not meant for this process. */
 static void delete_outdated_mark(struct cluster_store *s)
 {
@@ -57,8 +43,7 @@ static void delete_outdated_mark(struct cluster_store *s)
     if (self->forget_mark[0] == '\0' || self->is_forgotten)
         return;
     mark_key(self->name, key);
-    bool is_queued = kv_find(&s->kv.unsaved, key) != NULL || kv_find(&s->kv.sending, key) != NULL;
-    if (!is_queued)
+    if (!cluster_kv_is_queued(s, key))
         (void)!cluster_kv_put(&s->interface, key, "", 0); /* If out of memory, the next iteration tries again. */
 }
 
@@ -72,7 +57,8 @@ static void on_purged(void *arg, int code, const char *reason, const struct etcd
 /* Deletes the keys that a node has left behind, unless it has returned. */
 static void purge(struct cluster_store *s, const struct node *n)
 {
-    static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED, KEY_STATE SENDERS_KEY};
+    static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED, KEY_STATE KV_DIGEST,
+                                              KEY_STATE SENDERS_KEY};
     enum { N_KEYS = sizeof(directories) / sizeof(directories[0]) };
     struct etcd *etcd = s->ctx->deps.etcd;
     char node_key[KEY_MAX], keys[N_KEYS][KEY_MAX];

@@ -71,6 +71,22 @@ int cluster_store_save_reached(struct cluster_store *s, const struct node *n)
     return cluster_kv_put(&s->interface, key, self, strlen(self));
 }
 
+bool cluster_kv_is_queued(const struct cluster_store *s, const char *key)
+{
+    return kv_find(&s->kv.sending, key) != NULL || kv_find(&s->kv.unsaved, key) != NULL;
+}
+
+void cluster_store_publish_digest(struct cluster_store *s, const char *digest)
+{
+    char key[KV_KEY_MAX];
+    const struct node *self = membership_self(s->membership);
+    if (!cluster_store_is_current(s) || (self->digest != NULL && strcmp(self->digest, digest) == 0))
+        return;
+    (void)snprintf(key, sizeof(key), KV_DIGEST "%s", self->name);
+    if (!cluster_kv_is_queued(s, key))
+        (void)!cluster_kv_put(&s->interface, key, digest, strlen(digest)); /* The next call tries again. */
+}
+
 bool cluster_store_is_writing_kv(const struct cluster_store *s)
 {
     return s->kv.is_pending;
@@ -177,18 +193,47 @@ void cluster_kv_begin(struct cluster_store *s)
 
 /* ── replication ── */
 
-/* Reports a value from etcd to forget.c and, unless this node has a newer, uncommitted value for the key, to the
+/* Passes a value about a node to the membership, and ignores other keys. Returns 0 or ERR_NOMEM. */
+static int report_node_fact(struct cluster_store *s, const char *key, const char *value, size_t len)
+{
+    static const char *const directories[] = {[NODE_FORGET_MARK] = KV_FORGOTTEN, [NODE_DIGEST] = KV_DIGEST};
+    for (enum node_fact which = NODE_FORGET_MARK; which <= NODE_DIGEST; which++) {
+        size_t prefix_len = strlen(directories[which]);
+        if (strncmp(key, directories[which], prefix_len) != 0 || !node_name_is_valid(key + prefix_len))
+            continue;
+        struct node *n = node_find(s->membership, key + prefix_len);
+        if (n == NULL && which == NODE_DIGEST)
+            return 0; /* Adding the node would list it as failed. If it joins, event_for_node finds the digest. */
+        if (n == NULL)
+            n = node_find_or_add(s->membership, key + prefix_len);
+        if (n == NULL)
+            return ERR_NOMEM;
+        return node_fact_event(n, which, value, len);
+    }
+    return 0;
+}
+
+/* Reports a value from etcd to the membership and, unless this node has a newer, uncommitted value for the key, to the
  * callback. Returns 0 or the first error. */
 static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
 {
     const struct cluster_deps *deps = &s->ctx->deps;
-    int rc = forget_event(s, key, value, len);
+    int rc = report_node_fact(s, key, value, len);
     if (rc != 0)
         return rc;
-    bool is_newer_here = kv_find(&s->kv.sending, key) != NULL || kv_find(&s->kv.unsaved, key) != NULL;
-    if (deps->kv_changed == NULL || is_newer_here)
+    if (deps->kv_changed == NULL || cluster_kv_is_queued(s, key))
         return 0;
     return deps->kv_changed(deps->kv_arg, key, value, len);
+}
+
+int cluster_kv_recall_digest(struct cluster_store *s, struct node *n)
+{
+    char key[KV_KEY_MAX];
+    (void)snprintf(key, sizeof(key), KV_DIGEST "%s", n->name);
+    const struct kv_entry *entry = kv_find(&s->kv.stored, key);
+    if (entry == NULL || n->digest != NULL)
+        return 0;
+    return node_fact_event(n, NODE_DIGEST, entry->data, entry->len);
 }
 
 static void remove_value(struct cluster_store *s, struct kv_entry *entry)

@@ -157,15 +157,14 @@ int cleanup_delete_key(struct cluster_store *s, const struct key *k) MUST_CHECK;
 /* ── forget.c ── */
 #define KV_FORGOTTEN KV_ANY_NODE_PREFIX "forgotten/" /* + NODE: an operator has removed that node on purpose. */
 
-/* Applies a change of the key-value state, where a `len` of 0 is a deletion. Ignores other keys than the marks. Returns
- * 0 or ERR_NOMEM. */
-int forget_event(struct cluster_store *s, const char *key, const char *value, size_t len);
 /* Deletes this node's mark if it is outdated and, on the leader, the keys of forgotten nodes. */
 void forget_begin(struct cluster_store *s);
 
 /* ── kv.c ── */
 #define KV_REACHED KV_ANY_NODE_PREFIX "reached/" /* + NODE: a write shows that a peer has just reached that node. */
+#define KV_DIGEST  KV_ANY_NODE_PREFIX "digest/"  /* + NODE: the digest of that node's settings (config/digest.h). */
 
+bool cluster_kv_is_queued(const struct cluster_store *s, const char *key); /* This node has an uncommitted value. */
 int cluster_kv_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
 void cluster_kv_free(struct cluster_store *s);
 /* Implements store_vtable.kv_put: queues the value for a later write to etcd. Returns 0, the error of kv_set, or
@@ -181,6 +180,8 @@ void cluster_kv_drop_if_other_leads(struct cluster_store *s);
 /* Applies an event for `key` below KEY_STATE to the replica, and reports a changed value to the kv_changed callback. An
  * empty value counts as a delete, and an oversized one is ignored. Returns 0 or ERR_NOMEM. */
 int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+/* Gives the node its digest, if that arrived before the node was known. Returns 0 or ERR_NOMEM. */
+int cluster_kv_recall_digest(struct cluster_store *s, struct node *n) MUST_CHECK;
 void cluster_kv_sweep(struct cluster_store *s); /* Removes the values that a completed resync did not find. */
 
 #endif

@@ -78,6 +78,7 @@ void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspende
 /* Queues a write to etcd that tells all nodes that `n` has replied to a ping although it has no session, which restarts
  * its grace period. Returns 0 or an error. */
 int cluster_store_save_reached(struct cluster_store *s, const struct node *n);
+void cluster_store_publish_digest(struct cluster_store *s, const char *digest); /* See cluster_publish_digest. */
 /* See cluster_forget. */
 int cluster_store_forget(struct cluster_store *s, const char *name, struct err *e) MUST_CHECK;
 /* Returns true while a transaction of key-value state is in flight. */

@@ -18,6 +18,8 @@ function silence_line({service, remaining_ms, note}) {
   return h("li", {}, `Alerts for ${service} are silenced for ${left}${note ? `: ${note}` : "."}`)
 }
 
+const NODE_STATES = {live: "passing", leaving: "warning"}
+
 function draw() {
   if (!server) return
   setText($("node"), `${server.node}${server.not_ready_reason ? `: ${server.not_ready_reason}` : ""}`)
@@ -28,7 +30,9 @@ function draw() {
     h("h2", {}, `Cluster: ${live} of ${plural(nodes.length, "node")} live`),
     h("p", {}, server.not_ready_reason ? `This node is not ready: ${server.not_ready_reason}` : ""),
     h("ul", {}, ...nodes.map(({name, state}) =>
-      h("li", {class: "state", "data-state": state === "live" ? "passing" : "critical"}, `${name} ${state}`))))
+      h("li", {class: "state", "data-state": NODE_STATES[state] ?? "critical"}, `${name} ${state}`))),
+    ...nodes.filter(({differs_from}) => differs_from).map(({name, differs_from, differences}) =>
+      h("p", {}, `Node ${name} differs from node ${differs_from} in ${differences.join(", ")}.`)))
   $("silences").replaceChildren(...server.silences.filter((s) => !selected || covers(s.service, selected)).map(silence_line))
 }
 
