@@ -36,9 +36,9 @@ packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound n
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
 # This conflicts with systemd-resolved, which has a program of the same name, so it is unpacked separately and later.
 packages_unpacked_last="resolvconf"
-# make check-engines, on Debian 12. They are unpacked because installing Docker starts it.
+# make check-engines and check-agent, on Debian 12. They are unpacked because installing Docker starts it.
 packages_engines="docker.io docker-compose containerd runc podman conmon netavark aardvark-dns slirp4netns iptables
-    golang-github-containers-common golang-github-containers-image busybox-static"
+    golang-github-containers-common golang-github-containers-image busybox-static nginx"
 
 # Prints the libraries, the Python modules and the PostgreSQL server that apt would install with the packages of the
 # list $1. Their names differ between releases.

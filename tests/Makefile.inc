@@ -51,10 +51,17 @@ check-interop: rollcalld rollcall
 
 # Tests with Docker and Podman, which are unpacked in ENGINES unless they are already there.
 ENGINES = $(abs_builddir)/engines
-EXTRA_DIST += tests/system/engines
-.PHONY: check-engines
+EXTRA_DIST += tests/lib/engines
+with_engines = $(srcdir)/tests/lib/engines "$(ENGINES)"
+.PHONY: check-engines check-agent
 check-engines: rollcalld rollcall
-	$(srcdir)/tests/system/engines "$(ENGINES)"
+	$(with_engines) $(srcdir)/tests/system/run -m engines $(srcdir)/tests/system/cli/test_engines.py
+
+# Debian 12 has Compose 1. With micromamba, the tests also run the current Compose.
+check-agent: rollcalld rollcall rollcall-agent
+	! command -v micromamba >/dev/null || $(srcdir)/tests/lib/peers "$(PEERS)" docker-compose
+	ROLLCALL_TEST_PEERS="$(PEERS)" $(with_engines) $(srcdir)/tests/system/run -m engines -rP --show-capture=stdout \
+		$(srcdir)/tests/system/agent/engines
 
 # Compile checks against other C libraries. The old glibc is installed in SYSROOT unless it is already there.
 SYSROOT = $(abs_builddir)/sysroot

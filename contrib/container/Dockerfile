@@ -1,4 +1,4 @@
-# The server and the client. Build it at the top of the source tree:
+# The server, the client and the agent. Build it at the top of the source tree:
 #
 #     docker build -f contrib/container/Dockerfile -t rollcall .
 #

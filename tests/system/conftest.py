@@ -43,7 +43,7 @@ TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib
 OPT_IN_MARKERS = {
     "soak": "takes too long for `make check`; run by `make soak`",
     "interop": "needs programs from conda-forge; run by `make check-interop`",
-    "engines": "runs Docker and Podman; run by `make check-engines`",
+    "engines": "runs Docker and Podman; run by `make check-engines` or `make check-agent`",
 }
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.

@@ -92,7 +92,7 @@ def test_docker(make_host):
     host.path("/run/compose.yaml").write_text(json.dumps({"services": services}))
     assert_resolved(host.shell("docker-compose -f /run/compose.yaml run -T app"))
 
-    host.stop_docker()  # As at boot, rollcalld starts before the bridge exists.
+    host.stop_engine("docker")  # As at boot, rollcalld starts before the bridge exists.
     host.run("ip", "link", "delete", "docker0")
     host.server.restart()
     host.start_docker()
@@ -139,7 +139,7 @@ def test_setting_of_docker(make_host):
     host.path(listen["file"]).write_text(listen["lines"])
     host.server.restart()
     host.path(setting["file"]).write_text(setting["lines"])
-    host.stop_docker()
+    host.stop_engine("docker")
     host.start_docker()
     assert_no_findings(host)
     assert_all_networks_resolve(host, "docker")

@@ -5,20 +5,27 @@
     host.container("docker", "nslookup example.org", "--network host")
     host.close()
 
-The programs come from the directory ROLLCALL_TEST_ENGINES, which tests/system/engines fills. Overlays put them in /usr
+The programs come from the directory ROLLCALL_TEST_ENGINES, which tests/lib/engines fills. Overlays put them in /usr
 and make /etc private. The engines run in a PID namespace, so that none of their processes outlives close()."""
 
+import contextlib
 import glob
+import http.client
+import json
 import os
 import shlex
+import signal
+import socket
 import subprocess
 from pathlib import Path
 
+import processes
 from hosts import Namespace
 from waiting import TIMEOUT_S, wait_until
 
 IMAGE = "localhost/tiny:1"
 PROGRAMS = {"docker": "/usr/sbin/dockerd /usr/bin/dockerd", "podman": "/usr/bin/podman"}
+SOCKETS = {"docker": "/run/docker.sock", "podman": "/run/podman/podman.sock"}
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/run"}
 USER = 64010  # runs rootless Podman
 
@@ -30,10 +37,12 @@ for directory in usr etc; do
         -o lowerdir=$1/$directory:/$directory,upperdir=/run/overlay/$directory,workdir=/run/overlay/$directory.work
 done
 mount -t tmpfs none /var/lib
-rm -rf /etc/resolv.conf /etc/docker/daemon.json
-mkdir -p /run/image/bin /etc/docker
+rm -rf /etc/resolv.conf /etc/docker/daemon.json /etc/rollcall
+mkdir -p /run/image/bin /run/image/www /etc/docker /run/podman
+echo ok >/run/image/www/index.html
 cp "$(find "$1" -type f -name busybox -path '*bin/*')" /run/image/bin
-for applet in nslookup sh sleep; do ln -s busybox /run/image/bin/$applet; done
+for applet in httpd nslookup rm sh sleep test touch; do ln -s busybox /run/image/bin/$applet; done
+ln -s usr/lib usr/lib64 /run/image # for containers that mount the host's /usr
 tar -C /run/image -cf /run/image.tar .
 for program in iptables ip6tables iptables-save iptables-restore; do ln -sf xtables-nft-multi /usr/sbin/$program; done
 """
@@ -51,9 +60,9 @@ FILES = {
 class EngineHost(Namespace):
     def __init__(self, directory, engines):
         super().__init__()
-        self.log_path = directory / "dockerd.log"
+        self.log_path = directory / "engines.log"
         self.cgroup = f"/rollcall-test-{os.getpid()}"
-        self.dockerd = None
+        self.daemons = {}
         self.run("ip", "link", "set", "lo", "up")
         with self:
             self.files = self._hold(["unshare", "--mount"], MOUNTS)
@@ -88,21 +97,49 @@ class EngineHost(Namespace):
         assert done.returncode == 0 or not check, f"{script}\n{done.stdout}{done.stderr}"
         return done.stdout
 
-    def start_docker(self):
+    def api(self, engine, method, path, body=None):
+        """Sends a request to the Docker API, which is much faster than running a client. Returns the decoded body."""
+        with contextlib.closing(http.client.HTTPConnection("engine")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(TIMEOUT_S)
+            connection.sock.connect(str(self.path(SOCKETS[engine])))
+            connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            text = response.read()
+        assert response.status < 400, f"{method} {path}: {text}"
+        return json.loads(text) if text else None
+
+    def _start_daemon(self, engine, *command):
         with self.log_path.open("ab") as log:
-            self.dockerd = subprocess.Popen([*self.inside, "dockerd", "--storage-driver=vfs",
-                                             f"--cgroup-parent={self.cgroup}"],
-                                            env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.daemons[engine] = subprocess.Popen([*self.inside, *command], env=ENVIRONMENT, stdin=subprocess.DEVNULL,
+                                                    stdout=log, stderr=log)
 
         def is_ready():
-            assert self.dockerd.poll() is None, self.log_path.read_text()
-            return self.shell(f"docker import /run/image.tar {IMAGE}", check=False)
+            assert self.daemons[engine].poll() is None, self.log_path.read_text()
+            with contextlib.suppress(FileNotFoundError, ConnectionError):
+                return self.api(engine, "GET", "/version")
 
-        wait_until(is_ready, what="Docker has started")
+        wait_until(is_ready, what=f"{engine} has started")
 
-    def stop_docker(self):
-        self.shell("kill $(cat /run/docker.pid)")
-        self.dockerd.wait(TIMEOUT_S)
+    def start_docker(self):
+        is_first_start = "docker" not in self.daemons
+        self._start_daemon("docker", "dockerd", "--storage-driver=vfs", f"--cgroup-parent={self.cgroup}")
+        if is_first_start:
+            self.shell(f"docker import /run/image.tar {IMAGE}")
+
+    def start_podman(self):
+        """Starts Podman's API service, which containers do not need."""
+        if "podman" not in self.daemons:
+            self.prepare_podman()
+        self._start_daemon("podman", "podman", "system", "service", "--time=0", f"unix://{SOCKETS['podman']}")
+
+    def start_engine(self, engine):
+        {"docker": self.start_docker, "podman": self.start_podman}[engine]()
+
+    def stop_engine(self, engine):
+        daemon, = processes.children(self.daemons[engine].pid)  # nsenter does not pass signals on.
+        os.kill(daemon, signal.SIGTERM)
+        self.daemons[engine].wait(TIMEOUT_S)
 
     def prepare_podman(self):
         self.shell(f"podman import /run/image.tar {IMAGE}")
@@ -134,9 +171,13 @@ class EngineHost(Namespace):
         return True
 
     def close(self):
+        # In a version 1 cgroup, not even SIGKILL ends a paused container.
+        for state in glob.glob(f"/sys/fs/cgroup/freezer{self.cgroup}/*/freezer.state"):
+            with contextlib.suppress(OSError):
+                Path(state).write_text("THAWED")
         for process in (self.processes, self.files):
             process.communicate(timeout=TIMEOUT_S)
-        if self.dockerd is not None:
-            self.dockerd.wait(TIMEOUT_S)
+        for daemon in self.daemons.values():
+            daemon.wait(TIMEOUT_S)
         wait_until(self._remove_cgroups, what="the cgroups are removed")
         super().close()
