@@ -66,6 +66,10 @@ bench-cluster: rollcalld $(bench_tools)
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
 
+.PHONY: bench-agent
+bench-agent: rollcalld rollcall rollcall-agent
+	$(with_engines) $(bench_run) agent
+
 # Requires root. The PID namespace ends all programs of the benchmark if it is killed.
 .PHONY: bench-failover
 bench-failover: rollcalld
