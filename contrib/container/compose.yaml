@@ -51,7 +51,6 @@ services:
     depends_on: [server]
     command: rollcall agent
     user: "0:5380" # the owner of the socket
-    hostname: compose # A new agent container takes over the instances that were registered under this name.
     environment:
       ROLLCALL_SERVER: 172.28.53.253:5380
       ROLLCALL_TOKEN_FILE: /secrets/token
