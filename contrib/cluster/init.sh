@@ -12,6 +12,7 @@ is_standalone() { is_active rollcalld && [ ! -e "$state/applied/node" ]; }
 # Writes the standalone server's backup to $tmp/backup.json. The file is missing if there is nothing to save.
 read_standalone() {
     local output status=0
+    rm -f "$tmp/backup.json"
     output=$(ask_standalone backup "$tmp/backup.json" 2>&1) || status=$?
     if [ $status -ne 0 ] && [ $status -ne 4 ]; then
         fail "cannot read the registrations of the running server; name an admin token with --token-file: $output"
