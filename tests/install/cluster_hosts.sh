@@ -23,7 +23,7 @@ create_network() {
 # Starts a newly installed host.
 boot() {
     directory=$work/hosts/$1
-    mkdir -p "$directory/upper" "$directory/work" "$directory/root" "$cgroup/$1"
+    mkdir -p "$directory/upper" "$directory/work" "$directory/root"
     mount -t overlay -o "lowerdir=$work/root,upperdir=$directory/upper,workdir=$directory/work,volatile" overlay \
         "$directory/root"
     echo "$1" >"$directory/root/etc/hostname"
@@ -36,6 +36,12 @@ boot() {
     ip -n "$1" address add "$(address_of "$1")/24" dev eth0
     ip -n "$1" link set eth0 up
     ip -n "$1" route add default via $gateway
+    power_on "$1"
+}
+
+power_on() {
+    directory=$work/hosts/$1
+    mkdir "$cgroup/$1"
     sh -c 'echo $$ >"$0/cgroup.procs" && exec "$@"' "$cgroup/$1" nsenter --net="/run/netns/$1" \
         unshare --mount-proc --pid --fork --uts --ipc --cgroup \
         "$top/tests/install/enter" "$directory/root" /lib/systemd/systemd >"$directory/console" 2>&1 &
@@ -48,12 +54,16 @@ wait_for_boot() {
     done
 }
 
-# Disconnects a host, kills it and discards its disk.
-destroy() {
-    ip link delete "to-$1"
+power_off() {
     echo 1 >"$cgroup/$1/cgroup.kill"
     eventually grep -q 'populated 0' "$cgroup/$1/cgroup.events"
     find "$cgroup/$1" -depth -type d -delete
+}
+
+# Disconnects a host, kills it and discards its disk.
+destroy() {
+    ip link delete "to-$1"
+    power_off "$1"
     ip netns delete "$1"
     umount -l "$work/hosts/$1/root"
     rm -rf "$work/hosts/$1"
