@@ -26,6 +26,7 @@ libcluster_a_SOURCES = \
 	src/cluster/membership/nodes.c \
 	src/cluster/membership/private.h \
 	src/cluster/membership/session.c \
+	src/cluster/membership/timing.c \
 	src/cluster/store/adopt.c \
 	src/cluster/store/audit.c \
 	src/cluster/store/barrier.c \

@@ -187,13 +187,26 @@ void cluster_preload_nodes(struct cluster *c, const char *text)
     }
 }
 
+void cluster_set_timing(struct cluster *c, const struct cluster_options *o)
+{
+    struct cluster_options *current = &c->ctx.options;
+    bool changes_staleness = current->max_staleness_ms != o->max_staleness_ms;
+    current->session_ms = o->session_ms;
+    current->max_staleness_ms = o->max_staleness_ms;
+    current->stale_ms = o->stale_ms;
+    current->grace_ms = o->grace_ms;
+    if (changes_staleness)
+        cluster_store_read_soon(c->store);
+    context_wake(&c->ctx);
+}
+
 /* ── each event loop iteration ── */
 
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
 {
     context_begin(&c->ctx, boot_ms, wall_us);
     if (cluster_store_knows_format(c->store))
-        session_begin(c->membership);
+        session_begin(c->membership, cluster_store_age_ms(c->store));
     cluster_store_begin(c->store);
     liveness_begin(c->membership, cluster_store_progress(c->store));
     if (cluster_store_is_current(c->store))
@@ -276,7 +289,7 @@ bool cluster_is_ready(const struct cluster *c)
 
 bool cluster_is_behind(const struct cluster *c)
 {
-    return cluster_store_age_ms(c->store) >= c->ctx.options.max_staleness_ms;
+    return cluster_store_age_ms(c->store) >= c->ctx.staleness_ms;
 }
 
 bool cluster_is_stale(const struct cluster *c)

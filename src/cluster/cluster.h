@@ -57,6 +57,9 @@ struct cluster_deps { /* All pointers are borrowed for the lifetime of the clust
     /* Optional log callback. `level` is an enum log_level. */
     void (*log)(void *arg, int level, const char *event, const char *subject, const char *reason);
     void *log_arg;
+    /* Optional. Receives the slack that leases need from now on (rule 4), before any later update can be polled. */
+    void (*slack_changed)(void *arg, uint32_t slack_ms);
+    void *slack_arg;
     /* Optional callback for changes to the key-value state, which may include this node's own. A length of 0 means that
      * the key was deleted. If the callback returns ERR_NOMEM, the change is delivered again. */
     kv_visit_fn *kv_changed;
@@ -69,6 +72,8 @@ int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps
 /* Cancels the watch and frees the node. Call it after freeing the registry and before freeing the etcd client and the
  * peers. The callbacks of pending calls must not run afterwards. Accepts NULL. */
 void cluster_free(struct cluster *c);
+/* Takes session_ms, max_staleness_ms, stale_ms and grace_ms from `o`. No lease expires early as a result (rule 11). */
+void cluster_set_timing(struct cluster *c, const struct cluster_options *o);
 
 /* The cluster as a shared store for the core. The vtable's open, close and load are not used. */
 extern const struct store_vtable store_cluster;

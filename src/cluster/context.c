@@ -24,6 +24,7 @@ int context_init(struct cluster_context *ctx, const struct cluster_options *o, c
                  void (*on_recovered)(struct cluster_context *ctx))
 {
     *ctx = (struct cluster_context){.options = *o, .deps = *deps, .rng.state = o->seed, .on_recovered = on_recovered};
+    ctx->staleness_ms = o->max_staleness_ms;
     ctx->strings = malloc(strlen(o->prefix) + 1 + strlen(o->node) + 1 + strlen(o->address) + 1);
     if (ctx->strings == NULL)
         return ERR_NOMEM;

@@ -13,7 +13,8 @@
 
 struct cluster_context {
     struct cluster_options options;
-    char *strings; /* Owned storage for the strings in `options`. */
+    uint32_t staleness_ms; /* The max_staleness in use, which follows that of `options` when it is safe (rule 11). */
+    char *strings;         /* Owned storage for the strings in `options`. */
     size_t prefix_len;
     struct cluster_deps deps;
     struct rng rng;

@@ -134,24 +134,24 @@ static const struct option options[] = {
      .help = "Address at which other nodes connect to this node's rollcall protocol listener, as address:port. If "
              "empty, the first non-loopback address in [registry] listen is used. Required if the node listens only on "
              "wildcard or loopback addresses."},
-    {"etcd", "session", &option_seconds, AT(session_s), .value = "6s", .min = 2 * SECOND, .max = HOUR, .is_fixed = true,
+    {"etcd", "session", &option_seconds, AT(session_s), .value = "6s", .min = 2 * SECOND, .max = HOUR,
      .sharing = OPTION_SHARED,
      .help =
          "Timeout of this node's etcd session. If the node does not contact etcd for this long, other nodes take over "
          "the leases and health checks of its instances. The instances remain in DNS responses in the meantime."},
     {"etcd", "max_staleness", &option_duration, AT(max_staleness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
-     .is_fixed = true, .sharing = OPTION_SHARED,
+     .sharing = OPTION_SHARED,
      .help = "Maximum time since this node last confirmed that its copy of the registry matches etcd. Beyond it, the "
              "node rejects writes and lease renewals and suspends lease expiry, and clients should retry on another "
-             "node. DNS queries are still answered. Must not exceed half of the session option."},
-    {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
-     .sharing = OPTION_SHARED,
+             "node. DNS queries are still answered. Must not exceed half of the session option. A lease that is not "
+             "renewed expires later by the largest value of any node."},
+    {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .sharing = OPTION_SHARED,
      .help = "Time without synchronization with etcd after which this node adds the Extended DNS Error \"Stale "
              "Answer\" to its responses. Queries are still answered. 0 disables the marking."},
     {"etcd", "node_grace", &option_duration, AT(node_grace_ms), .value = "15s", .min = 2000, .max = DAY,
-     .is_fixed = true, .sharing = OPTION_SHARED,
+     .sharing = OPTION_SHARED,
      .help = "Time for which a node must be without an etcd session and unreachable for its peers before its "
-             "host-bound instances turn critical. It should cover a restart, and be the same on all nodes. "
+             "host-bound instances turn critical. It should cover a restart. "
              "If the host does not even refuse connections, the instances that their services can spare leave DNS "
              "after about 6 seconds instead."},
     {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",

@@ -339,7 +339,9 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
         plan_free(r, &plan);
         return rc;
     }
+    uint32_t slack_ms = r->options.lease_slack_ms;
     r->options = *o;
+    r->options.lease_slack_ms = slack_ms;
     for (size_t i = 0; i < plan.n; i++) {
         apply_plan(r, &plan.plans[i], now_ms, out);
         plan.plans[i].is_new = false;

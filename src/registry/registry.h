@@ -54,7 +54,7 @@ struct registry_options {
     uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
     bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
     bool is_partial;         /* It holds only one host's instances, so every service counts as able to spare one. */
-    uint32_t lease_slack_ms; /* In a cluster, extra time before the owning node expires a lease. */
+    uint32_t lease_slack_ms; /* The first value for registry_set_lease_slack. A reload ignores it. */
     uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
     uint32_t flap_window_ms, flap_hold_ms;
 };
@@ -152,6 +152,8 @@ int registry_new(const struct registry_options *o, const struct service_policy *
                  uint64_t key, uint64_t now_ms, struct registry **out) MUST_CHECK;
 /* Frees the registry, including pending operations. Accepts NULL. */
 void registry_free(struct registry *r);
+/* Sets the extra time before the owning node of a cluster expires a lease. It applies from each lease's next start. */
+void registry_set_lease_slack(struct registry *r, uint32_t slack_ms);
 typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
 /* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
 void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);

@@ -11,8 +11,9 @@ from expiry import ExpiryModel
 from explore import explore
 from health import ConfirmationModel, OverlayModel
 from timeout import TimeoutModel
+from timing import TimingModel
 
-MODELS = (ExpiryModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel)
+MODELS = (ExpiryModel, TimingModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel)
 
 
 def print_counterexample(result):

@@ -215,9 +215,35 @@ static void make_core(struct node *n)
     must(rc == 0);
 }
 
+static void on_slack_changed(void *arg, uint32_t slack_ms)
+{
+    struct node *n = arg;
+    if (n->all->disabled_rule != DISABLE_SLACK && n->all->disabled_rule != DISABLE_ANNOUNCEMENT)
+        registry_set_lease_slack(n->registry, slack_ms);
+}
+
+/* Returns the common options, with random timing if the nodes differ in it. */
+static struct cluster_options choose_options(struct nodes *all)
+{
+    struct cluster_options o = all->options;
+    if (!all->has_mixed_timing)
+        return o;
+    if (rng_chance(&all->rng, 600))
+        o.max_staleness_ms = 400 + 100 * rng_below(&all->rng, 4);
+    if (rng_chance(&all->rng, 500))
+        o.session_ms = 2000;
+    return o;
+}
+
+void node_change_timing(struct node *n)
+{
+    const struct cluster_options o = choose_options(n->all);
+    cluster_set_timing(n->cluster, &o);
+}
+
 void node_start(struct node *n)
 {
-    struct cluster_options o = n->all->options;
+    struct cluster_options o = choose_options(n->all);
     must(!n->is_up);
     n->is_up = true;
     n->is_leaving = false;
@@ -234,10 +260,14 @@ void node_start(struct node *n)
                                       .wake = request_wakeup,
                                       .wake_arg = n,
                                       .log = n->all->callbacks.log != NULL ? on_log : NULL,
-                                      .log_arg = n};
+                                      .log_arg = n,
+                                      .slack_changed = on_slack_changed,
+                                      .slack_arg = n};
     int rc = cluster_new(&o, &deps, &n->cluster, NULL);
     must(rc == 0);
     make_core(n);
+    if (n->all->disabled_rule != DISABLE_SLACK)
+        registry_set_lease_slack(n->registry, o.max_staleness_ms);
     vtimer_arm(&n->wake, 0);
 }
 

@@ -33,11 +33,12 @@ struct node_callbacks { /* Called during a node's event loop iteration. */
  * violations. */
 enum disabled_rule {
     DISABLE_NONE,
-    DISABLE_FRESHNESS, /* The registry is not paused when its view of etcd is stale. */
-    DISABLE_SLACK,     /* The owner expires an instance at its deadline, without a safety margin. */
-    DISABLE_CAS,       /* etcd skips the compare-and-swap on the instance's revision. */
-    DISABLE_FENCE,     /* etcd accepts a write even if the writer's session has ended. */
-    DISABLE_UNDECIDED, /* A delete that is still in flight is reported to the registry as failed. */
+    DISABLE_FRESHNESS,    /* The registry is not paused when its view of etcd is stale. */
+    DISABLE_SLACK,        /* The owner expires an instance at its deadline, without a safety margin. */
+    DISABLE_CAS,          /* etcd skips the compare-and-swap on the instance's revision. */
+    DISABLE_FENCE,        /* etcd accepts a write even if the writer's session has ended. */
+    DISABLE_UNDECIDED,    /* A delete that is still in flight is reported to the registry as failed. */
+    DISABLE_ANNOUNCEMENT, /* The slack does not cover the max_staleness of other nodes. */
     N_DISABLED_RULES,
 };
 
@@ -54,6 +55,7 @@ struct nodes {
     struct node_links links;
     enum disabled_rule disabled_rule;
     struct cluster_options options; /* Common options; node_start fills in the name, address and seed. */
+    bool has_mixed_timing; /* Each process has its own random timing, of which `options` has the upper bounds. */
     struct registry_options registry;
     struct node *node[NODES_MAX];
     unsigned n;
@@ -129,6 +131,7 @@ void nodes_fini(struct nodes *all); /* Kills the running nodes and frees all nod
 
 void node_start(struct node *n);
 void node_kill(struct node *n);
+void node_change_timing(struct node *n); /* Gives a running process new random timing, as a reload would. */
 /* Starts and returns a second process with the same node name as `n`. Both run until one detects the other and exits.
  * all->node then points to the survivor. */
 struct node *node_replace(struct node *n);

@@ -119,6 +119,7 @@ static void set_options(struct nodes *nodes, const struct simulation_options *o)
                                   .expiry_slice = 100,
                                   .is_shared = true,
                                   .lease_slack_ms = o->disabled_rule != DISABLE_SLACK ? o->max_staleness_ms : 0};
+    nodes->has_mixed_timing = o->has_mixed_timing;
     nodes->disabled_rule = o->disabled_rule;
 }
 

@@ -23,6 +23,7 @@ struct simulation_options {
     enum disabled_rule disabled_rule;
     /* Watches occasionally skip events, as some etcd versions did. Most invariants cannot be checked in this mode. */
     bool has_lossy_watches;
+    bool has_mixed_timing;  /* See struct nodes. */
     bool has_ideal_network; /* Messages have minimal latency and are never lost or repeated. */
 };
 

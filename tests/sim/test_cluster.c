@@ -6,7 +6,7 @@
  *     test_cluster                 runs 500 seeds, then verifies that disabling each protocol rule is detected
  *     test_cluster SEED            runs one seed and prints its trace
  *     test_cluster FROM TO         runs a range of seeds
- *     test_cluster --without RULE [SEED]    disables freshness, slack, swap, fence or undecided */
+ *     test_cluster --without RULE [SEED]    disables freshness, slack, swap, fence, undecided or announcement */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -92,6 +92,11 @@ static void on_fault(struct vtimer *t)
         return;
     simulation_inject(&r->sim, (enum fault)rng_below(rng, n), simulation_random_node(&r->sim),
                       rng_chance(rng, 500) ? 1500000 : 15000000);
+    if (r->sim.options.has_mixed_timing) {
+        struct node *reloaded = simulation_random_node(&r->sim);
+        if (reloaded->is_up)
+            node_change_timing(reloaded);
+    }
     vtimer_arm(t, rng_below(rng, 2 * r->fault_interval_us));
 }
 
@@ -155,6 +160,7 @@ static void run_init(struct run *r, uint64_t seed, enum disabled_rule disabled)
         .rebalance_threshold = rng_chance(&rng, 500) ? 1 : 100,
         .disabled_rule = disabled,
         .has_lossy_watches = rng_chance(&rng, 50),
+        .has_mixed_timing = seed % 3 == 0 && (disabled == DISABLE_NONE || disabled == DISABLE_ANNOUNCEMENT),
     };
     simulation_init(&r->sim, &o, rng_u64(&rng));
     r->fault_interval_us = 300000 + rng_below(&rng, 6000000);
@@ -243,7 +249,8 @@ static bool run(uint64_t seed, enum disabled_rule disabled, enum verbosity verbo
     return ok;
 }
 
-static const char *const rules[N_DISABLED_RULES] = {"", "freshness", "slack", "swap", "fence", "undecided"};
+static const char *const rules[N_DISABLED_RULES] = {"",      "freshness", "slack",       "swap",
+                                                    "fence", "undecided", "announcement"};
 
 /* Returns true if some seed fails with the given rule disabled, which proves that the simulation can detect the
  * violation. */
@@ -276,7 +283,8 @@ static int run_all(void)
     if (IS_SHORT)
         return !ok;
     ok = ok && totals.reads > 1000 && totals.expired > 1000 && totals.adopted > 1000;
-    for (enum disabled_rule disabled = DISABLE_NONE + 1; ok && disabled < N_DISABLED_RULES; disabled++)
+    /* DISABLE_ANNOUNCEMENT takes hundreds of seeds to detect, so it runs only on request. */
+    for (enum disabled_rule disabled = DISABLE_NONE + 1; ok && disabled < DISABLE_ANNOUNCEMENT; disabled++)
         ok = is_detected(disabled);
     return !ok;
 }

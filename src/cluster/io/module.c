@@ -191,18 +191,28 @@ static void read_own_addresses(struct local_node *n)
     n->has_new_addresses = true;
 }
 
+static void on_slack_changed(void *arg, uint32_t slack_ms)
+{
+    registry_set_lease_slack(core_deps(((struct local_node *)arg)->late.core)->registry, slack_ms);
+}
+
+/* Sets the options that a reload can change. */
+static void read_timing(const struct config_etcd *c, struct cluster_options *out)
+{
+    out->session_ms = c->session_s * 1000;
+    out->max_staleness_ms = c->max_staleness_ms;
+    out->stale_ms = c->stale_ms;
+    out->grace_ms = c->node_grace_ms;
+}
+
 /* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0 or the
  * error of cluster_new. */
 static int make_cluster(struct local_node *n, struct err *e)
 {
-    const struct cluster_options o = {
+    struct cluster_options o = {
         .prefix = n->config->prefix,
         .node = n->name,
         .address = n->address,
-        .session_ms = n->config->session_s * 1000,
-        .max_staleness_ms = n->config->max_staleness_ms,
-        .stale_ms = n->config->stale_ms,
-        .grace_ms = n->config->node_grace_ms,
         .compact_ms = n->config->compact_ms,
         .max_proxied = PEERS_PROXIED_MAX,
         .etcd_quota = n->config->quota,
@@ -210,11 +220,14 @@ static int make_cluster(struct local_node *n, struct err *e)
         .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
         .seed = random_u64(),
     };
+    read_timing(n->config, &o);
     const struct cluster_deps deps = {.etcd = n->etcd,
                                       .peers = n->peers,
                                       .wake = main_loop_wake,
                                       .wake_arg = n->deps.main_loop,
                                       .log = on_log,
+                                      .slack_changed = on_slack_changed,
+                                      .slack_arg = n,
                                       .kv_changed = on_kv_changed,
                                       .kv_arg = n};
     return cluster_new(&o, &deps, &n->cluster, e);
@@ -269,8 +282,11 @@ void cluster_module_connect(struct local_node *n, const struct cluster_module_la
 static void reloaded(void *self, const struct module_settings *settings)
 {
     struct local_node *n = self;
+    struct cluster_options timing = {.prefix = NULL};
     n->server_config = settings->config;
     buf_reset(&n->digest);
+    read_timing(etcd_config(settings->config), &timing);
+    cluster_set_timing(n->cluster, &timing);
     read_own_addresses(n);
 }
 

@@ -25,6 +25,7 @@ static int add_copy(struct membership *m, const char *name, const struct node_va
         return ERR_NOMEM;
     (void)snprintf(copy->address, sizeof(copy->address), "%s", value->address);
     (void)snprintf(copy->token, sizeof(copy->token), "%s", value->token);
+    copy->staleness_ms = timing_of_key(value);
     memcpy(copy->name, name, name_size);
     map_insert(&m->copies, &copy->by_name, context_hash(m->ctx, name));
     return 0;
@@ -35,13 +36,20 @@ int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv,
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
     struct key_copy *previous = find_copy(m, name);
+    uint32_t previous_ms = previous != NULL ? previous->staleness_ms : 0;
     if (previous != NULL) {
         map_remove(&m->copies, &previous->by_name);
         free(previous);
     }
-    if (is_delete || strcmp(name, m->self->name) == 0 || !node_parse_key(kv, scratch, &value))
-        return 0;
-    return add_copy(m, name, &value);
+    int rc = 0;
+    bool is_valid = !is_delete && node_parse_key(kv, scratch, &value);
+    if (is_valid && strcmp(name, m->self->name) == 0)
+        timing_inherit(m, &value);
+    else if (is_valid)
+        rc = add_copy(m, name, &value);
+    if (!is_valid || timing_of_key(&value) != previous_ms)
+        timing_update_slack(m);
+    return rc;
 }
 
 const char *copy_token(const struct membership *m, const char *name)

@@ -2,6 +2,7 @@
  * health. The store passes it the events for the keys nodes/NODE, holders/NODE and `leader`.
  *
  *     session.c     this node's etcd lease and node key, whose revision is the fence that every write compares
+ *     timing.c      announces max_staleness, and derives the slack of leases from the announcements
  *     nodes.c       the table of nodes
  *     copies.c      the addresses and tokens of nodes whose sessions ended before this process started
  *     leader.c      leader election
@@ -105,7 +106,8 @@ const struct node *node_find_or_recall(struct membership *m, const char *name);
 
 /* ── this node's session ── */
 
-void session_begin(struct membership *m); /* Opens or renews the session and writes the node key, as needed. */
+/* Opens or renews the session, follows a change of the timing options, and writes the node key, as needed. */
+void session_begin(struct membership *m, uint64_t replica_age_ms);
 /* Returns the node key revision that writes must compare, or 0 if the node cannot write now. */
 int64_t session_fence(const struct membership *m);
 /* Returns the condition that the node key still has the revision `fence`. It points to `key`. */

@@ -15,6 +15,7 @@ static const struct record_field rows[] = {
     {"address", offsetof(struct node_value, address), false},
     {"token", offsetof(struct node_value, token), false},
     {"incarnation", offsetof(struct node_value, incarnation), true},
+    {"staleness_ms", offsetof(struct node_value, staleness_ms), true},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -188,8 +189,10 @@ void node_count_instance(struct node *n, int change)
 
 void node_format_own_key(const struct membership *m, struct buf *out)
 {
-    const struct node_value value = {
-        .address = m->ctx->options.address, .token = m->session.token, .incarnation = m->session.status.incarnation};
+    const struct node_value value = {.address = m->ctx->options.address,
+                                     .token = m->session.token,
+                                     .incarnation = m->session.status.incarnation,
+                                     .staleness_ms = m->timing.announced_ms};
     fields_format(rows, N_ROWS, &value, out);
 }
 

@@ -13,12 +13,14 @@
 struct node_value {
     const char *address, *token;
     uint64_t incarnation;
+    uint64_t staleness_ms; /* See timing_announcement. */
 };
 
 /* The key holders/NODE of another node. */
 struct key_copy {
     struct map_node by_name;
     char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
+    uint32_t staleness_ms;
     char name[];
 };
 
@@ -33,6 +35,8 @@ struct etcd_session {
     struct session_status status;
     char token[PEER_TOKEN_MAX];
     int64_t lease;          /* etcd lease ID, or 0 if there is no session. */
+    int64_t old_lease;      /* A lease of another duration, to revoke once the node key has moved; or 0. */
+    uint32_t lease_ms;      /* The duration that was requested for `lease`. */
     int64_t key_revision;   /* Latest known revision of the node key, or 0 if it does not exist. */
     int64_t copy_revision;  /* The same for its copy below KEY_HOLDERS, until this process has held the key. */
     int64_t event_revision; /* Revision of the latest event for the node key. */
@@ -43,6 +47,13 @@ struct etcd_session {
     uint64_t renew_ms;
     struct retry retry;
     struct name_holder holder;
+};
+
+struct timing {
+    uint32_t configured_ms; /* The max_staleness that the options had in the previous iteration. */
+    uint32_t announced_ms;  /* The max_staleness in the latest write of the node key, which may still be in flight. */
+    uint32_t inherited_ms;  /* That of an earlier process with this name, while it may still be fresh; or 0. */
+    uint64_t changed_ms;    /* When the node key was last written, or the value to announce has changed. */
 };
 
 /* The progress of session_leave. */
@@ -83,6 +94,7 @@ struct membership {
     bool is_list_dirty; /* The version or revision of node_list must be raised. */
 
     struct etcd_session session;
+    struct timing timing;
     struct departure departure;
     struct leader leader;
     struct peer_contact contact;
@@ -98,6 +110,15 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
 /* Handles an event for this node's own key. Sets the fence that writes compare if this is the process's latest write of
  * the key, and clears it otherwise. A delete ends the session, and a key from a newer process supersedes this one. */
 void session_event(struct membership *m, const struct etcd_kv *kv, const struct node_value *value, bool is_delete);
+/* Returns the max_staleness that the node key must announce. It covers the value in use, the configured one, and that
+ * of an earlier process. */
+uint32_t timing_announcement(const struct membership *m);
+uint32_t timing_of_key(const struct node_value *value);
+/* Takes note of a key with this node's name. Its writer may still acknowledge renewals for a while. */
+void timing_inherit(struct membership *m, const struct node_value *value);
+/* Starts to use the configured max_staleness once that is safe. `age_ms` is the age of the replica. */
+void timing_begin(struct membership *m, uint64_t age_ms);
+void timing_update_slack(struct membership *m); /* Reports the largest announcement to cluster_deps.slack_changed. */
 /* Sets this node's host address, and initialises the public node list. */
 void liveness_init(struct membership *m);
 /* Sets the node's host to the IP address in "IP:PORT". A change marks the node list as outdated. */

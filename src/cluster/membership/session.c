@@ -252,6 +252,7 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
     struct node_value value;
     (void)node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
     note_holder(m, &value);
+    timing_inherit(m, &value);
     handle_name_conflict(m, value.incarnation);
 }
 
@@ -276,6 +277,7 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
         return; /* The response is outdated: the key has changed again since. */
     s->has_key = true;
     s->status.had_key = true;
+    m->timing.changed_ms = m->ctx->now_ms;
     s->key_revision = result->header.revision;
 }
 
@@ -289,6 +291,7 @@ static void write_node_key(struct membership *m)
     char key[KEY_MAX], copy[KEY_MAX];
     struct buf value;
     buf_init(&value, 0);
+    m->timing.announced_ms = timing_announcement(m);
     node_format_own_key(m, &value);
     size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);
     const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
@@ -328,7 +331,7 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
     if (code != 0)
         return;
     s->lease = lease;
-    s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RENEWALS_PER_TTL;
+    s->renew_ms = m->ctx->now_ms + s->lease_ms / RENEWALS_PER_TTL;
 }
 
 /* Receives the result of a keepalive. An error brings the next one forward, and a TTL of 0 means that the session has
@@ -344,7 +347,7 @@ static void on_renewed(void *arg, int code, const char *reason, int64_t lease, i
         return;
     context_record_outcome(m->ctx, code, reason);
     if (code != 0)
-        s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RETRIES_PER_TTL;
+        s->renew_ms = m->ctx->now_ms + s->lease_ms / RETRIES_PER_TTL;
     else if (ttl_s == 0)
         drop_session(s);
 }
@@ -355,7 +358,7 @@ static void renew_if_due(struct membership *m)
 {
     struct etcd_session *s = &m->session;
     struct etcd *etcd = m->ctx->deps.etcd;
-    uint32_t interval_ms = m->ctx->options.session_ms / RENEWALS_PER_TTL;
+    uint32_t interval_ms = s->lease_ms / RENEWALS_PER_TTL;
     if (s->lease == 0 || s->is_renewing)
         return;
     if (!context_due_or_schedule(m->ctx, s->renew_ms))
@@ -365,7 +368,31 @@ static void renew_if_due(struct membership *m)
     etcd->vtable->keepalive(etcd, s->lease, interval_ms, on_renewed, m);
 }
 
-void session_begin(struct membership *m)
+/* An old lease that is not revoked expires by itself. */
+static void on_old_lease_revoked(void *arg, int code, const char *reason)
+{
+}
+
+/* Makes session_begin write the node key again if the timing has changed. etcd cannot change the duration of a lease,
+ * so the key moves to a new one. The old one is then revoked, because the key `leader` may be attached to it. */
+static void follow_timing(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    struct etcd *etcd = m->ctx->deps.etcd;
+    if (!s->has_key)
+        return;
+    if (s->old_lease != 0)
+        etcd->vtable->revoke(etcd, s->old_lease, CALL_MS, on_old_lease_revoked, m);
+    s->old_lease = 0;
+    if (s->lease_ms != m->ctx->options.session_ms) {
+        s->old_lease = s->lease;
+        drop_session(s);
+    } else if (m->timing.announced_ms != timing_announcement(m)) {
+        s->has_key = false;
+    }
+}
+
+void session_begin(struct membership *m, uint64_t replica_age_ms)
 {
     struct etcd_session *s = &m->session;
     struct etcd *etcd = m->ctx->deps.etcd;
@@ -373,6 +400,8 @@ void session_begin(struct membership *m)
         return;
     if (s->status.incarnation == 0)
         s->status.incarnation = new_incarnation(m, m->ctx->wall_ms);
+    timing_begin(m, replica_age_ms);
+    follow_timing(m);
     renew_if_due(m);
     if (s->has_key || s->is_pending)
         return;
@@ -385,7 +414,8 @@ void session_begin(struct membership *m)
         write_node_key(m);
     } else {
         s->is_pending = true;
-        etcd->vtable->grant(etcd, m->ctx->options.session_ms / 1000, CALL_MS, on_granted, m);
+        s->lease_ms = m->ctx->options.session_ms;
+        etcd->vtable->grant(etcd, s->lease_ms / 1000, CALL_MS, on_granted, m);
     }
 }
 

@@ -46,12 +46,17 @@ bool freshness_is_fresh(const struct cluster_store *s)
 {
     const struct session_status *session = session_status(s->membership);
     bool is_member = session->had_key && !session->has_left && !session->is_superseded;
-    return is_member && cluster_store_age_ms(s) < s->ctx->options.max_staleness_ms;
+    return is_member && cluster_store_age_ms(s) < s->ctx->staleness_ms;
 }
 
 bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms)
 {
-    return s->freshness.was_fresh && boot_ms - s->freshness.fresh_ms >= s->ctx->options.max_staleness_ms;
+    return s->freshness.was_fresh && boot_ms - s->freshness.fresh_ms >= s->ctx->staleness_ms;
+}
+
+void cluster_store_read_soon(struct cluster_store *s)
+{
+    s->freshness.read_ms = 0;
 }
 
 void cluster_store_pause(struct cluster_store *s)
@@ -222,7 +227,8 @@ void freshness_begin(struct cluster_store *s)
     }
     if (context_due_or_schedule(s->ctx,
                                 f->read_ms)) { /* This timer also ensures that all other deadlines are checked. */
-        f->read_ms = context_schedule_in(s->ctx, s->ctx->options.max_staleness_ms / PERIODIC_READS);
+        uint32_t shortest_ms = MIN(s->ctx->staleness_ms, s->ctx->options.max_staleness_ms); /* during a change */
+        f->read_ms = context_schedule_in(s->ctx, shortest_ms / PERIODIC_READS);
         if (!s->replica.needs_resync)
             start_read(s);
     }

@@ -40,6 +40,7 @@ bool cluster_store_is_ready(const struct cluster_store *s); /* The initial load 
 /* Returns true if the replica is fresh and watched, and the node holds its key, so that it may act on the replica. */
 bool cluster_store_is_current(const struct cluster_store *s);
 bool cluster_store_can_write(const struct cluster_store *s); /* etcd is expected to accept a write. */
+void cluster_store_read_soon(struct cluster_store *s);       /* Brings the next freshness read forward to now. */
 /* Returns true if the replica was fresh in this event loop iteration but has reached max_staleness_ms by `boot_ms`, a
  * new clock reading. Nothing may then be acknowledged. */
 bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms);

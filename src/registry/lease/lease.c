@@ -13,6 +13,11 @@
 
 #define DRIFT_DIVISOR 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
 
+void registry_set_lease_slack(struct registry *r, uint32_t slack_ms)
+{
+    r->options.lease_slack_ms = slack_ms;
+}
+
 uint64_t lease_slack(const struct registry *r, const struct entry *e)
 {
     if (!r->options.is_shared)

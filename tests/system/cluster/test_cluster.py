@@ -457,8 +457,8 @@ def test_node_reloads_its_configuration(cluster):
     node = c.add("a", config="[dns]\nttl = 7\n")
     node.call("REGISTER", "web", "10.0.0.1", 80)
     assert node.query("web.service.local").answer[0].ttl == 7
-    node.write("rollcalld.conf", "[dns]\nttl = 9\n[etcd]\nsession = 30s\n")
+    node.write("rollcalld.conf", "[dns]\nttl = 9\n[etcd]\ncompact = 30m\n")
     node.signal(signal.SIGHUP)
     node.wait_log("event=reloaded")
-    assert "options=etcd.session" in node.wait_log("event=restart_needed")[0]
+    assert "options=etcd.compact" in node.wait_log("event=restart_needed")[0]
     assert node.query("web.service.local").answer[0].ttl == 9
