@@ -295,11 +295,11 @@ static void on_reply(void *arg, struct node *n, const struct effect *x)
     if (r->is_unverifiable)
         return;
     t->counts.acknowledged += code == 0;
-    t->counts.refused += code == ERR_UNAVAILABLE;
+    bool is_refused = code == ERR_UNAVAILABLE || code == ERR_BLOCKED;
+    t->counts.refused += is_refused;
     if (code == 0)
         check_success(t, r, x);
-    else if (code == ERR_NOLEASE ? !was_true_since(t, r->instance, r->sent_revision, is_absent, r)
-                                 : code != ERR_UNAVAILABLE)
+    else if (code == ERR_NOLEASE ? !was_true_since(t, r->instance, r->sent_revision, is_absent, r) : !is_refused)
         invariants_fail(t, "request %" PRIu64 ": %s is not true", x->u.reply.request, err_prefix(code));
 }
 
