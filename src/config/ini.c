@@ -197,10 +197,9 @@ static int section_name_check(const struct config_section *s, const char *name, 
 
 static bool is_same_name(const struct config_section *s, const char *a, const char *b)
 {
-    char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* also large enough for service names */
     if (!s->folds_name)
         return strcmp(a, b) == 0;
-    return strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) == 0;
+    return label_equal(a, b);
 }
 
 struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name)

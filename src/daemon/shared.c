@@ -173,6 +173,21 @@ static const char *anonymous_rights(const struct config *c)
     return c->access.anonymous != NULL ? c->access.anonymous : "";
 }
 
+/* Validates proposed anonymous rights, because the error of the token parser would not name their line. */
+static int check_rights_syntax(const struct ini_file *shared, struct err *e)
+{
+    const struct ini_section *section = ini_find_section(shared, &access_section);
+    struct access_tokens *tokens = NULL;
+    struct err reason = {.code = 0};
+    int rc =
+        access_tokens_new(&(struct access_sources){.anonymous = ini_value(section, "anonymous")}, &tokens, &reason);
+    access_tokens_free(tokens);
+    if (rc != ERR_BADARG)
+        return 0;                                                          /* The trial load reports other errors. */
+    const char *after_position = strstr(reason.text, ": ") + strlen(": "); /* The message starts with "PATH:LINE: ". */
+    return ini_error(section, "anonymous", e, "%s", after_position);
+}
+
 /* Guards against locking the administrator out and against opening the server. It compares the rights in effect,
  * because removing a shared value uncovers the local one. */
 static int check_anonymous(const struct config *current, const struct config *next, const struct shared_request *q,
@@ -246,6 +261,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
     if (rc == 0)
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
     if (rc == 0)
+        rc = check_rights_syntax(p->ini, e);
+    if (rc == 0)
         rc = try_load(s, p, q, e);
     if (rc == 0)
         rc = format_proposal(s, p, e);
@@ -298,8 +315,9 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     struct shared_text *published;
     uint64_t version;
     int rc = read_published(s, &published, &version, e);
-    if (rc != 0)
+    if (rc == ERR_NOMEM || (rc != 0 && has_secrets))
         return rc;
+    rc = 0; /* A text that this build cannot read cannot be redacted either. The reply has only the reason. */
     struct buf text;
     buf_init(&text, 0);
     if (published != NULL) {

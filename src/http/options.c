@@ -65,7 +65,7 @@ static bool datacenter_is_equal(const struct option *row, const void *a, const v
 }
 
 static const struct option_type option_datacenter = {"word", .set = datacenter_set, .is_equal = datacenter_is_equal,
-                                                     .clear = option_text_clear};
+                                                     .is_portable = option_always_portable, .clear = option_text_clear};
 
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
@@ -92,7 +92,7 @@ static const struct option options[] = {
          "Additional domain names, including their subdomains, that are accepted in the HTTP Host header. IP "
          "addresses, single-label names, this server's name and names in the served domains are always accepted. To "
          "prevent DNS rebinding attacks, requests for other hosts are rejected unless they carry a token or use TLS."},
-    {"http", "datacenter", &option_datacenter, AT(datacenter), .value = "dc1", .max = 63,
+    {"http", "datacenter", &option_datacenter, AT(datacenter), .value = "dc1", .max = 63, .sharing = OPTION_SHARED,
      .help = "Datacenter name that the Consul API reports. Requests for any other datacenter fail. Use the same name "
              "on all nodes of a cluster. If it is set, and a [forward DOMAIN] section leads to another cluster, it "
              "also names this cluster's subdomain: with dc2, web.dc2.service.local returns the local instances."},

@@ -108,6 +108,8 @@ static int url_set(const struct option *row, const char *value, void *base, stru
         return err_set(e, ERR_BADARG, "invalid URL: must begin with http:// or https://"); /* It may be secret. */
     if (value[strspn(value, URL_CHARS)] != '\0')
         return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
+    if (strlen(value) > row->max) /* The general message would quote it. */
+        return err_set(e, ERR_BADARG, "the URL is too long: at most %llu bytes", (unsigned long long)row->max);
     char authority[CONFIG_HOST_MAX + sizeof(":65535")];
     size_t len = strcspn(rest, "/?#");
     (void)snprintf(authority, sizeof(authority), "%.*s", (int)len, rest);

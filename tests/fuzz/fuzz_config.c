@@ -1,11 +1,29 @@
 /* Fuzzes the configuration parser. Any input is either accepted as a whole or rejected with a one-line error. Comparing
- * an accepted configuration with itself reports no changes. */
+ * an accepted configuration with itself reports no changes. The same input is also tried as shared settings. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
+#include "config/shared.h"
 #include "daemon/schema.h"
+
+static void load_as_shared(const struct config_layer *layer)
+{
+    struct ini_file *shared;
+    struct config *c = NULL;
+    struct err e = {.code = 0};
+    struct buf text;
+    if (shared_read(&daemon_schema, layer, &shared, &e) != 0)
+        return;
+    buf_init(&text, 0);
+    shared_write(shared, false, &text);
+    if (config_parse("", 0, "local", &(struct config_source){.schema = &daemon_schema, .shared = shared}, &c, &e) == 0)
+        must(c->n_scripts == 0 && c->dns.zone_files[0] == NULL);
+    config_free(c);
+    buf_fini(&text);
+    shared_free(shared);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -23,5 +41,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     config_free(c);
     buf_fini(&changes);
+    load_as_shared(&(struct config_layer){"fuzz.conf", (const char *)data, size});
     return 0;
 }

@@ -98,6 +98,8 @@ def test_invalid_settings_change_nothing(server):
             ("[registry]\npassword_file = absent\n", "password_file: this option cannot be shared"),
             ("[service x]\ncheck = http://*@10.0.0.1/\n", "shared.conf:2: [service x] check: "),
             ("[dns]\nttl = 1\0\n", "shared.conf:2: the line contains a NUL byte"),
+            ("\n[access]\nanonymous = reed=*\n", "shared.conf:3: [access] anonymous: "),
+            (f"[notify x]\ntype = webhook\nurl = http://a/{'b' * 2000}\n", "url: the URL is too long"),
             (many, "too large")]:
         done = apply(s, text, check=False)
         assert done.returncode == 1 and error in done.stderr, text[:80]
@@ -191,18 +193,20 @@ def test_settings_are_in_effect_from_the_start(server):
     assert ttl(s, "shared.test") == 7 and s.log().count("event=shared_settings_loaded") == 3
 
 
-def test_every_node_takes_the_settings_or_says_why_not(cluster):
+def test_every_node_takes_the_settings_or_says_why_not(cluster, webhook):
     c = cluster(nodes=0, options=INSTALLED)
     a, b = (c.add(name, dev=False, config=config, registry=f"127.0.0.1:{port}", dns=f"127.0.0.1:{free_port()}",
                   options={"etcd.address": f"127.0.0.1:{port}"})
             for name, config, port in [("a", SCRIPT, free_port()), ("b", "[dns]\nregion = eu\n", free_port())])
     register(a)
-    assert apply(a, "[dns]\nttl = 7\n[region eu]\n").stdout.endswith("a: applied\nb: applied\n")
+    common = f"[region eu]\n[notify ops]\ntype = webhook\nurl = {webhook.url}/200\ngroup_wait = 0\n"
+    assert apply(a, "[dns]\nttl = 7\n" + common).stdout.endswith("a: applied\nb: applied\n")
     assert ttl(b) == 7
 
-    done = apply(a, NEEDS_SCRIPT + "[region eu]\n", "--json", check=False)
+    done = apply(a, NEEDS_SCRIPT + common, "--json", check=False)
     assert done.returncode == 1
     assert [(n["node"], n["state"]) for n in json.loads(done.stdout)["nodes"]] == [("a", "applied"), ("b", "failed")]
+    wait_until(lambda: any(b"cannot apply version 2" in body for *_, body in webhook.requests), what="the alert")
     for _ in range(2):
         assert (ttl(a), ttl(b)) == (9, 7)
         assert "keeps version 1: shared settings:7: [service db] check" in b.cli("config", "show").stderr
@@ -222,6 +226,32 @@ def test_every_node_takes_the_settings_or_says_why_not(cluster):
     a.wait_log("event=shared_settings_loaded version=2", count=2)
     wait_until(lambda: ttl(a) is not None, what="the snapshot is served")
     assert ttl(a) == 9
+
+
+def test_nodes_distrust_the_store_and_recover(cluster):
+    c = cluster(nodes=0)
+    a = c.add("a")
+    register(a)
+    apply(a, "[dns]\nttl = 7\n")
+    c.etcd.ctl("put", "/rollcall/settings/config/shared", "# version 2\n[notify x]\ntype = exec\ncommand = /bin/id\n")
+    wait_until(lambda: "command: this option cannot be shared" in (state(a)["error"] or ""))
+    assert ttl(a) == 7
+    assert "version 3 is published" in apply(a, "[dns]\nttl = 8\n").stdout
+    assert ttl(a) == 8 and state(a)["error"] is None
+
+
+def test_reload_tries_the_settings_again(server):
+    s = server(dev=False, config=SCRIPT, options=SQLITE)
+    register(s)
+    apply(s, NEEDS_SCRIPT)
+    s.write("rollcalld.conf", SCRIPT.replace("disk", "other"))
+    s.restart()
+    wait_until(lambda: alerts(s) == ["degraded"])
+    assert ttl(s) == 1
+    s.write("rollcalld.conf", SCRIPT)
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: alerts(s) == ["degraded", "restored"])
+    assert ttl(s) == 9
 
 
 def test_concurrent_applies_are_atomic(cluster):

@@ -3,6 +3,7 @@ unit_tests += \
 	tests/unit/config/test_memory \
 	tests/unit/config/test_options \
 	tests/unit/config/test_rules \
+	tests/unit/config/test_shared \
 	tests/unit/config/test_text
 
 config_fixture = tests/unit/config/config_fixture.c tests/unit/config/config_fixture.h src/daemon/schema.c
@@ -12,5 +13,7 @@ tests_unit_config_test_memory_SOURCES = tests/unit/config/test_memory.c src/daem
 tests_unit_config_test_memory_LDFLAGS = $(WRAP_HEAP)
 tests_unit_config_test_options_SOURCES = tests/unit/config/test_options.c $(config_fixture)
 tests_unit_config_test_rules_SOURCES = tests/unit/config/test_rules.c $(config_fixture)
+tests_unit_config_test_shared_SOURCES = tests/unit/config/test_shared.c src/daemon/schema.c $(heap)
+tests_unit_config_test_shared_LDFLAGS = $(WRAP_HEAP)
 tests_unit_config_test_text_SOURCES = tests/unit/config/test_text.c $(config_fixture)
 tests_unit_config_test_text_LDADD = libconfig_io.a $(LDADD)
