@@ -11,6 +11,8 @@ libservicefile_a_SOURCES = \
 	src/servicefile/file.h \
 	src/servicefile/json_pos.c \
 	src/servicefile/json_pos.h \
+	src/servicefile/merge.c \
+	src/servicefile/merge.h \
 	src/servicefile/reconcile.c \
 	src/servicefile/reconcile.h
 

@@ -209,8 +209,10 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
 {
     struct definition *def = target;
     struct definition_check check = {.spec = NULL};
-    if (definition_skips_check(d, &v->pos))
+    if (definition_skips_check(d, &v->pos)) {
+        def->has_skipped_check = true;
         return 0;
+    }
     int rc = definition_decode_check(d, &v->pos, &check);
     if (rc == 0)
         rc = add_item(d, def, NULL, &(struct field_value){.field = v->field, .pos = v->pos, .text = check.spec});

@@ -36,6 +36,7 @@ struct definition {
     struct definition_item *first[N_REGISTER_OPTIONS], *last[N_REGISTER_OPTIONS]; /* a list for each attribute */
     size_t n_items;
     bool has_passing_weight; /* The weight is from Consul's `weights` object. */
+    bool has_skipped_check;  /* see definition_skips_check */
 };
 
 /* Decodes the object at `p` into an empty definition. The positions in the result are valid as long as `p` is. */

@@ -388,7 +388,10 @@ bool definition_skips_check(struct decoder *d, const struct json_pos *p)
     for (size_t i = 0; i < FIELD_COUNT(keys); i++) {
         if (field_member(p, keys[i]) == NULL)
             continue;
-        json_pos_warn(&d->text, p, "\"%s\" is not supported; the service is registered without this check", keys[i]);
+        json_pos_warn(
+            &d->text, p,
+            "\"%s\" is not supported; a service with a port and no other check gets a TCP check of that port instead",
+            keys[i]);
         return true;
     }
     return false;

@@ -198,30 +198,35 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
 
 /* ── Consul's IDs and top-level checks ── */
 
-/* Decodes a top-level check into r->top, where it waits for its service. */
+/* Decodes a top-level check into r->top, where it waits for its service. A skipped check has no spec. */
 static int read_top_check(struct service_reader *r, const struct json_pos *p)
 {
     struct decoder *d = &r->check_decoder;
     struct definition_check c = {.spec = NULL};
     if (!json_is_object(p->value))
         return decoder_error(d, p, "expected an object with \"service_id\"");
-    if (field_member(p, "service_id") == NULL) {
+    const json_t *service_id = field_member(p, "service_id");
+    if (service_id == NULL) {
         json_pos_warn(&d->text, p, "this node check is ignored; add \"service_id\", or move the check into a service");
         return 0;
     }
-    if (definition_skips_check(d, p))
-        return 0;
-    int rc = definition_decode_check(d, p, &c);
-    if (rc != 0)
-        return rc;
-    if (c.id == NULL)
-        c.id = c.name;
-    if (c.id == NULL)
-        return decoder_error(d, p, "\"id\" or \"name\" is missing");
-    rc = definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
+    if (!json_is_string(service_id))
+        return decoder_error(d, p, "\"service_id\" must be a string");
+    if (!definition_skips_check(d, p)) {
+        int rc = definition_decode_check(d, p, &c);
+        if (rc != 0)
+            return rc;
+        if (c.id == NULL)
+            c.id = c.name;
+        if (c.id == NULL)
+            return decoder_error(d, p, "\"id\" or \"name\" is missing");
+    }
+    c.service_id = json_string_value(service_id);
+    int rc = definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
     if (rc != 0)
         return rc;
     r->top.last[ATTRIBUTE_CHECK]->check = c;
+    r->top.last[ATTRIBUTE_CHECK]->pos = (struct json_pos){.value = p->value, .at = p->at};
     return 0;
 }
 
@@ -252,6 +257,10 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
             continue;
         }
         *link = item->next;
+        if (item->check.spec == NULL) {
+            def->has_skipped_check = true;
+            continue;
+        }
         int rc = definition_name_checks(&r->decoder, def, service_id); /* The new check may replace one by its ID. */
         if (rc != 0)
             return rc;
@@ -260,6 +269,62 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
             return rc;
     }
     return 0;
+}
+
+/* Adds a TCP check of the port if all checks were skipped, because a dead instance would otherwise be served. */
+static int replace_skipped_checks(struct decoder *d, struct definition *def)
+{
+    bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
+    if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port)
+        return 0;
+    return definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
+}
+
+/* Notes that the file has a service to which the checks of other files can refer. */
+static int keep_service_id(struct service_reader *r, const char *service_id)
+{
+    struct service_file_parts *parts = &r->file->parts;
+    if (!r->options->keeps_parts)
+        return 0;
+    if (parts->service_ids == NULL)
+        parts->service_ids = json_object();
+    if (json_object_set_new(parts->service_ids, service_id, json_null()) != 0)
+        return decoder_nomem(&r->decoder);
+    return 0;
+}
+
+/* Keeps the top-level checks that no service has taken. They are validated now, so that an error counts against their
+ * own file, which then keeps its last valid contents. */
+static int keep_loose_checks(struct service_reader *r)
+{
+    struct loose_check **link = &r->file->parts.loose_checks;
+    for (struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next) {
+        const struct spec_input in = {
+            .address = "192.0.2.1", .port = "1", .author = AUTHOR_ADMIN, .checks = &item->value, .n_checks = 1};
+        int rc = 0;
+        if (item->value != NULL)
+            rc = validate_at(r, &in, &item->pos);
+        if (rc != 0)
+            return rc;
+        struct loose_check *c = malloc(sizeof(*c));
+        if (c == NULL)
+            return decoder_nomem(&r->decoder);
+        *c = (struct loose_check){.value = json_incref(item->pos.value),
+                                  .service_id = item->check.service_id,
+                                  .line = json_pos_line(&r->decoder.text, &item->pos)};
+        *link = c;
+        link = &c->next;
+    }
+    return 0;
+}
+
+static void warn_of_loose_checks(struct service_reader *r)
+{
+    for (const struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+        json_pos_warn(&r->decoder.text, &item->pos,
+                      "this check is ignored: the file has no service with the ID \"%.48s\"; move the check to the "
+                      "file of its service, or give the directory to `rollcall agent`",
+                      item->check.service_id);
 }
 
 /* Returns whether a TTL check is written in Consul's form, so that its heartbeats will refer to it by its CheckID. */
@@ -286,7 +351,11 @@ static int add_consul_ids(struct service_reader *r, struct definition *def)
         if (rc != 0)
             return rc;
     }
-    int rc = take_top_checks(r, def, service_id);
+    int rc = keep_service_id(r, service_id);
+    if (rc == 0)
+        rc = take_top_checks(r, def, service_id);
+    if (rc == 0)
+        rc = replace_skipped_checks(d, def);
     if (rc != 0)
         return rc;
     if (!needs_derived_id && !has_consul_ttl_check(def))
@@ -385,7 +454,9 @@ static int read_listed_instance(struct service_reader *r, const struct json_pos 
         return rc;
     if (def.name.text != NULL)
         return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
-    rc = definition_describe_checks(d, &def, NULL);
+    rc = replace_skipped_checks(d, &def);
+    if (rc == 0)
+        rc = definition_describe_checks(d, &def, NULL);
     if (rc != 0)
         return rc;
     return add_instance(r, p, service, &def);
@@ -536,7 +607,7 @@ static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
 }
 
 /* Reads the whole file in two passes. The first reads the top-level checks, because they may follow their services, and
- * checks a backup's version, on which everything else depends. A check whose service is not in the file is ignored. */
+ * checks a backup's version, on which everything else depends. */
 static int read_root(struct service_reader *r, const struct json_pos *root)
 {
     if (r->options->allows_commands) {
@@ -547,14 +618,15 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     r->check_decoder.skips_unknown = is_top_level;
     r->decoder.skips_unknown = skips_agent_setting;
     int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
+    const json_t *outside = r->options->outside_checks;
+    for (size_t i = 0; rc == 0 && i < json_array_size(outside); i++)
+        rc = read_top_check(r, &(struct json_pos){.value = json_array_get(outside, i)});
     if (rc == 0)
         rc = fields_decode(&r->decoder, root, &file_table, r);
-    const struct definition_item *left = r->top.first[ATTRIBUTE_CHECK];
-    for (; rc == 0 && left != NULL; left = left->next)
-        json_pos_warn(&r->decoder.text, root,
-                      "check \"%.48s\" is ignored: this file has no service with the ID \"%.48s\"; move the check to "
-                      "the file of its service",
-                      left->check.id, left->check.service_id);
+    if (rc == 0 && r->options->keeps_parts)
+        rc = keep_loose_checks(r);
+    else if (rc == 0)
+        warn_of_loose_checks(r);
     arena_fini(&r->check_decoder.arena);
     return rc;
 }
@@ -601,6 +673,23 @@ static int reject_duplicates(struct service_reader *r)
     return 0;
 }
 
+/* Completes the file's parts. Only Consul's definitions can receive checks, so other files need no copy of the text. */
+static int keep_text(struct service_reader *r, size_t len)
+{
+    struct service_file_parts *parts = &r->file->parts;
+    parts->has_commands = r->file->commands != NULL;
+    parts->label = strdup(r->options->label);
+    if (parts->label == NULL)
+        return decoder_nomem(&r->decoder);
+    if (parts->service_ids == NULL)
+        return 0;
+    parts->len = len;
+    parts->text = strndup(r->decoder.text.text, len);
+    if (parts->text == NULL)
+        return decoder_nomem(&r->decoder);
+    return 0;
+}
+
 /* Returns 0 after a warning, or ERR_BADARG. Consul's directory usually has consul.hcl, without any service. */
 static int report_hcl(const struct service_file_options *o, struct buf *warnings, struct err *e)
 {
@@ -635,6 +724,8 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     rc = read_root(&r, &root);
     if (rc == 0)
         rc = reject_duplicates(&r);
+    if (rc == 0 && o->keeps_parts)
+        rc = keep_text(&r, len);
     if (rc != 0)
         service_file_fini(out);
     arena_fini(&r.decoder.arena);
@@ -642,8 +733,23 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     return rc;
 }
 
+static void parts_fini(struct service_file_parts *parts)
+{
+    while (parts->loose_checks != NULL) {
+        struct loose_check *next = parts->loose_checks->next;
+        json_decref(parts->loose_checks->value);
+        free(parts->loose_checks);
+        parts->loose_checks = next;
+    }
+    json_decref(parts->service_ids);
+    json_decref(parts->outside_checks);
+    free(parts->label);
+    free(parts->text);
+}
+
 void service_file_fini(struct service_file *f)
 {
+    parts_fini(&f->parts);
     for (size_t i = 0; i < f->n; i++)
         spec_unref(f->items[i].spec);
     while (f->commands != NULL) {

@@ -16,6 +16,7 @@
 #ifndef SERVICEFILE_FILE_H
 #define SERVICEFILE_FILE_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -45,6 +46,8 @@ struct service_file_options {
     bool allows_commands;      /* If false, a check with "args" is an error. */
     bool is_restore;           /* If false, so do its tokens and shared settings. */
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
+    bool keeps_parts;          /* for merge.h; if false, a check whose service is not in the file causes a warning */
+    json_t *outside_checks;    /* an array of further top-level checks, or NULL; requires warnings to be NULL */
 };
 
 struct service_file_item {
@@ -74,7 +77,28 @@ struct backup_token {
     char rights[TOKEN_RIGHTS_MAX + 1]; /* "" if the token is revoked */
 };
 
+/* A top-level check whose service is not in the same file. */
+struct loose_check {
+    struct loose_check *next;
+    json_t *value;          /* counted reference */
+    const char *service_id; /* points into `value` */
+    unsigned line;
+    bool is_orphan; /* The last merge has found no service for it. */
+};
+
+/* What merge.h needs of a file. Everything is owned. */
+struct service_file_parts {
+    char *label;
+    struct loose_check *loose_checks; /* in file order */
+    json_t *service_ids;              /* an object with Consul's ServiceIDs as keys, or NULL if there are none */
+    char *text;                       /* NULL if `service_ids` is */
+    size_t len;
+    json_t *outside_checks; /* those that the items include, or NULL */
+    bool has_commands;      /* The file itself has commands, as opposed to its outside checks. */
+};
+
 struct service_file {
+    struct service_file_parts parts;  /* empty unless the options keep them */
     struct service_command *commands; /* owned list */
     struct service_file_item *items;  /* owned array, in file order */
     size_t n;

@@ -173,12 +173,25 @@ int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
     return 0;
 }
 
+static size_t count_defined(const struct static_file *f)
+{
+    return f->content.commands == NULL ? f->content.n : 0;
+}
+
 size_t static_set_n_defined(const struct static_set *p, const char *name)
 {
     const struct static_file *f = file_find(p, name);
     if (f == NULL)
         return 0;
-    return f->content.n;
+    return count_defined(f);
+}
+
+bool static_set_has_effect(const struct static_set *p, const char *name)
+{
+    const struct static_file *f = file_find(p, name);
+    if (f == NULL)
+        return false;
+    return count_defined(f) > 0 || f->content.parts.loose_checks != NULL;
 }
 
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
@@ -194,6 +207,18 @@ void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char
         service_file_fini(&f->content);
         removed(arg, f->name);
     }
+}
+
+int static_set_merge(struct static_set *p, const struct service_file_options *o, const struct merge_sink *sink)
+{
+    struct service_file **contents = calloc(p->n_files + 1, sizeof(struct service_file *));
+    if (contents == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < p->n_files; i++)
+        contents[i] = &p->files[i]->content;
+    int rc = service_files_merge(contents, p->n_files, o, sink);
+    free(contents);
+    return rc;
 }
 
 /* Frees the entries of deleted files, which no row references after a successful plan. */
@@ -248,13 +273,13 @@ static int collect(struct static_set *p, const struct static_sink *sink, struct 
 {
     size_t total = 0, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
-        total += p->files[i]->content.n;
+        total += count_defined(p->files[i]);
     struct static_row *rows = calloc(total + 1, sizeof(*rows));
     if (rows == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < p->n_files; i++) {
         p->files[i]->n_rejected = 0;
-        for (size_t k = 0; k < p->files[i]->content.n; k++)
+        for (size_t k = 0; k < count_defined(p->files[i]); k++)
             rows[n++] = (struct static_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
     }
     qsort(rows, n, sizeof(*rows), compare_rows);

@@ -5,7 +5,7 @@
  *     static_set_plan  ──► static_set_step, repeatedly ──► static_set_finish          apply the differences
  *
  * If two files define the same instance, the first in name order wins. The other file counts as in error while the
- * conflict lasts, but its remaining instances apply. */
+ * conflict lasts, but its remaining instances apply. A file with commands is the agent's, and counts as empty. */
 #ifndef SERVICEFILE_RECONCILE_H
 #define SERVICEFILE_RECONCILE_H
 
@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "servicefile/file.h"
+#include "servicefile/merge.h"
 
 #define STATIC_STEP_MAX 256 /* An update with at most this many changes takes one step. */
 
@@ -48,9 +48,14 @@ int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct
 int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash) MUST_CHECK;
 /* Returns the number of instances in the file's last valid contents. */
 size_t static_set_n_defined(const struct static_set *p, const char *name);
+/* Returns whether the file's last valid contents have an instance, or a check for another file. */
+bool static_set_has_effect(const struct static_set *p, const char *name);
 /* Removes each file for which `exists` returns false, and reports it to `removed`. */
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
                       void (*removed)(void *arg, const char *name), void *arg);
+/* Calls service_files_merge with all files. Returns 0 or ERR_NOMEM. */
+int static_set_merge(struct static_set *p, const struct service_file_options *o,
+                     const struct merge_sink *sink) MUST_CHECK;
 
 /* Compares the files with the applied instances, and plans the changes. It uses `sink` only to report duplicate
  * instances. Returns 0 or ERR_NOMEM. After 0, the set accepts only static_set_step, static_set_finish and

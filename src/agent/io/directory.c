@@ -14,9 +14,10 @@
 
 #include "agent/io/trust.h"
 #include "base/hash.h"
+#include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
-#include "servicefile/file.h"
+#include "servicefile/merge.h"
 
 #define COPIES_NAME "valid-services"
 
@@ -26,7 +27,10 @@ struct agent_file {
     uint64_t text_hash;          /* of the text from which `content` was parsed */
     uint64_t problem_hash;       /* of the error that was last logged, or 0 */
     bool has_content;
-    bool is_present; /* The current scan has found it. */
+    /* Set by the current scan. */
+    bool is_present;
+    bool is_read_by_server;
+    struct err load_error; /* Its code is 0 if the file is valid. */
     char name[];
 };
 
@@ -41,6 +45,7 @@ struct directory {
     struct source *source;
     struct services_watch *watch;
     struct map files;
+    struct buf found; /* of pointers to the `content` of the files that the current scan has found, in name order */
     struct agent_facts facts;
     struct buf server_files; /* of struct file_id: what the server loads */
     size_t n_left;           /* files that the last scan has left to the server */
@@ -89,11 +94,9 @@ static void find_server_files(struct directory *d)
         buf_reset(&d->server_files); /* A second registration does less harm than none. */
 }
 
-static bool is_left_to_server(const struct directory *d, const struct agent_file *file, const struct stat *st)
+static bool is_read_by_server(const struct directory *d, const struct stat *st)
 {
     const struct file_id *ids = (const void *)d->server_files.data;
-    if (file->content.commands != NULL)
-        return false;
     for (size_t i = 0; i < d->server_files.len / sizeof(*ids); i++)
         if (ids[i].device == st->st_dev && ids[i].inode == st->st_ino)
             return true;
@@ -160,7 +163,7 @@ static int verify_commands(const struct directory *d, const char *dir, const str
 {
     char path[PATH_MAX] = "";
     struct err cause;
-    if (content->commands == NULL)
+    if (!content->parts.has_commands)
         return 0;
     if (d->options.script_refusal != NULL)
         return err_set(e, ERR_BADARG, "%.64s: cannot run script checks: %s", f->name, d->options.script_refusal);
@@ -181,15 +184,21 @@ static void log_warnings(struct buf *warnings)
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
 }
 
+static struct service_file_options options_for(const struct directory *d, const char *name)
+{
+    return (struct service_file_options){.label = name,
+                                         .limits = &spec_default_limits,
+                                         .address = SOURCE_HOST_ADDRESS,
+                                         .host_name = d->options.host_name,
+                                         .allows_commands = true,
+                                         .keeps_parts = true};
+}
+
 /* Makes a file of `dir` the last valid contents, unless it is invalid. Returns 0 or the error. */
 static int load(struct directory *d, struct agent_file *file, const char *dir, const struct services_file *f,
                 struct err *e)
 {
-    const struct service_file_options o = {.label = f->name,
-                                           .limits = &spec_default_limits,
-                                           .address = SOURCE_HOST_ADDRESS,
-                                           .host_name = d->options.host_name,
-                                           .allows_commands = true};
+    const struct service_file_options o = options_for(d, f->name);
     struct service_file content;
     struct buf warnings = {0};
     if (f->text == NULL) {
@@ -241,27 +250,58 @@ static int put(struct directory *d, const struct agent_file *file, struct err *e
 static int on_file(void *arg, const struct services_file *f)
 {
     struct directory *d = arg;
-    struct err e;
     struct agent_file *file = get_file(d, f->name);
     if (file == NULL)
         return ERR_NOMEM;
+    struct service_file *content = &file->content;
     file->is_present = true;
-    int rc = load(d, file, d->options.path, f, &e);
-    int put_rc = 0;
-    if (is_left_to_server(d, file, &f->stat)) {
+    file->is_read_by_server = is_read_by_server(d, &f->stat);
+    file->load_error.code = load(d, file, d->options.path, f, &file->load_error);
+    buf_append(&d->found, &content, sizeof(struct service_file *));
+    if (file->load_error.code == ERR_NOMEM || d->found.failed)
+        return ERR_NOMEM;
+    return 0;
+}
+
+static bool is_left_to_server(const struct agent_file *file)
+{
+    return file->is_read_by_server && file->content.commands == NULL;
+}
+
+/* Returns ERR_BADARG if the file has a check that the server lacks, for a service that is left to the server. */
+static int verify_checks_apply(const struct directory *d, const struct agent_file *file, struct err *e)
+{
+    if (file->is_read_by_server || file->content.parts.loose_checks == NULL)
+        return 0;
+    MAP_FOR_EACH (struct agent_file, other, &d->files, node)
+        if (other->is_present && is_left_to_server(other) &&
+            service_file_has_check_for(&file->content, &other->content))
+            return err_set(e, ERR_BADARG, "%.64s: the server loads %.64s, but not this file, which has a check for it",
+                           file->name, other->name);
+    return 0;
+}
+
+/* Registers a file or leaves it to the server, and reports its problem. Returns 0 or ERR_NOMEM. */
+static int apply(struct directory *d, struct agent_file *file)
+{
+    struct err e;
+    int rc = 0;
+    if (is_left_to_server(file)) {
         source_remove(d->source, file->name);
         d->n_left++;
     } else {
-        put_rc = put(d, file, &e);
+        rc = put(d, file, &e);
     }
-    if (rc == ERR_NOMEM || put_rc == ERR_NOMEM)
-        return ERR_NOMEM;
-    if (put_rc != 0)
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0)
         report(&file->problem_hash, e.text, "the file is not applied");
-    else if (rc != 0 && file->has_content)
-        report(&file->problem_hash, e.text, "the file's last valid contents remain in effect");
-    else if (rc != 0)
-        report(&file->problem_hash, e.text, "the file is ignored");
+    else if (file->load_error.code != 0 && file->has_content)
+        report(&file->problem_hash, file->load_error.text, "the file's last valid contents remain in effect");
+    else if (file->load_error.code != 0)
+        report(&file->problem_hash, file->load_error.text, "the file is ignored");
+    else if (verify_checks_apply(d, file, &e) != 0)
+        report(&file->problem_hash, e.text, "the service is served without this check");
     else
         file->problem_hash = 0;
     return 0;
@@ -306,6 +346,33 @@ static void log_sharing(const struct directory *d, size_t n_left_before)
                   "the server no longer loads any of these files", NULL);
 }
 
+static void on_merged(void *arg, const struct service_file *file, const struct err *e)
+{
+    if (e != NULL)
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", e->text, "impact",
+                  "the checks that other files have for this file are not applied", NULL);
+}
+
+/* Merges and applies the files that the scan has found. Returns 0 or ERR_NOMEM. */
+static int apply_all(struct directory *d, struct err *e)
+{
+    const struct service_file_options o = options_for(d, NULL);
+    struct service_file *const *found = (const void *)d->found.data;
+    size_t n = d->found.len / sizeof(struct service_file *);
+    struct buf warnings = {0};
+    int rc = service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged});
+    log_warnings(&warnings);
+    buf_fini(&warnings);
+    d->n_left = 0;
+    source_begin_listing(d->source);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = apply(d, CONTAINER_OF(found[i], struct agent_file, content));
+    if (rc != 0)
+        return err_set(e, rc, "%s", err_string(rc));
+    source_end_listing(d->source);
+    return 0;
+}
+
 static void scan(void *self)
 {
     struct directory *d = self;
@@ -315,16 +382,16 @@ static void scan(void *self)
     find_server_files(d);
     MAP_FOR_EACH (struct agent_file, file, &d->files, node)
         file->is_present = false;
-    d->n_left = 0;
-    source_begin_listing(d->source);
+    buf_reset(&d->found);
     int rc = services_dir_read(d->options.path, on_file, d, &e);
-    if (rc != 0 && rc != ERR_NOTFOUND) {
+    if (rc == 0 || rc == ERR_NOTFOUND)
+        rc = apply_all(d, &e);
+    if (rc != 0) {
         report(&d->problem_hash, e.text, "the previously loaded service files remain in effect");
         services_watch_retry(d->watch);
         return;
     }
     d->problem_hash = 0;
-    source_end_listing(d->source);
     MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node) {
         if (file->is_present)
             continue;
@@ -388,6 +455,7 @@ void directory_free(struct directory *d)
     MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node)
         free_file(d, file);
     map_fini(&d->files);
+    buf_fini(&d->found);
     buf_fini(&d->server_files);
     services_watch_free(d->watch);
     free(d->copies);

@@ -67,7 +67,7 @@ static void report_error(struct services *v, const char *text, const char *impac
 
 static void report_file_error(struct services *v, const char *name, const char *text)
 {
-    if (static_set_n_defined(v->set, name) > 0)
+    if (static_set_has_effect(v->set, name))
         report_error(v, text, "the file's last valid contents remain in effect");
     else
         report_error(v, text, "the file is ignored");
@@ -91,26 +91,29 @@ static void log_warnings(struct buf *warnings)
 
 /* ── one file ── */
 
-/* Parses a service file on behalf of an administrator. An instance without an address gets this host's default
- * address. A file with commands is the agent's, and counts as empty. */
-static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
-                 struct buf *warnings, struct err *e)
+/* Files are parsed on behalf of an administrator. An instance without an address gets this host's default address. */
+static struct service_file_options options_for(const struct services *v, const char *name)
 {
-    const struct service_file_options o = {
+    return (struct service_file_options){
         .label = name,
         .limits = &spec_default_limits,
         .address = v->address,
         .host_name = v->deps.host_name,
         .author = AUTHOR_ADMIN,
         .allows_commands = true,
+        .keeps_parts = true,
     };
+}
+
+static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
+                 struct buf *warnings, struct err *e)
+{
+    const struct service_file_options o = options_for(v, name);
     int rc = service_file_parse(text, len, &o, out, warnings, e);
-    if (out->commands == NULL)
-        return rc;
-    service_file_fini(out);
-    buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
-               name);
-    return 0;
+    if (out->commands != NULL)
+        buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
+                   name);
+    return rc;
 }
 
 /* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
@@ -127,13 +130,12 @@ static int load_file(struct dir_scan *r, const char *name, const char *text, siz
     buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
     if (rc == 0) {
-        size_t n = content.n;
         bool is_new;
         rc = static_set_put(v->set, name, hash, &content, &is_new);
         if (rc == 0 && is_new)
-            log_file("loaded", name, n);
+            log_file("loaded", name, static_set_n_defined(v->set, name));
         else if (rc == 0 && !is_unchanged)
-            log_file("changed", name, n);
+            log_file("changed", name, static_set_n_defined(v->set, name));
         log_warnings(&warnings);
     } else if (rc != ERR_NOMEM) {
         report_file_error(v, name, e.text);
@@ -206,6 +208,27 @@ static void record_dir_presence(struct services *v, bool exists, bool is_forced)
     v->has_dir = exists;
 }
 
+static void on_merged(void *arg, const struct service_file *file, const struct err *e)
+{
+    if (e != NULL)
+        report_error(arg, e->text, "the checks that other files have for this file are not applied");
+    else if (file->commands != NULL && !file->parts.has_commands)
+        log_event(LOG_LEVEL_WARN, "service_file", "file", file->parts.label, "text",
+                  "the server ignores this file, because another file gives it a check with args, which only "
+                  "`rollcall agent` runs",
+                  NULL);
+}
+
+static int merge_files(struct services *v)
+{
+    const struct service_file_options o = options_for(v, NULL);
+    struct buf warnings = {0};
+    int rc = static_set_merge(v->set, &o, &(struct merge_sink){.arg = v, .warnings = &warnings, .changed = on_merged});
+    log_warnings(&warnings);
+    buf_fini(&warnings);
+    return rc;
+}
+
 /* Loads the directory's files into the set, and drops those that are gone. A missing or unconfigured directory counts
  * as empty. Returns 0, ERR_NOMEM, or the error of a directory that cannot be listed, which it also reports. */
 static int scan_dir(struct dir_scan *r)
@@ -219,7 +242,7 @@ static int scan_dir(struct dir_scan *r)
     if (rc == 0 || rc == ERR_NOTFOUND) {
         record_dir_presence(v, rc == 0, v->is_forced);
         static_set_prune(v->set, has_name, on_file_removed, r);
-        return 0;
+        return merge_files(v);
     }
     if (rc != ERR_NOMEM)
         report_error(v, e.text, "the previously loaded service files remain in effect");

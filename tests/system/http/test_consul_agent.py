@@ -248,7 +248,7 @@ def test_agent_configuration_file_is_loaded(server, tmp_path):
     (tmp_path / "b.hcl").write_text('service { name = "db" }')
     (tmp_path / "c.json").write_text('{"check": {"id": "c", "service_id": "db", "ttl": "1h"}}')
     s.wait_log("b.hcl: HCL is not supported")
-    s.wait_log("this file has no service with the ID")
+    s.wait_log("no file has a service with the ID")
 
 
 def test_node_meta_applies_to_the_whole_node(server):

@@ -30,7 +30,7 @@ EXPECTED = {
     "only-settings": ({}, []),
     "proxy": ({"cart": (8080,), "cart-proxy": (20000, "tcp://127.0.0.1:20000")},
               ['"kind" is not supported', '"proxy" is not supported', '"alias_service" is not supported']),
-    "separate-check": ({}, ['check "cache-port" is ignored: this file has no service with the ID "cache"']),
+    "separate-check": ({}, ['this check is ignored: no file has a service with the ID "cache"']),
     "sidecar": ({"counting": (9003, "http://localhost:9003/health")}, [IGNORED_CONNECT]),
     "socket": ({"php-fpm": (0,)}, ['"socket_path" is not supported']),
     "top-level-check": ({"redis": (6379, "tcp://localhost:6379")}, []),
