@@ -339,11 +339,12 @@ static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e
 {
     FILE *file = fopen(path, "re");
     if (file == NULL)
-        return err_set(e, ERR_BADARG, "cannot read the password file %s: %s", path, strerror(errno));
+        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, strerror(errno));
     bool has_line = fgets(out, PASSWORD_MAX, file) != NULL;
+    const char *reason = ferror(file) ? strerror(errno) : "the file is empty";
     fclose(file);
     if (!has_line)
-        return err_set(e, ERR_BADARG, "cannot read the password file %s: the file is empty", path);
+        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, reason);
     out[strcspn(out, "\r\n")] = '\0';
     return 0;
 }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define DROP_IN_SUFFIX ".conf"
@@ -85,15 +86,22 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
+/* A dangling symbolic link is not missing: someone meant the file to be read. */
+static bool is_missing(const char *path)
+{
+    struct stat st;
+    return lstat(path, &st) != 0 && errno == ENOENT;
+}
+
 /* Reads the files of a directory such as conf.d. One that exists but cannot be read is an error, because the server
  * would otherwise start without the access control that it may contain. */
 static int files_add_drop_ins(struct files *f, const char *directory, struct err *e)
 {
     char path[PATH_MAX + NAME_MAX + 1];
     struct dirent **entries;
-    int n = scandir(directory, &entries, is_drop_in, compare_names);
-    if (n < 0 && errno == ENOENT)
+    if (is_missing(directory))
         return 0;
+    int n = scandir(directory, &entries, is_drop_in, compare_names);
     if (n < 0)
         return err_set(e, ERR_IO, "cannot read %s: %s", directory, strerror(errno));
     int rc = 0;
@@ -107,11 +115,6 @@ static int files_add_drop_ins(struct files *f, const char *directory, struct err
     }
     free(entries);
     return rc;
-}
-
-static bool is_missing(const char *path)
-{
-    return access(path, F_OK) != 0 && errno == ENOENT;
 }
 
 static int files_read(struct files *f, const struct config_source *src, struct err *e)
@@ -180,6 +183,7 @@ static int files_add_system(struct files *f, struct err *e)
 static int files_add_personal(struct files *f, struct err *e)
 {
     char path[PATH_MAX];
+    struct stat st;
     const char *config_home = getenv("XDG_CONFIG_HOME");
     const char *home = getenv("HOME");
     if (config_home != NULL && config_home[0] == '/')
@@ -188,7 +192,7 @@ static int files_add_personal(struct files *f, struct err *e)
         snprintf(path, sizeof(path), "%s/.config/rollcall/client.conf", home);
     else
         return 0;
-    if (access(path, F_OK) != 0)
+    if (lstat(path, &st) != 0)
         return 0;
     return files_add(f, path, e);
 }

@@ -149,6 +149,12 @@ def test_later_files_win(server, tmp_path):
     assert str(write_config(personal, server=address(s))) == origin()
     env["XDG_CONFIG_HOME"] = f"{tmp_path}/xdg"
     assert str(write_config(tmp_path / "xdg/rollcall/client.conf", server=address(s))) == origin()
+    (tmp_path / "rollcall/client.conf.d").rename(tmp_path / "unused")
+    for name in "xdg/rollcall/client.conf", "rollcall/client.conf.d", "rollcall/client.conf":
+        (tmp_path / name).unlink(missing_ok=True)
+        (tmp_path / name).symlink_to("gone")
+        done = rollcall("", "status", env=env, through=hiding_etc)
+        assert done.returncode == USAGE and f"{name}: No such file" in done.stderr
 
 
 @needs_root
