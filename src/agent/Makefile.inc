@@ -16,6 +16,8 @@ libagent_io_a_SOURCES = \
 	src/agent/io/directory.h \
 	src/agent/io/facts.c \
 	src/agent/io/facts.h \
+	src/agent/io/identity.c \
+	src/agent/io/identity.h \
 	src/agent/io/leases.c \
 	src/agent/io/leases.h \
 	src/agent/io/options.c \

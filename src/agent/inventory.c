@@ -100,8 +100,12 @@ static void derive_all(struct inventory *v)
 {
     v->repair_ms = UINT64_MAX;
     MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
-        if (local_derive(i, &v->host, NULL) == ERR_NOMEM)
+        struct err e;
+        int rc = local_derive(i, &v->host, &e);
+        if (rc == ERR_NOMEM)
             v->repair_ms = v->now_ms + RETRY_MS;
+        else if (rc != 0)
+            v->options.on_rejected(&i->stated, e.text);
         schedule(v, i);
     }
     apply_effects(v, health_resync(v->health, v->registry));
@@ -255,8 +259,6 @@ static int prepare(struct source_group *g, const struct source_instance *in, str
             return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.80s", in->spec->id,
                            in->service, old->stated.origin);
     }
-    if (v->host.address[0] == '\0')
-        return 0;
     return local_derive(i, &v->host, e);
 }
 

@@ -20,6 +20,8 @@ struct inventory_options {
     /* Called when the status of a check changes. `output` may be NULL. */
     void (*on_status)(const char *service, const struct instance_spec *registered, size_t check,
                       enum check_status status, const char *output);
+    /* Called if an instance that source_put has accepted is invalid with a new address of the host. */
+    void (*on_rejected)(const struct source_instance *instance, const char *reason);
 };
 
 /* Returns 0 or ERR_NOMEM. */

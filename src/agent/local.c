@@ -187,13 +187,16 @@ static void write_check_name(struct buf *out, const struct check_spec *check, ch
     buf_append(out, rest, MIN(strspn(rest, CHECK_DELEGATED_CHARS), (size_t)CHECK_LABEL_MAX));
 }
 
-/* Returns the delegated check that stands for `check`, in the arena, or NULL if memory ran out. */
-static const char *delegate(struct arena *arena, const struct check_spec *check, char *const *argv)
+/* Returns the delegated check that stands for `check`, in the arena, or NULL if memory ran out. Its name ends with
+ * `position`, unless that is 0. */
+static const char *delegate(struct arena *arena, const struct check_spec *check, char *const *argv, size_t position)
 {
     char tag[CHECK_SPEC_TEXT_MAX];
     struct buf text = {0};
     buf_puts(&text, CHECK_DELEGATED);
     write_check_name(&text, check, argv);
+    if (position > 0)
+        buf_printf(&text, "[%zu]", position);
     if (check->has_tag)
         buf_printf(&text, " tag=%s", check_tag(check, tag));
     if (check->initial != CHECK_NONE)
@@ -203,6 +206,14 @@ static const char *delegate(struct arena *arena, const struct check_spec *check,
         copy = arena_copy(arena, (const char *)text.data, text.len);
     buf_fini(&text);
     return copy;
+}
+
+static bool has_check(const struct spec_parts *p, const char *text)
+{
+    for (size_t k = 0; k < p->n_checks; k++)
+        if (strcmp(p->checks[k], text) == 0)
+            return true;
+    return false;
 }
 
 static void write_id(const char *stated, const char *suffix, char out[INSTANCE_ID_MAX + 1])
@@ -270,8 +281,11 @@ static int derive_registered(const struct local_instance *i, const struct agent_
         return fail_nomem(e);
     for (size_t k = 0; k < d->n_checks; k++) {
         const char *text = d->more->checks[k].text;
-        if (local_runs_check(i, k))
-            text = delegate(arena, &d->more->checks[k], i->commands[k]);
+        if (local_runs_check(i, k)) {
+            text = delegate(arena, &d->more->checks[k], i->commands[k], 0);
+            if (text != NULL && has_check(&p, text)) /* The checks differ only in what their names leave out. */
+                text = delegate(arena, &d->more->checks[k], i->commands[k], k + 1);
+        }
         if (text == NULL)
             return fail_nomem(e);
         p.checks[p.n_checks++] = text;
@@ -314,6 +328,10 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
 
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e)
 {
+    static const struct agent_host stand_in = {.address = SOURCE_HOST_ADDRESS, .suffix = "00000000"};
+    bool is_trial = host->address[0] == '\0';
+    if (is_trial)
+        host = &stand_in;
     struct instance_spec *registered = NULL;
     struct instance_spec *probed = NULL;
     struct arena arena = {0};
@@ -321,8 +339,9 @@ int local_derive(struct local_instance *i, const struct agent_host *host, struct
     if (rc == 0)
         rc = derive_probed(i, host, &arena, &probed, e);
     arena_fini(&arena);
-    if (rc != 0) {
+    if (rc != 0 || is_trial) {
         spec_unref(registered);
+        spec_unref(probed);
         return rc;
     }
     spec_unref(i->registered);

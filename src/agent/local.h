@@ -28,7 +28,8 @@ struct local_instance {
 /* Validates and copies an instance. Returns 0, ERR_BADARG or ERR_NOMEM. */
 int local_new(const struct source_instance *in, struct local_instance **out, struct err *e) MUST_CHECK;
 void local_free(struct local_instance *i);
-/* Replaces i->registered and i->probed. The host's address must be known. Returns 0 or an error of spec_new. */
+/* Replaces i->registered and i->probed. While the host's address is unknown, only finds the errors that do not depend
+ * on it. Returns 0 or an error of spec_new. */
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e) MUST_CHECK;
 /* Returns whether the agent runs check `k` of the stated spec. */
 bool local_runs_check(const struct local_instance *i, size_t k);

@@ -113,11 +113,28 @@ static void set_user(const struct program *p)
         fail("switch to the configured user", "");
 }
 
+/* Returns whether the child's user owns a file or a directory on its path, and can therefore change its mode. */
+static bool owns_part_of(const char *path)
+{
+    char part[PATH_MAX];
+    struct stat st;
+    size_t len = strnlen(path, sizeof(part) - 1);
+    memcpy(part, path, len);
+    for (size_t end = len; end > 0; end--) {
+        if (end < len && part[end] != '/')
+            continue;
+        part[end] = '\0';
+        if (stat(part, &st) == 0 && st.st_uid == getuid())
+            return true;
+    }
+    return false;
+}
+
 /* Exits if the child, which has its final user, has access to one of the program's private paths. */
 static void verify_private_paths(const struct program *p)
 {
     for (const char *const *path = p->private_paths; path != NULL && *path != NULL; path++) {
-        if (access(*path, R_OK) != 0 && access(*path, W_OK) != 0)
+        if (access(*path, R_OK) != 0 && access(*path, W_OK) != 0 && !owns_part_of(*path))
             continue;
         errno = EPERM;
         fail("run a script as a user who has access to ", *path);
@@ -156,6 +173,8 @@ static _Noreturn void child_main(const struct program *p, char *const *env, int 
     set_limits();
     set_user(p);
     verify_private_paths(p);
+    if (p->has_no_new_privs && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0)
+        fail("set no_new_privs", "");
     if (chdir("/") != 0)
         fail("change directory to /", "");
     umask(022);

@@ -19,9 +19,11 @@ struct program {
     gid_t gid;
     gid_t *groups; /* supplementary groups; owned */
     int n_groups;
-    /* Borrowed and NULL-terminated, or NULL. The program does not run if its user can read or write one of them. */
+    /* Borrowed and NULL-terminated, or NULL. The program does not run if its user can read or write one of them,
+     * or owns it or a directory on its path. */
     const char *const *private_paths;
-    uint32_t timeout_ms; /* maximum run time; a health check may set a shorter one */
+    bool has_no_new_privs; /* Set-user-ID bits and file capabilities have no effect. */
+    uint32_t timeout_ms;   /* maximum run time; a health check may set a shorter one */
 };
 
 /* Splits the command and looks up the user, which may block on NSS. Returns 0, ERR_NOMEM, or ERR_BADARG if the user

@@ -2,6 +2,8 @@
  * docs/design/agent.md. */
 #include "config.h"
 
+#include <errno.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,9 +13,9 @@
 #include "agent/container/io/containers.h"
 #include "agent/io/checker.h"
 #include "agent/io/directory.h"
+#include "agent/io/identity.h"
 #include "agent/io/preview.h"
 #include "agent/io/uplink.h"
-#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "registry/check.h"
@@ -24,6 +26,10 @@ struct agent {
     struct cli cli;
     struct agent_options options;
     char host_name[HOST_NAME_LEN_MAX + 1];
+    uint64_t identity;
+    struct identity_lock default_lock; /* held without --address, so that a second agent fails even without a server */
+    struct identity_lock address_lock; /* held once the address is known */
+    struct err failure;                /* why the event loop has ended, unless its code is 0 */
     struct ev_loop *loop;
     struct inventory *inventory;
     struct checker checker;
@@ -38,25 +44,6 @@ struct agent {
 
 /* ── identity ── */
 
-/* Returns a value that stays the same when this agent restarts, and that differs from that of any other agent. Hosts
- * that are clones of each other still differ in their addresses, which the inventory adds. */
-static uint64_t find_identity(const struct agent *a)
-{
-    char machine_id[64] = "";
-    FILE *file = fopen("/etc/machine-id", "re");
-    if (file != NULL) {
-        if (fgets(machine_id, sizeof(machine_id), file) == NULL)
-            machine_id[0] = '\0';
-        fclose(file);
-    }
-    uint64_t hash = hash_bytes(machine_id, strlen(machine_id), geteuid());
-    hash = hash_bytes(a->host_name, strlen(a->host_name), hash);
-    size_t len = strlen(a->options.services);
-    while (len > 0 && a->options.services[len - 1] == '/')
-        len--;
-    return hash_bytes(a->options.services, len, hash);
-}
-
 static void find_host_name(struct agent *a)
 {
     if (gethostname(a->host_name, sizeof(a->host_name) - 1) != 0 || a->host_name[0] == '\0')
@@ -64,7 +51,23 @@ static void find_host_name(struct agent *a)
     a->host_name[strcspn(a->host_name, ".")] = '\0';
 }
 
+/* Returns 0, or ERR_BLOCKED if another agent has the same IDs. `address` is NULL while it is unknown. */
+static int lock_identity(struct agent *a, const char *address, struct err *e)
+{
+    if (a->options.is_dry_run)
+        return 0;
+    if (address == NULL)
+        return identity_lock(&a->default_lock, a->loop, a->identity, "", e);
+    return identity_lock(&a->address_lock, a->loop, a->identity, address, e);
+}
+
 /* ── callbacks ── */
+
+static void log_rejection(const struct source_instance *instance, const char *reason)
+{
+    log_event(LOG_LEVEL_ERROR, "instance_rejected", "service", instance->service, "id", instance->spec->id, "source",
+              instance->origin, "reason", reason, "impact", "it is not registered with the host's new address", NULL);
+}
 
 static void log_status(const char *service, const struct instance_spec *registered, size_t check,
                        enum check_status status, const char *output)
@@ -80,6 +83,10 @@ static void log_status(const char *service, const struct instance_spec *register
 static void on_facts(void *arg, const struct agent_facts *facts)
 {
     struct agent *a = arg;
+    if (lock_identity(a, facts->own.text, &a->failure) != 0) {
+        ev_break(a->loop, EVBREAK_ALL);
+        return;
+    }
     strcpy(a->checker.token_file, facts->token_file);
     directory_set_facts(a->directory, facts);
     inventory_set_address(a->inventory, facts->own.text);
@@ -123,6 +130,9 @@ static int start_sources(struct agent *a, struct err *e)
                                             .state_path = a->options.is_dry_run ? NULL : getenv("STATE_DIRECTORY"),
                                             .host_name = a->host_name,
                                             .script_refusal = a->checker.script_refusal};
+    if (a->options.has_named_services && access(a->options.services, F_OK) != 0 && errno == ENOENT)
+        log_event(LOG_LEVEL_WARN, "services_dir_missing", "path", a->options.services, "impact",
+                  "there are no service files until the directory is created", NULL);
     if (directory_start(a->loop, a->inventory, &files, &a->directory) != 0)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (a->options.has_no_engine)
@@ -139,12 +149,18 @@ static int start_sources(struct agent *a, struct err *e)
 static int start(struct agent *a, struct err *e)
 {
     find_host_name(a);
-    const struct inventory_options o = {
-        .host_name = a->host_name, .identity = find_identity(a), .seed = random_u64(), .on_status = log_status};
+    a->identity = identity_find(a->host_name, a->options.services);
+    const struct inventory_options o = {.host_name = a->host_name,
+                                        .identity = a->identity,
+                                        .seed = random_u64(),
+                                        .on_status = log_status,
+                                        .on_rejected = log_rejection};
     a->loop = ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV);
     if (a->loop == NULL || inventory_new(&o, clock_mono_ms(), &a->inventory) != 0)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     int rc = checker_init(&a->checker, a->loop, a->inventory, &a->options, e);
+    if (rc == 0)
+        rc = lock_identity(a, a->options.address, e);
     if (rc != 0)
         return rc;
     return start_sources(a, e);
@@ -156,6 +172,8 @@ static void stop(struct agent *a)
     directory_free(a->directory);
     checker_fini(&a->checker);
     inventory_free(a->inventory);
+    identity_unlock(&a->address_lock, a->loop);
+    identity_unlock(&a->default_lock, a->loop);
     if (a->loop != NULL)
         ev_loop_destroy(a->loop);
 }
@@ -197,6 +215,10 @@ static int serve(struct agent *a)
     sd_notify_send("READY=1"); /* A server that is down must not delay the host's boot. */
     ev_run(a->loop, 0);
     sd_notify_send("STOPPING=1");
+    if (a->failure.code != 0) {
+        uplink_stop(a->uplink, false);
+        return cli_fail(CLI_REFUSED, "%s", a->failure.text);
+    }
     log_event(LOG_LEVEL_INFO, "stopping", "instances", a->must_leave ? "deregistered" : "kept for a restart", NULL);
     uplink_stop(a->uplink, a->must_leave);
     return CLI_OK;
@@ -205,34 +227,63 @@ static int serve(struct agent *a)
 /* ── --dry-run ── */
 
 /* Asks the server for the facts. Without a server, the files can still be validated. */
-static void fetch_facts(struct agent *a)
+static void fetch_facts(struct agent *a, struct client *c)
 {
     struct agent_facts facts = {.server_files_hash = 0};
-    struct client c;
     struct err e;
-    client_init(&c, &a->cli.client);
-    int rc = client_open(&c, &e);
+    int rc = client_open(c, &e);
     if (rc == 0)
-        rc = facts_update(&facts, a->options.address, &c, &e);
-    client_close(&c);
+        rc = facts_update(&facts, a->options.address, c, &e);
     if (rc != 0) {
+        bool is_misconfigured = rc == ERR_NOAUTH || rc == ERR_BADARG;
+        client_close(c);
         strcpy(facts.own.text, a->options.address != NULL ? a->options.address : SOURCE_HOST_ADDRESS);
-        log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "address", facts.own.text, NULL);
+        log_event(is_misconfigured ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "server_failed", "reason", e.text, "address",
+                  facts.own.text, NULL);
     }
     on_facts(a, &facts);
+}
+
+/* Logs each service of a sorted manifest that the token may not write. The server checks the right before it looks for
+ * the lease, so renewing an ID that does not exist reveals the right and changes nothing. */
+static void verify_rights(const struct manifest *m, struct client *c)
+{
+    char id[INSTANCE_ID_MAX + 1];
+    snprintf(id, sizeof(id), "dry-run-%016" PRIx64, random_u64());
+    for (size_t i = 0; i < m->n && c->fd >= 0; i++) {
+        const char *service = m->items[i].service;
+        struct reply r;
+        struct err e;
+        if (i > 0 && strcmp(service, m->items[i - 1].service) == 0)
+            continue;
+        if (client_call(c, (const char *const[]){"RENEW", service, id}, 3, &r, &e) != 0) {
+            log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "impact", "the token's rights are unknown",
+                      NULL);
+            return;
+        }
+        if (reply_is_error(&r, "NOPERM") || reply_is_error(&r, "NOAUTH"))
+            log_event(LOG_LEVEL_ERROR, "service_rejected", "service", service, "reason", r.text, NULL);
+        reply_fini(&r);
+    }
 }
 
 static int dry_run(struct agent *a)
 {
     struct buf out = {0};
-    fetch_facts(a);
+    struct client c;
+    client_init(&c, &a->cli.client);
+    fetch_facts(a, &c);
     /* A directory that cannot be listed would never be complete. */
     while (!inventory_is_complete(a->inventory) && !directory_has_failed(a->directory))
         ev_run(a->loop, EVRUN_ONCE);
     struct manifest *m = inventory_manifest(a->inventory);
-    if (m == NULL)
+    if (m == NULL) {
+        client_close(&c);
         return cli_fail(CLI_REFUSED, "%s", err_string(ERR_NOMEM));
+    }
     preview_write(m, a->cli.is_json, &out);
+    verify_rights(m, &c);
+    client_close(&c);
     manifest_free(m);
     int status = cli_print(&out);
     return log_counts().errors > 0 ? CLI_REFUSED : status;

@@ -142,6 +142,7 @@ int checker_init(struct checker *c, struct ev_loop *loop, struct inventory *inve
                                            .arg = c};
     c->loop = loop;
     c->inventory = inventory;
+    c->script.has_no_new_privs = true;
     ev_init(&c->timer, on_timer);
     int rc = choose_script_user(c, o, e);
     if (rc != 0)

@@ -13,7 +13,9 @@ static int update_directory(struct agent_facts *f, struct client *c, struct err 
     if (rc != 0)
         return rc;
     bool has_no_section = reply_is_error(&info, "BADARG"); /* A cluster node loads no files. */
-    if (info.type == REPLY_ERROR && !has_no_section) {
+    if (reply_is_error(&info, "NOAUTH")) {
+        rc = err_set(e, ERR_NOAUTH, "%s", info.text);
+    } else if (info.type == REPLY_ERROR && !has_no_section) {
         rc = err_set(e, ERR_UNAVAILABLE, "%s", info.text);
     } else {
         const char *text = reply_text(&info, "");
@@ -25,10 +27,13 @@ static int update_directory(struct agent_facts *f, struct client *c, struct err 
     return rc;
 }
 
+void facts_set_token_file(struct agent_facts *f, const struct client_options *o)
+{
+    snprintf(f->token_file, sizeof(f->token_file), "%s", o->password_file != NULL ? o->password_file : "");
+}
+
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e)
 {
-    const char *token_file = c->options->password_file;
-    snprintf(f->token_file, sizeof(f->token_file), "%s", token_file != NULL ? token_file : "");
     int rc = update_directory(f, c, e);
     if (rc == 0)
         rc = own_address_update(&f->own, c, f->own.text[0] != '\0', e);

@@ -9,13 +9,14 @@
 
 struct agent_facts {
     struct own_address own;                   /* `text` is "" until the first update */
-    char token_file[PATH_MAX];                /* of the connection, or "" */
+    char token_file[PATH_MAX];                /* as last configured, or "" */
     char server_dir[PATH_MAX];                /* the server's directory of service files, on its own host, or "" */
     char server_dir_id[SERVICES_DIR_ID_SIZE]; /* see services_dir_id */
     uint64_t server_files_hash;               /* changes with the number of files there */
 };
 
-/* Brings the facts up to date. `address` is the configured address of the host, or NULL. Returns 0 or an error, after
+void facts_set_token_file(struct agent_facts *f, const struct client_options *o);
+/* Updates the other facts. `address` is the configured address of the host, or NULL. Returns 0 or an error, after
  * which the caller should close the connection. */
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e) MUST_CHECK;
 bool facts_equal(const struct agent_facts *a, const struct agent_facts *b);

@@ -99,6 +99,7 @@ static int validate(const struct cli *cli, struct agent_options *o)
     struct err e;
     if (o->services == NULL || o->services[0] == '\0')
         return cli_usage(cli, "the directory of service files is an empty string");
+    o->has_named_services = strcmp(o->services, SERVICES_DEFAULT) != 0;
     if (o->address != NULL && address_parse(o->address, &address, &e) != 0)
         return cli_usage(cli, "--address: %s", e.text);
     for (size_t i = 0; i < o->n_engines; i++)

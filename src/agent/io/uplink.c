@@ -134,6 +134,10 @@ static int open_connection(struct uplink *u, struct err *e)
     if (client_server_count(&u->client) > 1) /* A node that hangs must leave time for the next. */
         u->client_options.timeout_ms = (uint32_t)clock_earlier(u->client_options.timeout_ms, u->leases.renew_ms);
     u->token_changed = token_change_time(u);
+    facts_set_token_file(&u->facts, &u->client_options);
+    bool may_run_scripts = u->facts_version > 0;
+    if (may_run_scripts) /* They must be kept from a new token even if no server responds. */
+        publish_facts(u);
     int rc = client_open(&u->client, e);
     if (rc != 0)
         return rc;

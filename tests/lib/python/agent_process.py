@@ -24,6 +24,7 @@ class Agent:
         if servers is not None:
             self.command += ["--server", server_list(servers)]
         if "--services" not in args:
+            (directory / "services.d").mkdir(mode=0o755, exist_ok=True)
             self.command += ["--services", str(directory / "services.d")]
         if "--engine" not in args:
             self.command += ["--engine", "none"]

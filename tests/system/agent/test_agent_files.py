@@ -10,7 +10,7 @@ import pytest
 
 from agent_process import Agent
 from agent_site import catch_up, listener, outputs, port_of, put, served, tcp_check, wait_served, wait_states
-from certificates import reload
+from certificates import reload, write_secret
 from listing import listed, pairs
 from scripted_target import ScriptedTarget
 from waiting import TIMEOUT_S, wait_until
@@ -31,7 +31,7 @@ def dry_run(s, tmp_path, *args, env=None):
 
 def test_the_agent_follows_a_directory_that_appears_later(server, start_agent, files):
     s = server()
-    start_agent(s)
+    start_agent(s, "--services", files)
     put(files, "web.json", {**WEB, "id": "web-1", "tags": ["blue"]})
     [first] = wait_states(s, "web", "passing")
     assert first["id"].startswith("web-1-") and first["lease_ms"] > 0
@@ -103,6 +103,18 @@ def test_localhost_means_the_agents_host_and_secrets_stay_there(server, start_ag
     assert "refused" in outputs(web)[1]
     with listener(port):
         wait_served(s, "web", "192.0.2.1")
+    target.shutdown()
+
+
+def test_checks_may_differ_only_in_what_the_server_does_not_see(server, start_agent, files):
+    s = server()
+    target = ScriptedTarget()
+    url = f"http://localhost:{target.port}/200"
+    checks = [{"http": f"{url}?a"}, {"http": f"{url}?b"}, {"http": url, "method": "HEAD"}]
+    put(files, "web.json", {**WEB, "checks": [{**check, "interval": "100ms"} for check in checks]})
+    start_agent(s)
+    [web] = wait_states(s, "web", "passing")
+    assert [pairs(c)["check"] for c in web["checks"]] == [f"agent:{url}{end}" for end in ("", "[2]", "[3]")]
     target.shutdown()
 
 
@@ -202,6 +214,49 @@ def test_a_dry_run_needs_no_server_and_fails_for_an_invalid_file(files, tmp_path
     done = dry_run(None, tmp_path, env=env)
     assert done.returncode == 1 and "bad.json:2" in done.stderr and "192.0.2.9:80" in done.stdout
     assert dry_run(None, tmp_path, "--services", conf, env=env).returncode == 1
+
+
+def test_a_dry_run_fails_for_what_the_token_may_not_do(server, files, tmp_path):
+    s = server(options={"access.tokens": write_secret(tmp_path / "tokens", f"host {'a' * 32} write=web\n")})
+
+    def errors(token):
+        done = dry_run(s, tmp_path, "--token-file", token)
+        assert done.returncode == (1 if done.stderr else 0) and "web.json" in done.stdout
+        return done.stderr
+
+    put(files, "web.json", WEB)
+    good = write_secret(tmp_path / "good", "a" * 32)
+    assert errors(good) == ""
+    assert "NOAUTH" in errors(write_secret(tmp_path / "bad", "b" * 32))
+    assert f"token file {tmp_path}: Is a directory" in errors(tmp_path)
+    assert dry_run(s, tmp_path).returncode == 1
+    put(files, "db.json", [{**WEB, "name": "db", "port": port} for port in (1, 2)])
+    [line] = errors(good).splitlines()
+    assert "lacks the right write=db" in line
+
+
+def test_a_named_directory_that_is_missing_causes_a_warning(server, tmp_path):
+    done = dry_run(server(), tmp_path, "--services", tmp_path / "typo")
+    assert done.returncode == 0 and f"event=services_dir_missing path={tmp_path}/typo" in done.stderr
+
+
+def test_ids_depend_neither_on_the_spelling_of_the_directory_nor_on_its_target(server, tmp_path, monkeypatch):
+    s = server()
+    link = tmp_path / "link"
+
+    def instance_id(path):
+        return json.loads(dry_run(s, tmp_path, "--json", "--services", path).stdout)[0]["id"]
+
+    for name in "one", "two":
+        put(tmp_path / name, "web.json", WEB)
+    link.symlink_to("one")
+    expected = instance_id(link)
+    link.unlink()
+    link.symlink_to("two")
+    monkeypatch.chdir(tmp_path)
+    for path in "link", "./link/.", f"{tmp_path}//link/", "one/../link":
+        assert instance_id(path) == expected
+    assert instance_id("two") != expected
 
 
 @pytest.mark.parametrize("args, message", [

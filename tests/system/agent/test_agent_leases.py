@@ -1,15 +1,20 @@
 """The agent's instances outlive its restarts and the server's failures, and do not outlive its host."""
 
+import os
+import pathlib
 import signal
+import subprocess
+import sys
 
 import pytest
 
+from agent_process import Agent
 from agent_site import catch_up, listener, port_of, put, served, tcp_check, wait_served, wait_states
 from certificates import Authority, reload, tls_options, write_secret
 from listing import listed, pairs
 from ports import free_port
 from scripted_target import ScriptedTarget
-from waiting import wait_until
+from waiting import TIMEOUT_S, wait_until
 
 WEB = {"name": "web", "address": "127.0.0.2", "port": 80}
 ADMIN, OLD, NEW = "a" * 32, "b" * 32, "c" * 32
@@ -53,6 +58,53 @@ def test_sigint_deregisters(server, start_agent, files):
     wait_served(s, "web", "127.0.0.2")
     assert agent.stop(signal.SIGINT) == 0
     assert listed(s, "web") == []
+
+
+@pytest.mark.parametrize("args", [[], ["--address", "127.0.0.7"]])
+def test_a_second_agent_with_the_same_ids_does_not_start(server, start_agent, files, tmp_path, args):
+    s = server(options={"registry.services_address": "127.0.0.7"})
+    put(files, "web.json", WEB)
+    first = start_agent(s, *args)
+    wait_served(s, "web", "127.0.0.2")
+    second = Agent(s, tmp_path)
+    done = subprocess.run(second.command, capture_output=True, text=True, timeout=TIMEOUT_S, env=second.env)
+    assert done.returncode == 1 and f"another agent (process {first.pid})" in done.stderr
+    subprocess.run([*second.command, "--dry-run"], capture_output=True, timeout=TIMEOUT_S, env=second.env, check=True)
+    assert served(s, "web") == ["127.0.0.2"]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_another_user_cannot_keep_the_agent_from_starting(server, start_agent, files):
+    s = server()
+    agent = start_agent(s, "--address", "127.0.0.7")
+    agent.wait_log("event=connected")
+    descriptors = {os.readlink(fd) for fd in pathlib.Path(f"/proc/{agent.pid}/fd").iterdir()}
+    sockets = [line.split() for line in pathlib.Path("/proc/net/unix").read_text().splitlines()]
+    [name] = [row[7] for row in sockets if f"socket:[{row[6]}]" in descriptors and "@rollcall-agent/" in row[-1]]
+    agent.kill()
+    squat = ("import os, socket, sys; os.setuid(65534); s = socket.socket(socket.AF_UNIX); "
+             f"s.bind('\\0{name[1:]}'); s.listen(); print(flush=True); sys.stdin.read()")
+    with subprocess.Popen([sys.executable, "-c", squat], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as squatter:
+        squatter.stdout.readline()
+        put(files, "web.json", WEB)
+        agent.start()
+        wait_served(s, "web", "127.0.0.2")
+    assert agent.log().count("event=lock_failed") == 1
+
+
+def test_the_drain_of_a_host_outlasts_a_stop(server, start_agent, files):
+    s = server()
+    put(files, "web.json", WEB)
+    agent = start_agent(s)
+    wait_served(s, "web", "127.0.0.2")
+    s.cli("drain", "--host", "127.0.0.2")
+    agent.stop(signal.SIGINT)
+    wait_states(s, "web")
+    agent.start()
+    agent.wait_log("event=registered", 2)
+    assert served(s, "web") == []
+    s.call("HOST", "127.0.0.2", "OFF")
+    wait_served(s, "web", "127.0.0.2")
 
 
 def test_hosts_with_the_same_file_and_name_do_not_collide(server, start_agent, files):

@@ -4,11 +4,13 @@ import os
 import pathlib
 import pwd
 import shutil
+import signal
 import socket
 import tempfile
 
 import pytest
 
+from agent_process import server_list
 from agent_site import catch_up, outputs, put, wait_states
 from listing import listed
 
@@ -51,10 +53,12 @@ def test_the_exit_status_decides_even_in_the_servers_directory(server, start_age
 def test_a_script_inherits_nothing(server, start_agent, files):
     s = server()
     command = "echo $(id -u) $(id -G) $(ls /proc/self/fd) ${SECRET-unset} ${ROLLCALL_CONFIG-unset}"
+    command += " $(grep NoNewPrivs /proc/self/status)"
     put(files, "web.json", script(command))
     start_agent(s, env={"SECRET": "x"}, through=["setpriv", "--groups", "4,5"])
     [web] = wait_states(s, "web", "passing")
-    assert outputs(web) == [f"exit 0: {NOBODY.pw_uid} {NOBODY.pw_gid} 0 1 2 3 unset unset"]  # ls has opened 3.
+    descriptors = "0 1 2 3"  # ls has opened 3.
+    assert outputs(web) == [f"exit 0: {NOBODY.pw_uid} {NOBODY.pw_gid} {descriptors} unset unset NoNewPrivs: 1"]
 
 
 @pytest.mark.invariant
@@ -77,6 +81,25 @@ def test_no_script_runs_while_its_user_can_open_the_token_or_the_socket(server, 
     assert f"user who has access to {secret}" in outputs(wait_states(s, "web", "critical")[0])[0]
     secret.chmod(0o600)
     wait_states(s, "web", "passing")
+    for owned, mode in (secret, 0o600), (public, 0o755):  # An owner can change the mode.
+        owned.chmod(0)
+        os.chown(owned, NOBODY.pw_uid, 0)
+        wait_states(s, "web", "critical")
+        os.chown(owned, 0, 0)
+        owned.chmod(mode)
+        wait_states(s, "web", "passing")
+
+
+def test_a_new_token_is_guarded_even_if_the_server_rejects_it(server, start_agent, files, public, tmp_path):
+    s = server()
+    put(files, "web.json", script("true"))
+    put(tmp_path, "client.conf", "")
+    agent = start_agent(s, env={"ROLLCALL_CONFIG": str(tmp_path / "client.conf")})
+    wait_states(s, "web", "passing")
+    put(public, "token", "")
+    put(tmp_path, "client.conf", f"[client]\nserver = {server_list(s)}\ntoken_file = {public}/token\n")
+    agent.signal(signal.SIGHUP)
+    agent.wait_log(f"user who has access to {public}/token")
 
 
 @pytest.mark.invariant
@@ -118,6 +141,7 @@ def test_an_ordinary_user_must_ask_for_scripts(server, start_agent, public, monk
     put(public / "files", "web.json", script("true"))
     agent = start_agent(s, "--services", public / "files", through=as_nobody)
     agent.wait_log("give your own name to --script-user")
+    agent.stop()
     start_agent(s, "--services", public / "files", "--script-user", "nobody", through=as_nobody)
     wait_states(s, "web", "passing")
 

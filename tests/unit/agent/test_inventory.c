@@ -22,7 +22,13 @@ static void ignore_status(const char *service, const struct instance_spec *regis
 {
 }
 
-static const struct inventory_options options = {.host_name = "app1", .on_status = ignore_status};
+static void note_rejection(const struct source_instance *instance, const char *reason)
+{
+    function_called();
+}
+
+static const struct inventory_options options = {
+    .host_name = "app1", .on_status = ignore_status, .on_rejected = note_rejection};
 
 static int setup(void **state)
 {
@@ -237,6 +243,21 @@ static void ids_follow_the_address_of_the_host(void **state)
     assert_string_equal(spec_address(only_item(f)->spec, address), "10.0.0.9");
 }
 
+static void errors_are_reported_before_and_after_the_address_is_known(void **state)
+{
+    const struct source_instance bad = {.check_address = "not an address"};
+    struct inventory *v;
+    struct source *s;
+    assert_int_equal(inventory_new(&options, 0, &v), 0);
+    assert_int_equal(inventory_add_source(v, &s), 0);
+    assert_int_equal(put(s, "k", SOURCE_HOST_ADDRESS, "tcp://:80", bad), ERR_BADARG);
+    assert_int_equal(put(s, "k", SOURCE_HOST_ADDRESS, "tcp://:80", plain), 0);
+    assert_int_equal(inventory_next_ms(v), UINT64_MAX);
+    expect_function_call(note_rejection);
+    inventory_set_address(v, "not an address");
+    inventory_free(v);
+}
+
 static void a_failed_allocation_is_reported_or_repaired(void **state)
 {
     const struct source_instance in = {.has_health = true, .health = CHECK_PASSING, .output = "healthy"};
@@ -279,6 +300,7 @@ int main(void)
         TEST(the_source_text_is_printable_and_marks_a_drain),
         TEST(a_listing_removes_and_moves_only_its_own_instances),
         TEST(ids_follow_the_address_of_the_host),
+        cmocka_unit_test(errors_are_reported_before_and_after_the_address_is_known),
         cmocka_unit_test(a_failed_allocation_is_reported_or_repaired),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
