@@ -24,6 +24,12 @@ services_in_backup() {
     [ ! -e "$tmp/backup.json" ] || sed -n "/$1/"'s/^ *{"name": "\([^"]*\)", "id".*/\1/p' "$tmp/backup.json" | sort -u
 }
 
+check_shared_rights() {
+    if grep -qsE '^ "settings": .*\\nanonymous = ([^\\]* )?(write=|admin)' "$tmp/backup.json"; then
+        fail "the shared [access] anonymous would let anyone on the network write; remove that right, and use tokens"
+    fi
+}
+
 confirm_leases() {
     local leased
     leased=$(services_in_backup '"lease": "' | paste -s -d ' ')
@@ -182,6 +188,7 @@ command_init() {
     check_settings
     if is_standalone && [ ! -e "$node_config" ]; then
         read_standalone
+        check_shared_rights
         confirm_leases
     elif ! has_identity && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
         confirm "rollcalld is not running, so the cluster will start without its registrations."

@@ -103,6 +103,9 @@ const char *access_name(const struct access_client *c);      /* the token's name
 /* Returns whether the server has no token, and the client may create the first one. */
 bool access_may_create_first(const struct access_client *c, const struct access_tokens *t);
 
+/* Returns whether the client is on another machine, and the server has no access control. Such a client passes for an
+ * admin, but must not make the server contact loopback or the server's own listeners. */
+bool access_is_unchecked_remote(const struct access_client *c);
 /* Returns the author (spec/author.h) to store with the client's registration; it decides what the checks may probe. An
  * admin gets the requested author `given`, or AUTHOR_ADMIN if that is NULL. Any other client gets its own token's name,
  * in `out`, and `given` can only lower its privilege. Without access control, a remote client that asks for more than

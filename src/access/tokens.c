@@ -596,6 +596,11 @@ bool access_allows(const struct access_client *c, enum access_right right, const
     }
 }
 
+bool access_is_unchecked_remote(const struct access_client *c)
+{
+    return c->token == &unrestricted && !c->is_local;
+}
+
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
 {
     if (given == NULL)
@@ -603,7 +608,7 @@ const char *access_author(const struct access_client *c, const char *given, char
     if (author_check(given, NULL) != 0)
         return given; /* spec_new reports the error. */
     enum probe_reach requested = author_reach(given);
-    if (c->token == &unrestricted && !c->is_local && requested > REACH_NETWORK)
+    if (access_is_unchecked_remote(c) && requested > REACH_NETWORK)
         return AUTHOR_NO_TOKEN;
     if (access_allows(c, RIGHT_ADMIN, NULL))
         return given;

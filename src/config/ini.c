@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/nearest.h"
@@ -31,7 +32,7 @@ struct ini_input {
     int rc;
 };
 
-void ini_section_free(struct ini_section *s)
+static void section_free(struct ini_section *s)
 {
     for (size_t i = 0; i < s->section->n_rows; i++) {
         free(s->settings[i].value);
@@ -46,8 +47,9 @@ void ini_fini(struct ini_file *file)
     while (file->first != NULL) {
         struct ini_section *s = file->first;
         file->first = s->next;
-        ini_section_free(s);
+        section_free(s);
     }
+    map_fini(&file->index);
     for (size_t i = 0; i < file->n_labels; i++)
         free(file->labels[i]);
     free(file->labels);
@@ -57,10 +59,23 @@ void ini_fini(struct ini_file *file)
 
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section)
 {
-    for (struct ini_section *s = file->first; s != NULL; s = s->next)
-        if (s->section == section && s->name == NULL)
-            return s;
-    return NULL;
+    return ini_find_named(file, section, NULL);
+}
+
+void ini_keep_section(struct ini_file *file, const struct config_section *section)
+{
+    struct ini_section *kept = ini_find_section(file, section);
+    while (file->first != NULL) {
+        struct ini_section *s = file->first;
+        file->first = s->next;
+        if (s == kept)
+            continue;
+        map_remove(&file->index, &s->node);
+        section_free(s);
+    }
+    kept->next = NULL;
+    file->first = kept;
+    file->last = kept;
 }
 
 /* Returns the index of the row, or -1. */
@@ -202,12 +217,22 @@ static bool is_same_name(const struct config_section *s, const char *a, const ch
     return label_equal(a, b);
 }
 
+/* `name` is "" for an unnamed section. The hash needs no secret key, because only administrators write headings. */
+static uint64_t heading_hash(const struct config_section *section, const char *name)
+{
+    char folded[REGION_NAME_MAX + 1]; /* also large enough for service names */
+    if (section->folds_name)
+        name = label_fold(name, folded);
+    return hash_bytes(name, strlen(name), (uintptr_t)section);
+}
+
 struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name)
 {
     if (name == NULL)
-        return ini_find_section(file, section);
-    for (struct ini_section *s = file->first; s != NULL; s = s->next)
-        if (s->section == section && s->name != NULL && is_same_name(section, s->name, name))
+        name = "";
+    uint64_t hash = heading_hash(section, name);
+    MAP_FOR_EACH_HASH (struct ini_section, s, &file->index, node, hash)
+        if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name))
             return s;
     return NULL;
 }
@@ -215,30 +240,24 @@ struct ini_section *ini_find_named(const struct ini_file *file, const struct con
 int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
                     struct ini_origin origin, struct ini_section **out)
 {
-    struct ini_section **link = &file->first;
-    int position = 0;
-    while (*link != NULL) {
-        struct ini_section *existing = *link;
-        const char *existing_name = existing->name != NULL ? existing->name : "";
-        if (existing->section == section && is_same_name(section, existing_name, name)) {
-            *out = existing;
-            return position;
-        }
-        link = &existing->next;
-        position++;
-    }
+    *out = ini_find_named(file, section, name);
+    if (*out != NULL)
+        return 0;
     struct ini_section *s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     if (s == NULL)
         return ERR_NOMEM;
     *s = (struct ini_section){.section = section, .ini = file, .origin = origin};
-    *link = s;
+    if (file->last != NULL)
+        file->last->next = s;
+    else
+        file->first = s;
+    file->last = s;
+    map_insert(&file->index, &s->node, heading_hash(section, name));
     *out = s;
-    if (name[0] != '\0') {
-        s->name = strdup(name);
-        if (s->name == NULL)
-            return ERR_NOMEM;
-    }
-    return position;
+    if (name[0] == '\0')
+        return 0;
+    s->name = strdup(name);
+    return s->name != NULL ? 0 : ERR_NOMEM;
 }
 
 /* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". Returns 0,
@@ -256,12 +275,10 @@ static int section_open(struct ini_file *file, const char *heading, struct ini_o
     int rc = section_name_check(section, name, e);
     if (rc != 0)
         return rc;
-    int position = ini_section_get(file, section, name, origin, out);
-    if (position == CONFIG_SECTIONS_MAX)
+    rc = ini_section_get(file, section, name, origin, out);
+    if (rc == 0 && file->index.len > CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
-    if (position < 0)
-        return position;
-    return 0;
+    return rc;
 }
 
 /* ── keys ── */
@@ -476,7 +493,7 @@ static int add_missing_sections(struct ini_file *file)
         if (requires_name)
             continue;
         struct ini_section *s;
-        if (ini_section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) < 0)
+        if (ini_section_get(file, section, "", (struct ini_origin){.label = NULL}, &s) != 0)
             return ERR_NOMEM;
     }
     return 0;
@@ -490,7 +507,7 @@ int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_
     file->labels = calloc(MAX(n_layers, 1), sizeof(*file->labels));
     if (file->labels == NULL)
         return ERR_NOMEM;
-    int rc = 0;
+    int rc = map_init(&file->index);
     for (size_t i = 0; rc == 0 && i < n_layers; i++)
         rc = layer_read(file, &layers[i], e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)

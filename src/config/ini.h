@@ -3,6 +3,7 @@
 #ifndef CONFIG_INI_H
 #define CONFIG_INI_H
 
+#include "base/map.h"
 #include "config/config.h"
 
 /* The place where a key or a heading is written. */
@@ -23,6 +24,7 @@ struct ini_section {
     const struct config_section *section;
     const struct ini_file *ini;
     struct ini_section *next;
+    struct map_node node;      /* in ini_file.index */
     char *name;                /* NAME in [section NAME], as written, or NULL; owned */
     struct ini_origin origin;  /* of the first heading; zero if the section is in no layer */
     void *values;              /* struct that receives the parsed values; owned by the config */
@@ -36,6 +38,8 @@ struct ini_file {
     char *shared_label;        /* owned copy of the name of the shared settings, or NULL */
     struct buf overridden;     /* see config_overridden() */
     struct ini_section *first; /* an owned list, in file order */
+    struct ini_section *last;
+    struct map index; /* all sections, by heading */
 };
 
 /* Initializes `file`, reads the layers into it, applies the overrides, and adds the unnamed sections that none of them
@@ -47,10 +51,11 @@ void ini_fini(struct ini_file *file);
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section);
 /* Returns the section with this name, which is NULL for the unnamed one, or NULL if there is none. */
 struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name);
-/* Finds the section or appends it. `name` is "" for an unnamed one. Returns its index in the list, or ERR_NOMEM. */
+/* Finds the section or appends it. `name` is "" for an unnamed one. Returns 0 or ERR_NOMEM. */
 int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
                     struct ini_origin origin, struct ini_section **out);
-void ini_section_free(struct ini_section *s); /* The caller has unlinked it. */
+/* Removes everything but one unnamed section. */
+void ini_keep_section(struct ini_file *file, const struct config_section *section);
 /* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
 const char *ini_heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX]);
 /* Returns "LABEL:LINE" in `out`, or a description of the command line. */

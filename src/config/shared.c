@@ -188,20 +188,6 @@ int shared_keep_secrets(struct ini_file *shared, const struct ini_file *publishe
 
 /* ── merging ── */
 
-void shared_keep_section(struct ini_file *shared, const struct config_section *section)
-{
-    struct ini_section **link = &shared->first;
-    while (*link != NULL) {
-        struct ini_section *s = *link;
-        if (s->section == section) {
-            link = &s->next;
-        } else {
-            *link = s->next;
-            ini_section_free(s);
-        }
-    }
-}
-
 /* Sets option `i` of `to` to the shared value, or unsets it if that is NULL. Keeps a local value that differs. */
 static int setting_replace(struct ini_section *to, size_t i, const struct setting *shared)
 {
@@ -239,10 +225,9 @@ static int section_merge(struct ini_file *file, const struct ini_section *from, 
     struct ini_section *to;
     const struct ini_origin origin = {.label = file->shared_label, .line = from->origin.line};
     bool is_named = from->name != NULL;
-    int position = ini_section_get(file, from->section, is_named ? from->name : "", origin, &to);
-    if (position < 0)
-        return position;
-    if (position >= CONFIG_SECTIONS_MAX)
+    if (ini_section_get(file, from->section, is_named ? from->name : "", origin, &to) != 0)
+        return ERR_NOMEM;
+    if (file->index.len > CONFIG_SECTIONS_MAX)
         return ini_error(from, NULL, e, "too many sections with the local ones: at most %d", CONFIG_SECTIONS_MAX);
     if (is_named)
         to->origin = origin;
@@ -291,6 +276,14 @@ static bool is_significant(const struct ini_section *s)
     return s->name != NULL;
 }
 
+bool shared_is_empty(const struct ini_file *shared)
+{
+    for (const struct ini_section *s = shared->first; s != NULL; s = s->next)
+        if (is_significant(s))
+            return false;
+    return true;
+}
+
 static void section_write(const struct ini_section *s, bool has_secrets, struct buf *out)
 {
     char heading[ERR_TEXT_MAX], scratch[OPTION_REDACTED_MAX];
@@ -315,13 +308,13 @@ void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *o
             section_write(s, has_secrets, out);
 }
 
-static void write_change(struct writer *w, const char *heading, const char *key, const char *old, const char *new)
+static void write_change(struct writer *w, const char *heading, const char *key, const char *old, const char *next)
 {
     writer_open_map(w, NULL);
     writer_text(w, "section", heading);
     writer_text(w, "key", key);
     writer_text(w, "old", old);
-    writer_text(w, "new", new);
+    writer_text(w, "new", next);
     writer_close_map(w);
 }
 
@@ -333,31 +326,31 @@ static bool is_same_value(const char *a, const char *b)
 }
 
 /* Writes the changes between two states of a section, of which one may be NULL. */
-static void write_section_changes(struct writer *w, const struct ini_section *old, const struct ini_section *new)
+static void write_section_changes(struct writer *w, const struct ini_section *old, const struct ini_section *next)
 {
     char heading[ERR_TEXT_MAX], old_scratch[OPTION_REDACTED_MAX], new_scratch[OPTION_REDACTED_MAX];
-    const struct ini_section *s = new != NULL ? new : old;
+    const struct ini_section *s = next != NULL ? next : old;
     ini_heading_text(s, heading);
     if (s->name != NULL && old == NULL)
         write_change(w, heading, NULL, NULL, "");
-    if (s->name != NULL && new == NULL)
+    if (s->name != NULL && next == NULL)
         write_change(w, heading, NULL, "", NULL);
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const struct option *row = &s->section->rows[i];
-        if (!is_same_value(value_at(old, i), value_at(new, i)))
+        if (!is_same_value(value_at(old, i), value_at(next, i)))
             write_change(w, heading, row->key, redact(row, value_at(old, i), old_scratch),
-                         redact(row, value_at(new, i), new_scratch));
+                         redact(row, value_at(next, i), new_scratch));
     }
 }
 
-void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *new)
+void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next)
 {
     writer_open_array(w, "changes");
-    for (const struct ini_section *s = new->first; s != NULL; s = s->next)
+    for (const struct ini_section *s = next->first; s != NULL; s = s->next)
         write_section_changes(w, counterpart(old, s), s);
     if (old != NULL)
         for (const struct ini_section *s = old->first; s != NULL; s = s->next)
-            if (counterpart(new, s) == NULL)
+            if (counterpart(next, s) == NULL)
                 write_section_changes(w, s, NULL);
     writer_close_array(w);
 }

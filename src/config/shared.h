@@ -34,8 +34,7 @@ void shared_free(struct ini_file *shared); /* accepts NULL */
 /* Replaces each redacted value with the secret that `published`, which may be NULL, has for that option. Returns 0,
  * ERR_NOMEM, or ERR_BADARG if it has none. */
 int shared_keep_secrets(struct ini_file *shared, const struct ini_file *published, struct err *e) MUST_CHECK;
-/* Removes all settings outside one unnamed section. */
-void shared_keep_section(struct ini_file *shared, const struct config_section *section);
+bool shared_is_empty(const struct ini_file *shared); /* Returns true if the settings have no effect. */
 /* Puts shared settings over the local ones in `file`. Returns 0, ERR_NOMEM, or ERR_BADARG for too many sections. */
 int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e) MUST_CHECK;
 /* Returns true if the shared settings decide an option of an unnamed section. */
@@ -45,7 +44,7 @@ bool shared_decides(const struct config *c, const struct config_section *section
 void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *out);
 /* Writes an array "changes" of {section, key, old, new}, with secrets redacted. A value that is not set is null. A
  * section that appears or disappears has an entry whose key is null. `old` may be NULL. */
-void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *new);
+void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next);
 /* Writes an array "options" of {section, key, value, source, overrides}, with secrets redacted: each shareable option
  * that `c` sets, the place that sets it, and the place of a local value that a shared one has replaced, or null. */
 void shared_write_sources(struct writer *w, const struct config *c);

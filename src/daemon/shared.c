@@ -8,9 +8,9 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "daemon/server.h"
 #include "notify/io/module.h"
-#include "registry/setting/shared_config.h"
 
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e)
@@ -40,9 +40,16 @@ void shared_text_free(struct shared_text *t)
 
 void shared_text_keep_access(struct shared_text *t)
 {
-    shared_keep_section(t->ini, &access_section);
-    t->version = 0;
-    t->text[0] = '\0';
+    ini_keep_section(t->ini, &access_section);
+    t->is_partial = true;
+}
+
+/* Returns the version that is in effect as a whole. */
+static struct shared_version applied_version(const struct shared_state *shared)
+{
+    if (shared->applied == NULL || shared->applied->is_partial)
+        return (struct shared_version){.number = 0};
+    return shared->applied->version;
 }
 
 static const struct ini_file *ini_of(const struct shared_text *t)
@@ -51,7 +58,8 @@ static const struct ini_file *ini_of(const struct shared_text *t)
 }
 
 /* Reads the registry's shared settings. Leaves *out NULL if there are none. */
-static int read_published(const struct server *s, struct shared_text **out, uint64_t *version, struct err *e)
+static int read_published(const struct server *s, struct shared_text **out, struct shared_version *version,
+                          struct err *e)
 {
     const struct registry_setting *setting = registry_shared_config(s->registry, version);
     *out = NULL;
@@ -65,11 +73,13 @@ static int read_published(const struct server *s, struct shared_text **out, uint
 /* Returns true if the registry's settings are in effect. The versions alone may be equal after a change of store. */
 static bool is_current(const struct server *s)
 {
-    uint64_t version;
+    struct shared_version version;
     const struct registry_setting *setting = registry_shared_config(s->registry, &version);
     const struct shared_text *applied = s->shared.applied;
     if (setting == NULL || applied == NULL)
         return setting == NULL && applied == NULL;
+    if (applied->is_partial)
+        return false;
     return strlen(applied->text) == setting->len && memcmp(applied->text, setting->value, setting->len) == 0;
 }
 
@@ -77,15 +87,34 @@ static bool is_current(const struct server *s)
  * is saved later than the copy. */
 static bool must_wait_for_store(const struct server *s)
 {
-    uint64_t version;
+    struct shared_version version;
     if (!s->node.role->is_joining)
         return false;
     (void)registry_shared_config(s->registry, &version);
-    return s->shared.applied != NULL && version <= s->shared.applied->version;
+    return s->shared.applied != NULL && version.time_us <= applied_version(&s->shared).time_us;
+}
+
+/* Published settings are replaced but never deleted, so a store that lacks them has lost them. They stay in effect,
+ * because the local ones may give anonymous clients more rights. Returns false if nothing is lost. */
+static bool write_back_if_lost(struct server *s)
+{
+    struct shared_state *shared = &s->shared;
+    struct shared_version stored;
+    bool was_lost = shared->is_lost;
+    shared->is_lost = shared->applied != NULL && registry_shared_config(s->registry, &stored) == NULL;
+    if (!shared->is_lost)
+        return false;
+    if (!was_lost)
+        log_event(LOG_LEVEL_WARN, "shared_settings_lost", "version", LOG_NUM(shared->applied->version.number), "impact",
+                  "the store lacks them, so this node keeps its copy in effect and writes it back", NULL);
+    const char *text = shared->applied->text;
+    core_event(s->core, &(struct event){.type = EVENT_CONFIG, .u.config = {.text = text, .len = strlen(text)}},
+               s->time);
+    return true;
 }
 
 /* Reloads with the registry's settings. After a failure, the previous ones stay in effect. */
-static int apply_published(struct server *s, uint64_t *version, struct err *e)
+static int apply_published(struct server *s, struct shared_version *version, struct err *e)
 {
     struct shared_text *next;
     int rc = read_published(s, &next, version, e);
@@ -98,6 +127,9 @@ static int apply_published(struct server *s, uint64_t *version, struct err *e)
         shared_text_free(next);
         return rc;
     }
+    if (version->time_us < applied_version(&s->shared).time_us)
+        log_event(LOG_LEVEL_WARN, "shared_settings_rolled_back", "version", LOG_NUM(version->number), "impact",
+                  "the store has older settings than this node had; review `rollcall config show`", NULL);
     shared_text_free(s->shared.applied);
     s->shared.applied = next;
     shared_copy_save(s->initial->config, next);
@@ -113,18 +145,20 @@ bool server_shared_update(struct server *s)
         return false; /* Both states may end, and forbid a reload until then. */
     shared->may_differ = false;
     shared->error.code = 0;
+    if (write_back_if_lost(s))
+        return true;
     if (is_current(s))
         return false;
-    uint64_t version;
+    struct shared_version version;
     struct err e = {.code = 0};
     int rc = apply_published(s, &version, &e);
     if (rc == 0) {
-        log_event(LOG_LEVEL_INFO, "shared_settings_loaded", "version", LOG_NUM(version), NULL);
+        log_event(LOG_LEVEL_INFO, "shared_settings_loaded", "version", LOG_NUM(version.number), NULL);
         return true;
     }
-    shared->failed_version = version;
+    shared->failed_version = version.number;
     (void)err_set(&shared->error, rc, "%s", e.text);
-    log_event(LOG_LEVEL_ERROR, "shared_settings_failed", "version", LOG_NUM(version), "reason", e.text, "impact",
+    log_event(LOG_LEVEL_ERROR, "shared_settings_failed", "version", LOG_NUM(version.number), "reason", e.text, "impact",
               "the previous settings remain in effect; correct the cause and reload, or apply other settings", NULL);
     return false;
 }
@@ -138,6 +172,10 @@ void server_shared_self_check(struct server *s)
                  s->shared.error.text);
         c.reason = reason;
     }
+    if (s->shared.is_lost) {
+        c.reason = "the store has lost them, and this node has not been able to write them back";
+        s->shared.may_differ = true; /* for another attempt */
+    }
     alerting_report(s->alerting, &c);
 }
 
@@ -145,7 +183,7 @@ void server_shared_self_check(struct server *s)
 
 struct proposal {
     struct shared_text *published; /* NULL if there are none, or if this build cannot read them */
-    uint64_t version;              /* of the published settings */
+    struct shared_version version; /* of the published settings */
     struct ini_file *ini;
 };
 
@@ -225,16 +263,23 @@ static int try_load(const struct server *s, const struct proposal *p, const stru
     return rc;
 }
 
+static void write_stored_form(const struct ini_file *ini, struct shared_version version, struct buf *out)
+{
+    buf_reset(out);
+    buf_printf(out, SHARED_CONFIG_HEADER "%" PRIu64 SHARED_CONFIG_TIME "%" PRIu64 "\n", version.number,
+               version.time_us);
+    shared_write(ini, true, out);
+}
+
 /* Writes the stored form of the proposal to s->shared.prepared. It keeps the version if nothing changes. */
 static int format_proposal(struct server *s, const struct proposal *p, struct err *e)
 {
     struct buf *out = &s->shared.prepared;
-    for (uint64_t version = p->version; version <= p->version + 1; version++) {
-        buf_reset(out);
-        buf_printf(out, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version);
-        shared_write(p->ini, true, out);
-        if (p->published != NULL && strcmp(buf_cstr(out), p->published->text) == 0)
-            break;
+    write_stored_form(p->ini, p->version, out);
+    if (p->published == NULL || strcmp(buf_cstr(out), p->published->text) != 0) {
+        const struct shared_version next = {.number = p->version.number + 1,
+                                            .time_us = MAX(s->time->wall_us, p->version.time_us + 1)};
+        write_stored_form(p->ini, next, out);
     }
     (void)buf_cstr(out);
     if (out->failed)
@@ -258,6 +303,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
     if (rc == ERR_NOMEM) /* Settings that are invalid must remain replaceable. */
         return rc;
     rc = shared_read(s->source.schema, &q->layer, &p->ini, e);
+    if (rc == 0 && shared_is_empty(p->ini) && !q->is_forced) /* as from a failed command in a pipeline */
+        rc = err_set(e, ERR_BADARG, "%s has no settings; use --force to remove all shared settings", q->layer.label);
     if (rc == 0)
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
     if (rc == 0)
@@ -287,7 +334,7 @@ static int diff(void *arg, const struct shared_request *q, struct writer *w, str
     int rc = propose(arg, q, &p, e);
     if (rc == 0) {
         writer_open_map(w, NULL);
-        writer_number(w, "version", p.version);
+        writer_number(w, "version", p.version.number);
         shared_write_changes(w, ini_of(p.published), p.ini);
         writer_close_map(w);
     }
@@ -303,7 +350,7 @@ static void write_state(const struct server *s, uint64_t version, const char *te
     writer_number(w, "version", version);
     writer_text(w, "text", text);
     writer_text(w, "node", s->node.name);
-    writer_number(w, "applied_version", shared->applied != NULL ? shared->applied->version : 0);
+    writer_number(w, "applied_version", applied_version(shared).number);
     writer_text(w, "error", has_failed ? shared->error.text : NULL);
     shared_write_sources(w, s->inputs->config);
     writer_close_map(w);
@@ -313,7 +360,7 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
 {
     const struct server *s = arg;
     struct shared_text *published;
-    uint64_t version;
+    struct shared_version version;
     int rc = read_published(s, &published, &version, e);
     if (rc == ERR_NOMEM || (rc != 0 && has_secrets))
         return rc;
@@ -321,14 +368,14 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     struct buf text;
     buf_init(&text, 0);
     if (published != NULL) {
-        buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version);
+        buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version.number);
         shared_write(published->ini, has_secrets, &text);
     }
     const char *contents = buf_cstr(&text);
     if (text.failed)
         rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     else
-        write_state(s, version, contents, w);
+        write_state(s, version.number, contents, w);
     buf_fini(&text);
     shared_text_free(published);
     return rc;

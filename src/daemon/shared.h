@@ -8,12 +8,14 @@
 
 #include "config/shared.h"
 #include "protocol/command.h"
+#include "registry/setting/shared_config.h"
 
 struct server;
 
 /* One version of the shared settings. */
 struct shared_text {
-    uint64_t version;
+    struct shared_version version;
+    bool is_partial; /* `ini` has only [access]. */
     struct ini_file *ini;
     char text[]; /* as in the store, with a NUL */
 };
@@ -22,13 +24,14 @@ struct shared_text {
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e) MUST_CHECK;
 void shared_text_free(struct shared_text *t); /* accepts NULL */
-/* Reduces the settings to [access], for a process that cannot start with all of them. They then have no version. */
+/* Reduces the settings to [access], for a process that cannot start with all of them. */
 void shared_text_keep_access(struct shared_text *t);
 
 struct shared_state {
     struct shared_text *applied;    /* in effect, or NULL; server.source.shared points into it */
     bool may_differ;                /* The registry's settings must be compared with `applied`. */
-    uint64_t failed_version;        /* what `error` refers to; 0 for the absence of shared settings */
+    bool is_lost;                   /* The store lacks `applied`, and this node is writing it back. */
+    uint64_t failed_version;        /* the number that `error` refers to */
     struct err error;               /* why the registry's settings are not in effect; its code is 0 if they are */
     struct buf prepared;            /* see command_shared.prepare */
     struct command_shared commands; /* for the protocol module */
@@ -37,16 +40,16 @@ struct shared_state {
 /* Initializes s->shared. Takes ownership of `copy`, with which s->inputs was loaded and which may be NULL. */
 void server_shared_init(struct server *s, struct shared_text *copy);
 void server_shared_fini(struct server *s);
-/* Reloads with the registry's shared settings if `may_differ` is set and they are not in effect. Returns true after a
- * successful reload, whose changes the next core_tick publishes. */
+/* Reloads with the registry's shared settings if `may_differ` is set and they are not in effect. If the store has
+ * lost them, writes them back instead. Returns true if it has left work for the next core_tick. */
 bool server_shared_update(struct server *s);
-void server_shared_self_check(struct server *s); /* raises or resolves the alert about `error` */
+void server_shared_self_check(struct server *s); /* raises or resolves the alert about `error` or `is_lost` */
 
 /* ── shared_copy.c ── */
 
 /* Reads the copy for the local configuration of `src`, and makes `src` use it. Returns NULL if there is none. */
 struct shared_text *shared_copy_load(struct config_source *src);
-/* Replaces the copy, or removes it if `shared` is NULL. Logs a failure. */
+/* Replaces the copy. Logs a failure. */
 void shared_copy_save(const struct config *c, const struct shared_text *shared);
 
 #endif

@@ -17,17 +17,18 @@
 #include "config/io/file.h"
 #include "daemon/shared.h"
 #include "etcd/options.h"
-#include "registry/setting/shared_config.h"
 #include "store/options.h"
 
-/* Writes the path of the copy. Nodes may have a state directory in common, so it includes a configured node name. */
+/* Writes the path of the copy. Nodes may have a state directory in common, so it includes a configured node name. A
+ * node never uses the copy of a standalone server, which it could otherwise write to the cluster. */
 static void copy_path(const struct config *c, char out[PATH_MAX])
 {
-    const char *node = config_is_cluster(c) ? etcd_config(c)->node : NULL;
-    if (node != NULL)
-        snprintf(out, PATH_MAX, "%s/shared-settings-%s", c->server.state_dir, node);
-    else
+    if (!config_is_cluster(c))
         snprintf(out, PATH_MAX, "%s/shared-settings", c->server.state_dir);
+    else if (etcd_config(c)->node == NULL)
+        snprintf(out, PATH_MAX, "%s/shared-settings.node", c->server.state_dir);
+    else
+        snprintf(out, PATH_MAX, "%s/shared-settings-%s", c->server.state_dir, etcd_config(c)->node);
 }
 
 /* Returns the length of the file, or a negative number. Root reads it from a directory of the server's user, so it must
@@ -102,9 +103,7 @@ void shared_copy_save(const struct config *c, const struct shared_text *shared)
     if (c->is_dev)
         return;
     copy_path(c, path);
-    if (shared == NULL)
-        (void)unlink(path);
-    else if (!file_write(path, shared->text))
+    if (!file_write(path, shared->text))
         log_event(LOG_LEVEL_WARN, "shared_copy_not_saved", "file", path, "reason", strerror(errno), "impact",
                   "after a restart, the shared settings take effect only once the store is loaded", NULL);
 }

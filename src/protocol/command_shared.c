@@ -49,6 +49,10 @@ enum command_outcome command_shared(struct command_call *call)
         return command_fail(call, ERR_UNAVAILABLE, "shared settings are not available on this server");
     if (call->argc == 1)
         return show(call, false);
+    if (access_is_unchecked_remote(&call->client->access)) /* Shared checks and notifiers have an admin's reach. */
+        return command_fail(call, ERR_NOPERM,
+                            "on a server without tokens, only a local client may change the shared settings or read "
+                            "their secrets");
     if (call->argc == 2 && command_is(&call->argv[1], "SECRETS"))
         return show(call, true);
     bool is_diff = command_is(&call->argv[1], "DIFF");

@@ -12,7 +12,9 @@ static int fetch(struct client *c, const char *const *argv, size_t n, struct rep
     int rc = client_call(c, argv, n, out, e);
     if (rc != 0 || out->type == REPLY_LIST)
         return rc;
-    if (out->type == REPLY_ERROR)
+    if (reply_is_error(out, "NOPERM on a server without tokens"))
+        rc = err_set(e, ERR_NOPERM, "%s", out->text);
+    else if (out->type == REPLY_ERROR)
         rc = err_set(e, reply_is_unavailable(out) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s", out->text);
     else
         rc = err_set(e, ERR_FORMAT, "unexpected reply to %s", argv[0]);
@@ -25,9 +27,15 @@ static int fetch_tokens(struct client *c, struct reply *out, struct err *e)
     return fetch(c, (const char *const[]){"TOKEN", "LIST", "HASHES"}, 3, out, e);
 }
 
-static int fetch_settings(struct client *c, struct reply *out, struct err *e)
+/* Gets the shared settings with their secrets. If the server denies those, gets them redacted and sets *is_redacted. */
+static int fetch_settings(struct client *c, struct reply *out, bool *is_redacted, struct err *e)
 {
-    return fetch(c, (const char *const[]){"SHARED", "SECRETS"}, 2, out, e);
+    const char *const argv[] = {"SHARED", "SECRETS"};
+    int rc = fetch(c, argv, 2, out, e);
+    *is_redacted = rc == ERR_NOPERM;
+    if (*is_redacted)
+        return fetch(c, argv, 1, out, e);
+    return rc;
 }
 
 /* Returns the hash of a stored token, or NULL for a configured one. */
@@ -70,11 +78,15 @@ int private_settings_save(struct client *c, struct buf *out, struct err *e)
     write_tokens(&reply, out);
     reply_fini(&reply);
 
-    rc = fetch_settings(c, &reply, e);
+    bool is_redacted;
+    rc = fetch_settings(c, &reply, &is_redacted, e);
     if (rc != 0)
         return rc;
     const char *text = reply_field_text(&reply, "text", "");
-    if (text[0] != '\0') {
+    if (text[0] != '\0' && is_redacted) {
+        (void)cli_fail(CLI_OK, "the backup omits the shared settings, because a server without tokens gives their "
+                               "secrets only to a local client");
+    } else if (text[0] != '\0') {
         buf_puts(out, ",\n \"settings\": ");
         struct json j = json_begin(out, false);
         json_text(&j, NULL, text);
@@ -119,19 +131,22 @@ static void report(struct private_restore *r, const char *name, enum outcome out
     buf_printf(&r->report, "token %s: %s%s\n", name, text, advice);
 }
 
-/* Sends a write, unless this is a dry run. Returns an exit status, and counts CLI_REFUSED. */
-static int send_write(struct private_restore *r, const char *const *argv, size_t n)
+/* Returns an exit status, and counts CLI_REFUSED. */
+static int send_request(struct private_restore *r, const char *const *argv, size_t n, enum reply_type expected)
 {
     struct reply reply;
-    if (r->is_dry_run)
-        return CLI_OK;
     r->cli->retries = true;
-    int status = cli_request(r->cli, argv, n, REPLY_TEXT, &reply);
+    int status = cli_request(r->cli, argv, n, expected, &reply);
     if (status == CLI_OK)
         reply_fini(&reply);
     if (status == CLI_REFUSED)
         r->n_refused++;
     return status;
+}
+
+static int send_write(struct private_restore *r, const char *const *argv, size_t n)
+{
+    return r->is_dry_run ? CLI_OK : send_request(r, argv, n, REPLY_TEXT);
 }
 
 static const struct reply *find_stored(const struct reply *tokens, const char *name)
@@ -207,9 +222,19 @@ static const char *without_version(const char *text)
     return text + strcspn(text, "\n");
 }
 
+/* Publishes the backup's settings, or has them validated in a dry run. Returns an exit status. */
+static int send_settings(struct private_restore *r)
+{
+    const char *verb = r->is_dry_run ? "DIFF" : "APPLY";
+    const char *const argv[] = {"SHARED", verb, "the backup's settings", r->file->settings, "FORCE"};
+    return send_request(r, argv, r->is_forced ? 5 : 4, r->is_dry_run ? REPLY_LIST : REPLY_TEXT);
+}
+
 static int restore_settings(struct private_restore *r, const char *present)
 {
     const char *saved = r->file->settings;
+    if (strlen(without_version(saved)) <= strlen("\n")) /* All settings had been removed. */
+        return CLI_OK;
     if (present[0] != '\0') {
         if (strcmp(without_version(present), without_version(saved)) != 0)
             report(r, NULL, OUTCOME_KEPT);
@@ -219,7 +244,7 @@ static int restore_settings(struct private_restore *r, const char *present)
         report(r, NULL, OUTCOME_SKIPPED);
         return CLI_OK;
     }
-    int status = send_write(r, (const char *const[]){"SHARED", "APPLY", "the backup's settings", saved, "FORCE"}, 5);
+    int status = send_settings(r);
     if (status == CLI_OK)
         report(r, NULL, OUTCOME_RESTORED);
     return status == CLI_REFUSED ? CLI_OK : status;
@@ -237,7 +262,8 @@ int private_settings_restore(struct private_restore *r, struct client *c)
         reply_fini(&present);
     }
     if (status == CLI_OK && r->file->settings != NULL) {
-        if (fetch_settings(c, &present, &e) != 0)
+        bool is_redacted; /* The server then refuses to take settings too, and says why. */
+        if (fetch_settings(c, &present, &is_redacted, &e) != 0)
             return cli_fail_err(&e);
         status = restore_settings(r, reply_field_text(&present, "text", ""));
         reply_fini(&present);

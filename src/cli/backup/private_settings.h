@@ -13,6 +13,7 @@ struct private_restore {
     struct cli *cli;
     const struct service_file *file;
     bool is_dry_run;
+    bool is_forced;     /* The settings may let clients without a token write. */
     bool skips_missing; /* The backup is of this registry, so what the server lacks was removed on purpose. */
     struct buf report;  /* Receives a line for each token and for the settings, unless the server has them already. */
     size_t n_refused;

@@ -101,13 +101,13 @@ static void write_changes(const struct reply *changes, struct buf *out)
     for (size_t i = 0; i < changes->n; i++) {
         const struct reply *change = &changes->items[i];
         const char *old = reply_field_text(change, "old", NULL);
-        const char *new = reply_field_text(change, "new", NULL);
-        bool differs_in_secret = old != NULL && new != NULL &&strcmp(old, new) == 0;
+        const char *next = reply_field_text(change, "new", NULL);
+        bool differs_in_secret = old != NULL && next != NULL && strcmp(old, next) == 0;
         if (differs_in_secret) {
             write_side(change, '~', "(the secret differs)", out);
         } else {
             write_side(change, '-', old, out);
-            write_side(change, '+', new, out);
+            write_side(change, '+', next, out);
         }
     }
     if (changes->n == 0)
@@ -287,9 +287,6 @@ static int apply_text(struct cli *cli, const char *path, const char *text, const
 {
     const char *const file[] = {path, text};
     struct reply diff;
-    bool is_empty = text[strspn(text, "\n")] == '\0'; /* as from a failed command in a pipeline */
-    if (is_empty && !flags->is_forced)
-        return cli_fail(CLI_REFUSED, "%s has no settings; use --force to remove all shared settings", path);
     int status = send_file(cli, "DIFF", file, flags->is_forced, &diff);
     if (status != CLI_OK)
         return status;

@@ -21,12 +21,13 @@
 
 #define LISTED_MAX 20 /* skipped instances listed in text output; JSON output lists all */
 
-enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED };
+enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED, KEY_FORCE };
 
 const struct arg_row restore_options[] = {
     {KEY_DRY_RUN, 'n', "dry-run", NULL, "show what would be restored without changing anything"},
     {KEY_DEREGISTERED, 0, "deregistered", NULL,
      "also restore instances that were deregistered or expired after the backup"},
+    {KEY_FORCE, 0, "force", NULL, "accept shared settings that let clients without a token write"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -38,7 +39,7 @@ struct restore {
     size_t n_overrides_present;
     struct override_list skipped_overrides; /* reset after the backup */
     struct private_restore private;
-    bool is_dry_run, includes_deregistered, is_same_registry;
+    bool is_dry_run, is_forced, includes_deregistered, is_same_registry;
 };
 
 /* ── comparison with the registry ── */
@@ -283,6 +284,7 @@ static int restore_private(struct restore *r, struct client *c)
     r->private = (struct private_restore){.cli = r->registrar.cli,
                                           .file = &r->registrar.file,
                                           .is_dry_run = r->is_dry_run,
+                                          .is_forced = r->is_forced,
                                           .skips_missing = r->is_same_registry && !r->includes_deregistered};
     buf_init(&r->private.report, 0);
     return private_settings_restore(&r->private, c);
@@ -320,6 +322,7 @@ int cli_cmd_restore(struct cli *cli, struct args *a)
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
         r.is_dry_run |= row->key == KEY_DRY_RUN;
+        r.is_forced |= row->key == KEY_FORCE;
         r.includes_deregistered |= row->key == KEY_DEREGISTERED;
     }
     if (cli_check_operands(cli, a, 1, 1) != CLI_OK)

@@ -70,7 +70,7 @@ const struct cli_command cli_commands[] = {
      "The backup is a service file that also records the time and the registry ID; - means standard output.\n"
      "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n",
      NULL, cli_cmd_backup},
-    {"restore", "[--dry-run] [--deregistered] FILE",
+    {"restore", "[--dry-run] [--deregistered] [--force] FILE",
      "restore missing instances, shared settings and tokens from a backup",
      "Registered instances are not modified. If the registry ID still matches the backup, missing instances were\n"
      "deregistered or expired rather than lost. They are listed, but restored only with --deregistered.\n"

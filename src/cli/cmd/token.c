@@ -118,7 +118,7 @@ static int fail_configured(const char *name)
                     name);
 }
 
-/* Returns CLI_OK if the revocation leaves an admin, or if the user has confirmed it. */
+/* Returns CLI_OK if another admin remains besides the token, or if the user has confirmed it. */
 static int confirm_last_admin(const struct token_args *args, const struct name_facts *facts)
 {
     if (!facts->is_admin || facts->has_other_admin)
@@ -167,7 +167,22 @@ static int revoke_stored(struct cli *cli, const struct token_args *args)
     return facts.is_configured ? fail_configured(args->name) : status;
 }
 
-/* ── the command line ── */
+/* ── create ── */
+
+/* Asks before --replace takes the admin right from the last token that has it. */
+static int confirm_demotion(struct cli *cli, const struct token_args *args)
+{
+    struct reply tokens;
+    bool is_admin;
+    if (!args->replaces || access_rights_check(args->rights, &is_admin, NULL) != 0 || is_admin)
+        return CLI_OK;
+    int status = fetch_list(cli, &tokens);
+    if (status != CLI_OK)
+        return status;
+    const struct name_facts facts = facts_about(args->name, &tokens);
+    reply_fini(&tokens);
+    return confirm_last_admin(args, &facts);
+}
 
 static int create(struct cli *cli, const struct args *a, struct token_args *args)
 {
@@ -181,10 +196,14 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
     for (int i = 2; i < a->n_operands; i++)
         buf_printf(&rights, "%s%s", i > 2 ? " " : "", a->operands[i]);
     args->rights = buf_cstr(&rights);
-    int status = rights.failed ? cli_fail(CLI_REFUSED, "out of memory") : token_create(cli, args);
+    int status = rights.failed ? cli_fail(CLI_REFUSED, "out of memory") : confirm_demotion(cli, args);
+    if (status == CLI_OK)
+        status = token_create(cli, args);
     buf_fini(&rights);
     return status;
 }
+
+/* ── the command line ── */
 
 static void parse_options(struct cli *cli, struct args *a, struct token_args *out)
 {

@@ -34,7 +34,7 @@ struct key {
     int64_t revision;        /* etcd revision of the last modification. */
     union {
         uint64_t until_ms; /* Below instances/: expiry of a re-registration block on the wall clock, otherwise 0. */
-        uint64_t version;  /* Below settings/: the highest setting_version since the key was last deleted. */
+        uint64_t version;  /* Below settings/: the setting_version_floor of the registry's value. */
     };
     uint32_t generation; /* Resync generation in which the key was last seen. */
     bool is_inherited;   /* Owned under this node's name, but delivered before this process held the node key. */

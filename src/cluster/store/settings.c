@@ -40,9 +40,8 @@ void settings_track_value(struct cluster_store *s, struct key *k, const char *va
     }
     setting.value = value;
     setting.len = len;
-    uint64_t version = setting_version(&setting);
-    if (version >= k->version) {
-        k->version = version;
+    if (setting_version(&setting) >= k->version) {
+        k->version = setting_version_floor(&setting);
         return;
     }
     k->is_lost = true; /* The registry keeps the newer value. */
@@ -61,7 +60,7 @@ int settings_preload(struct cluster_store *s, const struct store_record *saved)
     struct key *k = key_find_or_add(s, path);
     if (k == NULL)
         return ERR_NOMEM;
-    k->version = setting_version(saved->setting);
+    k->version = setting_version_floor(saved->setting);
     return updates_add(s, path, saved, 0, 1); /* The lowest public revision that is not 0. */
 }
 

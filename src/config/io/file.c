@@ -93,6 +93,15 @@ static bool is_missing(const char *path)
     return lstat(path, &st) != 0 && errno == ENOENT;
 }
 
+/* Opening a FIFO would wait for a writer, and stop a running server at its next reload. */
+static int files_add_drop_in(struct files *f, const char *path, struct err *e)
+{
+    struct stat st;
+    if (stat(path, &st) == 0 && S_ISFIFO(st.st_mode))
+        return err_set(e, ERR_IO, "cannot read %s: it is a FIFO", path);
+    return files_add(f, path, e);
+}
+
 /* Reads the files of a directory such as conf.d. One that exists but cannot be read is an error, because the server
  * would otherwise start without the access control that it may contain. */
 static int files_add_drop_ins(struct files *f, const char *directory, struct err *e)
@@ -110,7 +119,7 @@ static int files_add_drop_ins(struct files *f, const char *directory, struct err
     for (int i = 0; i < n; i++) {
         snprintf(path, sizeof(path), "%s/%s", directory, entries[i]->d_name);
         if (rc == 0)
-            rc = files_add(f, path, e);
+            rc = files_add_drop_in(f, path, e);
         free(entries[i]);
     }
     free(entries);
@@ -144,8 +153,9 @@ int config_load(const struct config_source *src, struct config **out, struct err
 bool config_exists(const char *path)
 {
     char directory[PATH_MAX];
+    struct stat st;
     drop_in_directory(path, directory);
-    return access(path, F_OK) == 0 || access(directory, F_OK) == 0;
+    return lstat(path, &st) == 0 || lstat(directory, &st) == 0;
 }
 
 /* ── client.conf ── */

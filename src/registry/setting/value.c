@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "registry/setting/shared_config.h"
 
 int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
 {
@@ -12,7 +11,7 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
     case SETTING_OVERRIDE:
         return override_decode(s, &out->override, e);
     case SETTING_CONFIG:
-        return shared_config_decode(s, &out->config_version, e);
+        return shared_config_decode(s, &out->config, e);
     case SETTING_TOKEN:
         return token_decode(s, &out->token, e);
     case N_SETTING_KINDS:
@@ -34,10 +33,20 @@ char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MA
 
 uint64_t setting_version(const struct registry_setting *s)
 {
-    struct stored_token token;
-    if (s->kind != SETTING_TOKEN || token_decode(s, &token, NULL) != 0)
+    union setting_value value;
+    if (s->kind == SETTING_OVERRIDE || setting_decode(s, &value, NULL) != 0)
         return 0;
-    return token.time_us;
+    return s->kind == SETTING_TOKEN ? value.token.time_us : value.config.time_us;
+}
+
+/* The first shared settings have replaced no others. They are those of a new cluster, and must give way when it is
+ * restored from the snapshot of a lost one. */
+uint64_t setting_version_floor(const struct registry_setting *s)
+{
+    struct shared_version version;
+    if (s->kind == SETTING_CONFIG && shared_config_decode(s, &version, NULL) == 0 && version.number == 1)
+        return 0;
+    return setting_version(s);
 }
 
 const char *setting_event_name(const struct registry_setting *s)

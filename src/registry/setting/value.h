@@ -4,12 +4,13 @@
 
 #include "registry/override/override.h"
 #include "registry/setting/setting.h"
+#include "registry/setting/shared_config.h"
 #include "registry/token/token.h"
 
 /* One member per enum setting_kind. */
 union setting_value {
     struct override override;
-    uint64_t config_version;
+    struct shared_version config;
     struct stored_token token;
 };
 
@@ -19,8 +20,11 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
  * may see changes of the setting only if it may read that service, or all services. Returns `out`. */
 char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1]);
 /* Returns a number that increases with each change of a valid setting's key, or 0 for a deletion or a kind without
- * versions. A cluster node never replaces a value with one of a lower version, but stores its own again. */
+ * versions. */
 uint64_t setting_version(const struct registry_setting *s);
+/* Returns the lowest version that may replace a valid setting. A cluster node that finds a lower one in etcd stores its
+ * own value again. */
+uint64_t setting_version_floor(const struct registry_setting *s);
 /* Returns the name of the event that a valid setting or its deletion is, for the log and the audit trail. */
 const char *setting_event_name(const struct registry_setting *s);
 

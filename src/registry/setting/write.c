@@ -364,7 +364,7 @@ static bool is_rolled_back(const struct setting_entry *e, const struct registry_
 {
     if (e == NULL || e->stored == NULL || s->value == NULL)
         return false;
-    return setting_version(s) < setting_version(e->stored);
+    return setting_version(s) < setting_version_floor(e->stored);
 }
 
 /* Applies another node's write, or one of this node that it had given up on. The store has validated the setting. */

@@ -11,6 +11,7 @@
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-@"
 #define TIME_DIGITS_MAX 18 /* so that adding 1 cannot overflow */
+#define HEX_DIGITS      "0123456789abcdef"
 #define VALID           " valid "
 #define REVOKED         " revoked"
 
@@ -27,7 +28,7 @@ int token_name_check(const char *name, struct err *e)
 
 bool token_hash_is_valid(const char *hash, size_t len)
 {
-    return len == TOKEN_HASH_LEN && strspn(hash, "0123456789abcdef") == TOKEN_HASH_LEN;
+    return len == TOKEN_HASH_LEN && strspn(hash, HEX_DIGITS) == TOKEN_HASH_LEN;
 }
 
 bool token_has_hash(const struct stored_token *t, const char *hash)
@@ -35,10 +36,19 @@ bool token_has_hash(const struct stored_token *t, const char *hash)
     return strlen(hash) == TOKEN_HASH_LEN && memcmp(t->hash, hash, TOKEN_HASH_LEN) == 0;
 }
 
+bool token_had_hash(const struct stored_token *t, const char *hash)
+{
+    for (size_t i = 0; i < t->n_ended; i++)
+        if (memcmp(t->ended + i * TOKEN_ENDED_LEN + 1, hash, TOKEN_ENDED_DIGITS) == 0)
+            return true;
+    return false;
+}
+
 struct registry_setting token_encode(const struct stored_token *t, char value[TOKEN_VALUE_MAX])
 {
-    int len = snprintf(value, TOKEN_VALUE_MAX, "%" PRIu64 " %.*s%s%.*s", t->time_us, TOKEN_HASH_LEN, t->hash,
-                       t->is_revoked ? REVOKED : VALID, (int)t->rights_len, t->rights);
+    int len = snprintf(value, TOKEN_VALUE_MAX, "%" PRIu64 " %.*s%.*s%s%.*s", t->time_us, TOKEN_HASH_LEN, t->hash,
+                       (int)(t->n_ended * TOKEN_ENDED_LEN), t->ended, t->is_revoked ? REVOKED : VALID,
+                       (int)t->rights_len, t->rights);
     must(len < TOKEN_VALUE_MAX);
     return (struct registry_setting){.kind = SETTING_TOKEN, .key = t->name, .value = value, .len = (size_t)len};
 }
@@ -67,11 +77,17 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
     out->time_us = strtoull(text, NULL, 10);
 
     const char *hash = text + n_digits + 1;
-    if (!token_hash_is_valid(hash, strcspn(hash, " ")))
+    if (!token_hash_is_valid(hash, strcspn(hash, ", ")))
         return false;
     out->hash = s->value + (hash - text);
 
     const char *state = hash + TOKEN_HASH_LEN;
+    out->ended = s->value + (state - text);
+    while (out->n_ended < TOKEN_ENDED_MAX && state[0] == ',' && strspn(state + 1, HEX_DIGITS) == TOKEN_ENDED_DIGITS) {
+        out->n_ended++;
+        state += TOKEN_ENDED_LEN;
+    }
+
     out->is_revoked = strcmp(state, REVOKED) == 0;
     if (out->is_revoked)
         return true;
@@ -85,7 +101,7 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
 
 int token_decode(const struct registry_setting *s, struct stored_token *out, struct err *e)
 {
-    *out = (struct stored_token){.name = s->key, .rights = ""};
+    *out = (struct stored_token){.name = s->key, .rights = "", .ended = ""};
     if (token_name_check(s->key, NULL) != 0)
         return err_set(e, ERR_FORMAT, "invalid token name");
     if (s->value != NULL && !decode_value(s, out))

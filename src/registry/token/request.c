@@ -26,12 +26,15 @@ const struct stored_token *registry_token(const struct registry *r, const char *
     return &e->value.token;
 }
 
-/* Returns ERR_BADARG if the secret has been revoked, or belongs to another name. */
+/* Returns ERR_BADARG if the secret has been revoked or replaced, or belongs to another name. */
 static int check_secret_is_unused(const struct registry *r, const struct token_request *q, struct err *e)
 {
     uint64_t cursor = 0;
     const struct stored_token *t;
     while ((t = registry_next_token(r, &cursor)) != NULL) {
+        if (token_had_hash(t, q->hash))
+            return err_set(e, ERR_BADARG, "this secret was revoked or replaced as token \"%s\"; use a new one",
+                           t->name);
         if (!token_has_hash(t, q->hash))
             continue;
         if (t->is_revoked)
@@ -75,9 +78,12 @@ static int new_value(const struct registry *r, const struct token_request *q, st
         *out = *old;
         return 0;
     }
-    *out = (struct stored_token){.name = q->name, .hash = q->hash, .rights = "", .time_us = q->wall_us};
-    if (old != NULL)
+    *out = (struct stored_token){.name = q->name, .hash = q->hash, .rights = "", .ended = "", .time_us = q->wall_us};
+    if (old != NULL) {
         out->time_us = MAX(q->wall_us, old->time_us + 1);
+        out->ended = old->ended;
+        out->n_ended = old->n_ended;
+    }
     if (q->action == TOKEN_REVOKE) {
         out->is_revoked = true;
         if (old != NULL)
@@ -92,6 +98,17 @@ static int new_value(const struct registry *r, const struct token_request *q, st
     out->rights = q->rights;
     out->rights_len = strlen(q->rights);
     return check_secret_is_unused(r, q, e);
+}
+
+/* Adds the hash of `old` to the ended secrets of `t`, which then point into `ended`. At the limit, drops the oldest. */
+static void end_secret(const struct stored_token *old, struct stored_token *t, char *ended)
+{
+    size_t n_kept = MIN(old->n_ended, TOKEN_ENDED_MAX - 1);
+    ended[0] = ',';
+    memcpy(ended + 1, old->hash, TOKEN_ENDED_DIGITS);
+    memcpy(ended + TOKEN_ENDED_LEN, old->ended, n_kept * TOKEN_ENDED_LEN);
+    t->ended = ended;
+    t->n_ended = n_kept + 1;
 }
 
 /* Returns the token that was revoked first and that no request is changing, or NULL. */
@@ -133,6 +150,10 @@ static int read_request(const struct registry *r, const struct token_request *q,
     rc = new_value(r, q, &token, e);
     if (rc != 0)
         return rc;
+    char ended[TOKEN_ENDED_MAX * TOKEN_ENDED_LEN];
+    const struct stored_token *old = registry_token(r, q->name);
+    if (old != NULL && memcmp(old->hash, token.hash, TOKEN_HASH_LEN) != 0)
+        end_secret(old, &token, ended);
     *out = token_encode(&token, value);
     return token_decode(out, &token, e); /* The rights may contain a control character. */
 }

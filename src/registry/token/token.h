@@ -1,11 +1,12 @@
 /* A stored token is a setting of the kind SETTING_TOKEN. Its key is the token's name, and its value is one of:
  *
- *     TIME HASH valid RIGHTS...
- *     TIME HASH revoked
+ *     TIME HASH[,ENDED]... valid RIGHTS...
+ *     TIME HASH[,ENDED]... revoked
  *
  * TIME is the Unix time of the change in microseconds. It increases with each change of a name, so that a node can tell
  * that a restored etcd has an older value. A revocation is a value and not a deletion for the same reason, and so that
- * a backup cannot undo it. HASH is the SHA-256 digest of the secret. The registry does not interpret the rights; see
+ * a backup cannot undo it. HASH is the SHA-256 digest of the secret. Each ENDED is the start of the digest of an
+ * earlier secret of the name, newest first, which cannot be used again. The registry does not interpret the rights; see
  * access/access.h. */
 #ifndef REGISTRY_TOKEN_TOKEN_H
 #define REGISTRY_TOKEN_TOKEN_H
@@ -14,12 +15,15 @@
 
 #include "registry/setting/setting.h"
 
-#define TOKEN_NAME_MAX    63
-#define TOKEN_HASH_LEN    64 /* lower-case hexadecimal digits */
-#define TOKEN_RIGHTS_MAX  1024
-#define TOKEN_VALUE_MAX   (TOKEN_HASH_LEN + TOKEN_RIGHTS_MAX + 32)
-#define STORED_TOKENS_MAX 5000      /* names, including revoked ones; at the limit, the oldest revocation is deleted */
-#define PASSWORD_NAME     "default" /* the password's token name, which is the default user of Redis clients */
+#define TOKEN_NAME_MAX     63
+#define TOKEN_HASH_LEN     64 /* lower-case hexadecimal digits */
+#define TOKEN_RIGHTS_MAX   1024
+#define TOKEN_ENDED_MAX    32 /* earlier secrets that a name remembers */
+#define TOKEN_ENDED_DIGITS 16
+#define TOKEN_ENDED_LEN    (1 + TOKEN_ENDED_DIGITS) /* with its comma */
+#define TOKEN_VALUE_MAX    (TOKEN_HASH_LEN + TOKEN_ENDED_MAX * TOKEN_ENDED_LEN + TOKEN_RIGHTS_MAX + 32)
+#define STORED_TOKENS_MAX  5000      /* names, including revoked ones; at the limit, the oldest revocation is deleted */
+#define PASSWORD_NAME      "default" /* the password's token name, which is the default user of Redis clients */
 
 struct registry;
 
@@ -29,6 +33,8 @@ struct stored_token {
     const char *hash;   /* TOKEN_HASH_LEN bytes, not NUL-terminated */
     const char *rights; /* `rights_len` bytes, not NUL-terminated; words that are separated by spaces */
     size_t rights_len;  /* 0 if the token is revoked */
+    const char *ended;  /* `n_ended` items of TOKEN_ENDED_LEN bytes each */
+    size_t n_ended;
     uint64_t time_us;
     bool is_revoked;
 };
@@ -64,5 +70,7 @@ const struct stored_token *registry_next_token(const struct registry *r, uint64_
 const struct stored_token *registry_token(const struct registry *r, const char *name);
 /* Returns whether the token has this hash, which is NUL-terminated. */
 bool token_has_hash(const struct stored_token *t, const char *hash);
+/* Returns whether this valid hash is that of an earlier secret of the token's name. */
+bool token_had_hash(const struct stored_token *t, const char *hash);
 
 #endif

@@ -35,7 +35,7 @@ COMMANDS = [
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
-             "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns]", "SHARED APPLY f [dns]"]),
+             "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns] FORCE", "SHARED APPLY f [dns] FORCE"]),
     (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN CLIENTS", f"TOKEN CREATE new {'1' * 64} admin",
              f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN REVOKE new", f"TOKEN REVOKE old {'3' * 64}"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),

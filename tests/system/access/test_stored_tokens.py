@@ -275,3 +275,26 @@ def test_token_file_recovers_from_a_lost_admin_token(server, tmp_path):
     s.write("rollcalld.conf", "")
     subprocess.run([s.program, "--reload", str(s.pid)], check=True)
     assert is_closed(s) and [is_valid(s, t) for t in (lost, rescue.read_text().strip(), new)] == [False, False, True]
+
+
+def test_ended_secrets_stay_ended(server, tmp_path):
+    s = server()
+    with login(s, Admin(s, tmp_path).secret) as c:
+        def create(name, n):
+            return c.call("TOKEN", "REPLACE", name, digest(str(n)), "read=*")
+
+        for n in range(33):  # The odd ones are revoked, and the even ones replaced.
+            assert create("k", n) == create("k", n) == "OK"
+            assert n % 2 == 0 or c.line("TOKEN REVOKE k") == "OK"
+        for name in "k", "other":
+            assert all("use a new one" in create(name, n) for n in range(32))
+        assert create("k", 33) == "OK"
+        assert "use a new one" in create("other", 1) and create("other", 0) == "OK"
+
+
+def test_demoting_the_last_admin_needs_confirmation(server, tmp_path):
+    s = server()
+    admin = Admin(s, tmp_path)
+    done = admin.cli(s, "token", "create", "boss", "read=*", "--replace", stdin="n\n", check=False)
+    assert done.returncode == 1 and "last admin token" in done.stderr and is_valid(s, admin.secret)
+    assert is_valid(s, admin.cli(s, "token", "create", "boss", "admin", "--replace", stdin="").stdout.strip())

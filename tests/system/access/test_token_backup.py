@@ -95,3 +95,17 @@ def test_shared_settings_are_restored_with_their_secrets(server, tmp_path):
     new.cli("config", "apply", private_file(tmp_path / "shared.conf", "[service web]\nttl = 8s\n"))
     assert "shared settings: not restored" in new.cli("restore", "--deregistered", path).stdout
     assert "8s" in new.cli("config", "show").stdout
+
+
+def test_restore_opens_no_server_without_force(old, server, tmp_path):
+    settings = private_file(tmp_path / "shared.conf", "[access]\nanonymous = write=*\n")
+    old.admin.cli(old, "config", "apply", "--force", settings)
+    old.admin.cli(old, "backup", old.backup)
+    new = server()
+    admin = Admin(new, tmp_path)
+    for options in (["--dry-run"], []):
+        done = admin.cli(new, "restore", *options, old.backup, check=False)
+        assert done.returncode == 1 and "use --force" in done.stderr and is_closed(new)
+    assert new.query_records(new.name("web"), "A") == ["10.0.0.1"]
+    assert "shared settings: restored" in admin.cli(new, "restore", "--force", old.backup).stdout
+    assert not is_closed(new)

@@ -53,13 +53,20 @@ def test_errors_name_the_file_and_line(tmp_path, main, extra, message):
     assert done.stderr.startswith("rollcalld: " + message)
 
 
-def test_unreadable_conf_d_is_an_error(tmp_path):
-    os.symlink("conf.d", tmp_path / "conf.d")
+@pytest.mark.parametrize("target", ["conf.d", "absent"])
+def test_unreadable_conf_d_is_an_error(tmp_path, target):
+    os.symlink(target, tmp_path / "conf.d")
     (tmp_path / "main.conf").write_text("")
     done = subprocess.run([ROLLCALLD, "--dev", "-t", "-c", tmp_path / "main.conf"], capture_output=True, text=True,
                           timeout=TIMEOUT_S, check=False)
     assert done.returncode == 1
     assert f"cannot read {tmp_path}/conf.d: " in done.stderr
+
+
+def test_fifo_is_an_error(tmp_path):
+    (tmp_path / "conf.d").mkdir()
+    os.mkfifo(tmp_path / "conf.d/a.conf")
+    assert "conf.d/a.conf: it is a FIFO" in run(tmp_path, {"main.conf": ""}, "-t").stderr
 
 
 def test_number_of_files_is_limited(tmp_path):

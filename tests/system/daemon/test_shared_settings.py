@@ -3,6 +3,7 @@
 import concurrent.futures
 import hashlib
 import hmac
+import glob
 import json
 import os
 import signal
@@ -74,7 +75,8 @@ def test_shared_values_override_local_ones_until_they_are_removed(server):
     s.signal(signal.SIGHUP)
     s.wait_log("event=reloaded")
     assert ttl(s, "shared.test") == 7
-    assert "use --force" in apply(s, "# nothing\n", check=False).stderr
+    for nothing in "# nothing\n", "[dns]\n":
+        assert "use --force" in apply(s, nothing, check=False).stderr
     assert "- [dns] ttl = 7\n- [service idle]\nversion 2" in apply(s, "", "--force").stdout
     assert ttl(s, "local.test") == 3
 
@@ -233,11 +235,65 @@ def test_nodes_distrust_the_store_and_recover(cluster):
     a = c.add("a")
     register(a)
     apply(a, "[dns]\nttl = 7\n")
-    c.etcd.ctl("put", "/rollcall/settings/config/shared", "# version 2\n[notify x]\ntype = exec\ncommand = /bin/id\n")
+    c.etcd.ctl("put", "/rollcall/settings/config/shared",
+               f"# version 2 at {'9' * 17}\n[notify x]\ntype = exec\ncommand = /bin/id\n")
     wait_until(lambda: "command: this option cannot be shared" in (state(a)["error"] or ""))
     assert ttl(a) == 7
     assert "version 3 is published" in apply(a, "[dns]\nttl = 8\n").stdout
     assert ttl(a) == 8 and state(a)["error"] is None
+
+
+def stored(c):
+    return str(c.etcd.ctl("get", "/rollcall/settings/config/shared", "--print-value-only"))
+
+
+def test_restore_of_etcd_undoes_no_change(cluster, tmp_path):
+    c = cluster(nodes=1)
+    register(c[0])
+    apply(c[0], "[dns]\nttl = 7\n")
+    c.etcd.ctl("snapshot", "save", str(tmp_path / "etcd.db"))
+    apply(c[0], "[dns]\nttl = 8\n")
+    c.etcd.restore(tmp_path / "etcd.db")
+    c.etcd.wait_healthy()
+    wait_until(lambda: "ttl = 8" in stored(c), what="the node writes its settings back")
+    assert ttl(c[0]) == 8 and c[0].log().count("event=shared_settings_loaded") == 2
+
+
+def test_time_decides_between_versions(cluster):
+    c = cluster(nodes=1)
+    register(c[0])
+
+    def put(version, time_us, seconds):
+        c.etcd.ctl("put", "/rollcall/settings/config/shared", f"# version {version} at {time_us}\n[dns]\nttl={seconds}")
+
+    apply(c[0], "[dns]\nttl = 2\n")
+    put(5, 100, 3)  # A new cluster, which has a first version, is restored from the snapshot of a lost one.
+    wait_until(lambda: ttl(c[0]) == 3)
+    assert "event=shared_settings_rolled_back" in c[0].log()
+    put(2, 200, 4)  # The other nodes have continued from an older snapshot.
+    wait_until(lambda: ttl(c[0]) == 4)
+    c.etcd.ctl("del", "/rollcall/settings/config/shared")
+    wait_until(lambda: "ttl=4" in stored(c), what="the node writes its settings back")
+    assert ttl(c[0]) == 4
+
+
+@pytest.mark.parametrize("local", ["", "[dns]\nttl = 5\nttl_min = 5\n"], ids=["usable", "conflicting"])
+def test_lost_store_gets_the_settings_back(server, tmp_path, local):
+    (tmp_path / "tokens").write_text("ops 0123456789abcdef0123 admin\n")
+    (tmp_path / "tokens").chmod(0o600)
+    s = server(dev=False, config="[access]\nanonymous = write=*\n",
+               options=SQLITE | {"access.tokens": tmp_path / "tokens"})
+    token = ("--token-file", private(s, "token", "0123456789abcdef0123\n"))
+    apply(s, "[access]\nanonymous = read=*\n[dns]\nttl = 2\n", *token)
+    published = s.cli("config", "show", *token).stdout
+    s.stop()
+    for path in glob.glob(s.path("registry.db*")):
+        os.unlink(path)
+    s.write("rollcalld.conf", "[access]\nanonymous = write=*\n" + local)
+    s.restart()
+    assert s.cli("register", "web", "10.0.0.1", 80, check=False).returncode == 1
+    wait_until(lambda: s.cli("config", "show", *token).stdout == published)
+    assert s.log().count("event=shared_settings_lost") == 1
 
 
 def test_reload_tries_the_settings_again(server):

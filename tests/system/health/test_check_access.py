@@ -107,6 +107,28 @@ def test_remote_client_cannot_probe_loopback(server, access, app, admin):
             assert register(s, "api", app, Address="127.0.0.1", Author="local:ops", Check=check) == 400
 
 
+def test_remote_client_cannot_use_the_shared_settings(server, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    settings = "[notify ops]\ntype = webhook\nurl = http://127.0.0.1:9/hunter2\n"
+    with contextlib.closing(hosts.Hosts(2)) as (here, there):
+        with here:
+            s = server(options={"registry.insecure": "yes"}, registry=f"{here.address}:5380")
+            local = ("-s", f"unix:{s.unix_path}")
+            s.cli(*local, "config", "apply", "-", stdin=settings)
+            s.cli(*local, "register", "web", "10.0.0.1", 80)
+            complete = s.cli(*local, "backup", "-").stdout
+        with there:
+            remote = ("-s", f"{here.address}:5380")
+            for verb in "apply", "diff":
+                assert "NOPERM" in s.cli(*remote, "config", verb, "-", stdin=settings, check=False).stderr
+            done = s.cli(*remote, "backup", "-")
+            assert "10.0.0.1" in done.stdout and "hunter2" not in done.stdout
+            assert "omits the shared settings" in done.stderr
+            done = s.cli(*remote, "restore", "-", stdin=complete)
+            assert "1 instance is already" in done.stdout and "shared settings: not restored" in done.stdout
+
+
 def test_allow_list(server, access, t):
     config = "[service auto]\ncheck = http://\n[script ok]\ncommand = /bin/true\n[health]\nallow = "
     s = server(config=config + "127.0.0.1\n", env={"http_proxy": "http://127.0.0.1:9"},

@@ -97,7 +97,8 @@ static void restore(const char *name, const char *secret, const char *state)
 
 static void values_are_decoded_and_encoded(void **state)
 {
-    static const char *const valid[] = {"7 " HASH " valid read=* write=web", "999999999999999999 " HASH " revoked"};
+    static const char *const valid[] = {"7 " HASH " valid read=* write=web", "999999999999999999 " HASH " revoked",
+                                        "7 " HASH ",0123456789abcdef,fedcba9876543210 revoked"};
     static const char *const invalid[] = {"",
                                           "7",
                                           "7 ",
@@ -109,6 +110,8 @@ static void values_are_decoded_and_encoded(void **state)
                                           "7 " HASH " revoked admin",
                                           "7 " HASH "0 revoked",
                                           "7 abc revoked",
+                                          "7 " HASH ", revoked",
+                                          "7 " HASH ",0123456789abcdef0 revoked",
                                           "7 " HASH " valid admin\n",
                                           "1000000000000000000 " HASH " revoked"};
     struct stored_token t;

@@ -63,20 +63,27 @@ static void text_is_written_as_it_is_read(void **state)
 
 static uint64_t version_of(const char *key, const char *value)
 {
-    uint64_t version;
+    struct shared_version version;
     const struct registry_setting s = {SETTING_CONFIG, key, value, strlen(value)};
     if (shared_config_decode(&s, &version, NULL) != 0)
         return UINT64_MAX;
-    return version;
+    return version.number;
 }
 
 static void stored_form_starts_with_a_version(void **state)
 {
-    static const char *const invalid[] = {
-        "", "# version 1", "# version 0\n", "# version 1x\n", "# Version 1\n", "# version 1000000000000000000\n"};
-    assert_int_equal(version_of("shared", "# version 90\n[dns]\n"), 90);
-    assert_int_equal(version_of("shared", "# version 999999999999999999\n"), UINT64_C(999999999999999999));
-    assert_int_equal(version_of("other", "# version 1\n"), UINT64_MAX);
+    static const char *const invalid[] = {"",
+                                          "# version 1 at 5",
+                                          "# version 0 at 5\n",
+                                          "# version 1x at 5\n",
+                                          "# Version 1 at 5\n",
+                                          "# version 1\n",
+                                          "# version 1 at 0\n",
+                                          "# version 1 at",
+                                          "# version 1000000000000000000 at 5\n"};
+    assert_int_equal(version_of("shared", "# version 90 at 5\n[dns]\n"), 90);
+    assert_int_equal(version_of("shared", "# version 999999999999999999 at 5\n"), UINT64_C(999999999999999999));
+    assert_int_equal(version_of("other", "# version 1 at 5\n"), UINT64_MAX);
     for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
         assert_int_equal(version_of("shared", invalid[i]), UINT64_MAX);
 }
