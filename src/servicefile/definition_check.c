@@ -165,6 +165,17 @@ static int store_command(struct decoder *d, const struct field_value *v, void *t
     return store_target(d, &script, target);
 }
 
+static int reject_script(struct decoder *d, const struct field_value *v, void *target)
+{
+    if (field_is_blank(&v->pos))
+        return 0;
+    if (d->add_command == NULL)
+        return decoder_error(d, &v->pos, NO_COMMAND);
+    return decoder_error(d, &v->pos,
+                         "Consul has replaced this key with args, which `rollcall agent` runs: write \"args\": "
+                         "[\"sh\", \"-c\", COMMAND]");
+}
+
 static const struct field check_rows[] = {
     {"h2ping", FIELD_STRING, store_h2ping, .arg = CHECK_TCP},
     {"h2ping_use_tls", FIELD_ANY, .store = store_h2ping_tls},
@@ -205,7 +216,7 @@ static const struct field check_rows[] = {
     {"service_id", FIELD_STRING, .arg = offsetof(struct check_fields, service_id)},
     {"name", FIELD_STRING, .arg = offsetof(struct check_fields, name)},
 
-    {"script", FIELD_REJECTED, .hint = NO_COMMAND},
+    {"script", FIELD_ANY, .store = reject_script},
     {"shell", FIELD_REJECTED, .hint = NO_COMMAND},
     {"docker_container_id", FIELD_REJECTED, .hint = NO_TYPE},
     {"os_service", FIELD_REJECTED, .hint = NO_TYPE},

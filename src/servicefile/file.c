@@ -156,12 +156,14 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     return 0;
 }
 
+#define STAYS_REGISTERED "an instance stays registered as long as its file defines it"
+
 /* Warns about the fields that have no effect in the services directory. */
 static void warn_static(struct service_reader *r, const struct definition *def, const struct instance_spec *spec)
 {
     struct json_source *text = &r->decoder.text;
     if (def->lease.text != NULL)
-        json_pos_warn(text, &def->lease.pos, "ignored: instances in service files are permanent");
+        json_pos_warn(text, &def->lease.pos, "ignored: " STAYS_REGISTERED);
     if (def->draining.text != NULL)
         json_pos_warn(text, &def->draining.pos, "ignored: use DRAIN to drain an instance defined in a service file");
     const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
@@ -169,8 +171,7 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
         r->has_warned_remove = spec->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
             json_pos_warn(text, position_of(def, check),
-                          "automatic removal (deregister_critical_service_after) is ignored: "
-                          "instances in service files are permanent");
+                          "automatic removal (deregister_critical_service_after) is ignored: " STAYS_REGISTERED);
     }
 }
 

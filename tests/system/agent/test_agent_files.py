@@ -235,6 +235,14 @@ def test_a_dry_run_fails_for_what_the_token_may_not_do(server, files, tmp_path):
     assert "lacks the right write=db" in line
 
 
+def test_the_messages_about_a_file_suit_the_agent(server, files, tmp_path):
+    put(files, "old.json", {**WEB, "check": {"script": "true", "interval": "1s"}})
+    put(files, "web.json", {**WEB, "check": tcp_check(1, deregister_critical_service_after="1m")})
+    log = dry_run(server(), tmp_path).stderr
+    assert "check.script: Consul has replaced this key with args" in log
+    assert "is ignored: an instance stays registered as long as its file defines it" in log
+
+
 def test_a_named_directory_that_is_missing_causes_a_warning(server, tmp_path):
     done = dry_run(server(), tmp_path, "--services", tmp_path / "typo")
     assert done.returncode == 0 and f"event=services_dir_missing path={tmp_path}/typo" in done.stderr

@@ -258,9 +258,10 @@ static void leases_are_read_only_when_allowed(void **state)
                  "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0 lease=7000\n"
                  "1: a 1-1-1-1-3 1.1.1.1 3 w1 p0\n",
                  "");
-    accepts_with("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
-                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
-                 "web.json:1: services.a[0].lease: ignored: instances in service files are permanent\n");
+    accepts_with(
+        "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
+        "web.json:1: services.a[0].lease: ignored: an instance stays registered as long as its file defines it\n");
 }
 
 static void ignored_keys_warn_once(void **state)
@@ -276,7 +277,8 @@ static void ignored_keys_warn_once(void **state)
                  "remove=1m)\n",
                  "web.json:2: services[0].token: \"token\" is not supported and is ignored\nweb.json:2: "
                  "services[0].check: automatic "
-                 "removal (deregister_critical_service_after) is ignored: instances in service files are permanent\n");
+                 "removal (deregister_critical_service_after) is ignored: an instance stays registered as long as its "
+                 "file defines it\n");
 }
 
 /* ── invalid files ── */
