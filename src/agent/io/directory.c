@@ -24,6 +24,7 @@
 struct agent_file {
     struct map_node node;        /* in directory->files */
     struct service_file content; /* the last valid contents */
+    struct service_file refused; /* newer contents that are valid but for their commands, or empty */
     uint64_t text_hash;          /* of the text from which `content` was parsed */
     uint64_t problem_hash;       /* of the error that was last logged, or 0 */
     bool has_content;
@@ -45,7 +46,8 @@ struct directory {
     struct source *source;
     struct services_watch *watch;
     struct map files;
-    struct buf found; /* of pointers to the `content` of the files that the current scan has found, in name order */
+    struct buf found;    /* of pointers to the `content` of the files that the current scan has found, in name order */
+    struct buf refusals; /* of pointers to those of them that the server reads and that have `refused` contents */
     struct agent_facts facts;
     struct buf server_files; /* of struct file_id: what the server loads */
     size_t n_left;           /* files that the last scan has left to the server */
@@ -154,6 +156,7 @@ static void free_file(struct directory *d, struct agent_file *file)
 {
     map_remove(&d->files, &file->node);
     service_file_fini(&file->content);
+    service_file_fini(&file->refused);
     free(file);
 }
 
@@ -194,6 +197,12 @@ static struct service_file_options options_for(const struct directory *d, const 
                                          .keeps_parts = true};
 }
 
+static void set_refused(struct agent_file *file, struct service_file content)
+{
+    service_file_fini(&file->refused);
+    file->refused = content;
+}
+
 /* Makes a file of `dir` the last valid contents, unless it is invalid. Returns 0 or the error. */
 static int load(struct directory *d, struct agent_file *file, const char *dir, const struct services_file *f,
                 struct err *e)
@@ -206,18 +215,24 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
         return e->code;
     }
     uint64_t hash = hash_bytes(f->text, f->len, 0);
-    if (file->has_content && hash == file->text_hash)
+    if (file->has_content && hash == file->text_hash) {
+        set_refused(file, (struct service_file){.n = 0});
         return verify_commands(d, dir, f, &file->content, e);
+    }
     int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
-    if (rc == 0)
+    bool is_parsed = rc == 0;
+    if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);
     if (rc == 0) {
+        set_refused(file, (struct service_file){.n = 0});
         log_warnings(&warnings);
         service_file_fini(&file->content);
         file->content = content;
         file->text_hash = hash;
         file->has_content = true;
         save_copy(d, f);
+    } else if (is_parsed) {
+        set_refused(file, content);
     } else {
         service_file_fini(&content);
     }
@@ -258,14 +273,23 @@ static int on_file(void *arg, const struct services_file *f)
     file->is_read_by_server = is_read_by_server(d, &f->stat);
     file->load_error.code = load(d, file, d->options.path, f, &file->load_error);
     buf_append(&d->found, &content, sizeof(struct service_file *));
-    if (file->load_error.code == ERR_NOMEM || d->found.failed)
+    if (file->is_read_by_server && file->refused.commands != NULL)
+        buf_append(&d->refusals, &file, sizeof(struct agent_file *));
+    if (file->load_error.code == ERR_NOMEM || d->found.failed || d->refusals.failed)
         return ERR_NOMEM;
     return 0;
 }
 
-static bool is_left_to_server(const struct agent_file *file)
+/* The server also ignores a file for commands that the agent has refused, whether they are in it or in another file. */
+static bool is_left_to_server(const struct directory *d, const struct agent_file *file)
 {
-    return file->is_read_by_server && file->content.commands == NULL;
+    struct agent_file *const *refusals = (const void *)d->refusals.data;
+    if (!file->is_read_by_server || file->content.commands != NULL)
+        return false;
+    for (size_t i = 0; i < d->refusals.len / sizeof(struct agent_file *); i++)
+        if (refusals[i] == file || service_file_has_check_for(&refusals[i]->refused, &file->content))
+            return false;
+    return true;
 }
 
 /* Returns ERR_BADARG if the file has a check that the server lacks, for a service that is left to the server. */
@@ -274,7 +298,7 @@ static int verify_checks_apply(const struct directory *d, const struct agent_fil
     if (file->is_read_by_server || file->content.parts.loose_checks == NULL)
         return 0;
     MAP_FOR_EACH (struct agent_file, other, &d->files, node)
-        if (other->is_present && is_left_to_server(other) &&
+        if (other->is_present && is_left_to_server(d, other) &&
             service_file_has_check_for(&file->content, &other->content))
             return err_set(e, ERR_BADARG, "%.64s: the server loads %.64s, but not this file, which has a check for it",
                            file->name, other->name);
@@ -286,7 +310,7 @@ static int apply(struct directory *d, struct agent_file *file)
 {
     struct err e;
     int rc = 0;
-    if (is_left_to_server(file)) {
+    if (is_left_to_server(d, file)) {
         source_remove(d->source, file->name);
         d->n_left++;
     } else {
@@ -383,6 +407,7 @@ static void scan(void *self)
     MAP_FOR_EACH (struct agent_file, file, &d->files, node)
         file->is_present = false;
     buf_reset(&d->found);
+    buf_reset(&d->refusals);
     int rc = services_dir_read(d->options.path, on_file, d, &e);
     if (rc == 0 || rc == ERR_NOTFOUND)
         rc = apply_all(d, &e);
@@ -456,6 +481,7 @@ void directory_free(struct directory *d)
         free_file(d, file);
     map_fini(&d->files);
     buf_fini(&d->found);
+    buf_fini(&d->refusals);
     buf_fini(&d->server_files);
     services_watch_free(d->watch);
     free(d->copies);

@@ -36,7 +36,8 @@ def put_check(files, name, check, service_id="host:web"):
 
 def checks_of(s, service):
     [instance] = listed(s, service)
-    return [pairs(c)["check"].split()[0].removeprefix("agent:") for c in instance["checks"]]
+    names = [pairs(c)["check"].split()[0].removeprefix("agent:") for c in instance["checks"]]
+    return [name.removesuffix(f"[{position}]") for position, name in enumerate(names, 1)]
 
 
 def test_a_check_follows_changes_of_both_files(start, files):
@@ -138,3 +139,24 @@ def test_a_check_that_the_server_cannot_see_is_an_error(server, start_agent, fil
     (files / "web.json").symlink_to(tmp_path / "own/web.json")
     agent = start_agent(server(options={"registry.services_dir": tmp_path / "own"}))
     agent.wait_log("a.json: the server loads web.json, but not this file")
+
+
+@pytest.mark.parametrize("name", ["web.json", "check.json"])
+def test_a_refused_script_does_not_remove_a_service_of_the_server(server, start_agent, files, name):
+    """The server ignores a service with args, so the agent must register its last valid contents."""
+    put(files, "web.json", WEB)
+    s = server(options={"registry.services_dir": files})
+    agent = start_agent(s)
+    agent.wait_log("event=files_left_to_server")
+    check = {"id": "c", "service_id": WEB["id"], "args": ["true"], "interval": "1s"}
+    untrusted = files / ".untrusted"
+    untrusted.write_text(json.dumps({"check": check, **({"service": WEB} if name == "web.json" else {})}))
+    untrusted.chmod(0o664)
+    untrusted.replace(files / name)
+    wait_until(lambda: [i["file"] for i in listed(s, "web")] == [None], what="the agent has the instance")
+    put(files, name, "{")
+    agent.wait_log("invalid JSON")
+    catch_up(s, files, "marker")
+    assert "event=deregistered" not in agent.log()
+    put(files, name, WEB if name == "web.json" else "{}")
+    wait_until(lambda: [i["file"] for i in listed(s, "web")] == ["web.json"], what="the server has the instance")
