@@ -37,12 +37,15 @@ static bool may_listen_on(const struct own_address *a, const char *address)
     return true;
 }
 
-/* Adopts the default address in a local server's reply to INFO, if the program can be reached there. */
-static void adopt_default(struct own_address *a, const char *info)
+/* Adopts the default address in a local server's reply to INFO, if the program can be reached there. `local` is the
+ * connection's own address. */
+static void adopt_default(struct own_address *a, const char *info, const char *local)
 {
     char address[ADDRESS_TEXT_MAX], configured[sizeof("1")];
     server_info_field(info, "local_client_address", address, sizeof(address));
     server_info_field(info, "default_address_configured", configured, sizeof(configured));
+    if (host_is_loopback(address) && !host_is_loopback(local))
+        snprintf(address, sizeof(address), "%s", local); /* The server has found no uplink, but the user has. */
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
     if (!is_on_this_host(address)) {
@@ -60,14 +63,14 @@ static void adopt_default(struct own_address *a, const char *info)
     }
 }
 
-static int ask_server(struct own_address *a, struct client *c, struct err *e)
+static int ask_server(struct own_address *a, struct client *c, const char *local, struct err *e)
 {
     struct reply info;
     int rc = client_call(c, (const char *const[]){"INFO", "server"}, 2, &info, e);
     if (rc != 0)
         return rc;
     if (info.type == REPLY_TEXT) /* After a refusal, REGISTER is refused too, and reports the reason. */
-        adopt_default(a, info.text);
+        adopt_default(a, info.text, local);
     reply_fini(&info);
     return 0;
 }
@@ -81,7 +84,7 @@ int own_address_update(struct own_address *a, struct client *c, bool is_register
         strcpy(a->text, local);
     a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
     if (a->is_server_local)
-        return ask_server(a, c, e);
+        return ask_server(a, c, local, e);
     if (!is_on_this_host(a->text))
         strcpy(a->text, local);
     return 0;

@@ -206,6 +206,14 @@ def test_local_clients_of_a_loopback_server_stay_on_loopback(host, start):
     assert (status(s)["default_address"], status(s)["local_client_address"]) == (LAN, "127.0.0.1")
 
 
+def test_a_client_prefers_its_connection_to_a_default_on_loopback(host, server):
+    s = server(dev=False, config="", registry="172.17.0.1:5380", through=host.wrapper,
+               options={"registry.insecure": "yes"})
+    assert status(s)["local_client_address"] == "127.0.0.1"
+    s.cli("register", "web", "80")
+    assert addresses(s, "web") == ["172.17.0.1"]
+
+
 @pytest.mark.parametrize("vpn", VPNS)
 def test_a_vpn_changes_the_route_but_not_the_address(host, start, vpn):
     if os.path.exists("/dev/net/tun"):
