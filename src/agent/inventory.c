@@ -42,6 +42,7 @@ struct inventory {
     struct effects effects;
     uint64_t now_ms;    /* of the latest call that passed the time */
     uint64_t repair_ms; /* when to derive and schedule all instances again because memory ran out, or UINT64_MAX */
+    bool may_lack_containers;
     bool has_changed;
 };
 
@@ -336,6 +337,13 @@ void source_end_listing(struct source *s)
     s->has_listed = true;
 }
 
+void source_set_may_lack_containers(struct source *s, bool may_lack)
+{
+    if (s->inventory->may_lack_containers != may_lack)
+        s->inventory->has_changed = true;
+    s->inventory->may_lack_containers = may_lack;
+}
+
 /* ── the manifest ── */
 
 bool inventory_is_complete(const struct inventory *v)
@@ -392,6 +400,7 @@ struct manifest *inventory_manifest(struct inventory *v)
         return NULL;
     strcpy(m->suffix, v->host.suffix);
     m->is_complete = inventory_is_complete(v);
+    m->may_lack_containers = v->may_lack_containers;
     MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
         if (i->registered != NULL && add_item(v, i, m) != 0) {
             manifest_free(m);

@@ -11,7 +11,8 @@
 
 #define AGENT_SUFFIX_LEN 8
 /* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
-#define SOURCE_STOPPING "stopping "
+#define SOURCE_STOPPING  "stopping "
+#define SOURCE_CONTAINER "container " /* starts the origin of a container */
 
 struct manifest_report {
     enum check_status status; /* CHECK_NONE if there is nothing to report */
@@ -29,6 +30,7 @@ struct manifest_item {
 struct manifest {
     char suffix[AGENT_SUFFIX_LEN + 1]; /* ends every ID, after a hyphen */
     bool is_complete;                  /* Every source has ended a listing. */
+    bool may_lack_containers;          /* An engine that may have containers has not been listed yet. */
     size_t n;
     struct manifest_item items[];
 };

@@ -71,5 +71,8 @@ void source_keep(struct source *s, const char *key);
  * the agent deregisters what an earlier agent on this host has left behind. A source whose subject does not exist, such
  * as an engine without a socket, therefore ends an empty listing at startup. */
 void source_end_listing(struct source *s);
+/* While this is set, the containers that an earlier agent has left are exempt from that, and are kept as long as they
+ * accept connections. */
+void source_set_may_lack_containers(struct source *s, bool may_lack);
 
 #endif

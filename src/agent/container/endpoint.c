@@ -177,12 +177,18 @@ static bool network_has_name(const char *network, const char *name, const json_t
     return strncmp(network, project, len) == 0 && network[len] == '_' && strcmp(network + len + 1, name) == 0;
 }
 
+/* Podman states the mode "bridge" whatever the network is, so its default network is the best guess. */
+static bool is_first_network(const json_t *owner, const char *name)
+{
+    const char *mode = object_text(json_object_get(owner, "HostConfig"), "NetworkMode");
+    if (strcmp(mode, "default") == 0 || strcmp(mode, "bridge") == 0)
+        return strcmp(name, "bridge") == 0 || strcmp(name, "podman") == 0;
+    return strcmp(name, mode) == 0;
+}
+
 /* Returns the name of the best network on which the container has an address, or NULL. `wanted` may be NULL. */
 static const char *choose_network(const json_t *owner, const char *wanted, const struct agent_location *agent)
 {
-    const char *primary = object_text(json_object_get(owner, "HostConfig"), "NetworkMode");
-    if (strcmp(primary, "default") == 0)
-        primary = "bridge";
     const char *best = NULL;
     unsigned best_rank = UINT_MAX;
     const char *name;
@@ -192,7 +198,7 @@ static const char *choose_network(const json_t *owner, const char *wanted, const
             continue;
         unsigned rank = json_object_get(agent->networks, name) == NULL;
         rank = 2 * rank + (strcmp(name, "ingress") == 0); /* It carries only Swarm's routing mesh. */
-        rank = 2 * rank + (strcmp(name, primary) != 0);
+        rank = 2 * rank + !is_first_network(owner, name);
         bool wins_tie = best != NULL && rank == best_rank && strcmp(name, best) < 0;
         if (rank < best_rank || wins_tie) {
             best = name;
@@ -335,8 +341,15 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
         return err_set(e, ERR_BADARG,
                        "the container has neither an address nor a port that other hosts can reach; "
                        "connect it to a network, or publish its port on more than loopback");
+    if (!is_only_on_loopback(owner, ep->inner))
+        return 0;
     bool is_intended = l->address != NULL || l->network != NULL || agent->is_host_unknown;
-    if (!is_intended && is_only_on_loopback(owner, ep->inner))
+    if (has_explicit_address(l) && strcmp(l->address, ep->probe_address) != 0)
+        buf_printf(warnings,
+                   "port %u is published only on loopback, so rollcall.address is registered with the container's own "
+                   "port; publish it on that address, or remove the label\n",
+                   ep->inner.number);
+    else if (!is_intended)
         buf_printf(warnings,
                    "port %u is published only on loopback, so the container's address is registered; publish it on "
                    "another address, or set rollcall.address=container\n",
@@ -358,6 +371,12 @@ int endpoint_choose(const json_t *container, const json_t *owner, const struct l
         rc = choose_on_own_network(owner, l, agent, out, warnings, e);
     if (has_explicit_address(l))
         snprintf(out->address, sizeof(out->address), "%s", l->address);
+    bool has_host_address = rc == 0 && strcmp(out->address, SOURCE_HOST_ADDRESS) == 0;
+    if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
+        buf_printf(warnings,
+                   "the host's address is %s, which other hosts and containers cannot reach; give the agent "
+                   "--address\n",
+                   agent->host_address);
     return rc;
 }
 

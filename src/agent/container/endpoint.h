@@ -8,6 +8,7 @@
 struct agent_location {
     const char *host_address; /* what SOURCE_HOST_ADDRESS stands for, or "" if that is not known yet */
     bool is_host_unknown;     /* `host_address` is that of the agent's container, and not the host's. */
+    bool is_address_chosen;   /* `host_address` is the agent's choice, and not the operator's. */
     json_t *networks;         /* NetworkSettings.Networks of the agent's container, or NULL */
 };
 

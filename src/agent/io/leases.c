@@ -10,9 +10,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/hash.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "cli/keepalive.h"
 #include "cli/registration.h"
@@ -20,6 +22,10 @@
 
 /* The most requests for one instance. The server rejects one with more checks. */
 #define LEASE_REQUESTS_MAX (2 * UINT8_MAX + 3)
+
+#define HOLD_MS          300000 /* how long a container of an earlier agent is renewed without its engine */
+#define PROBE_TIMEOUT_MS 100    /* The container is on this host. */
+#define PROBE_BUDGET_MS  500    /* per round, so that probes cannot delay the other renewals much */
 
 struct agent_lease {
     struct map_node node; /* The hash is manifest_key. */
@@ -34,6 +40,12 @@ struct agent_lease {
     bool is_suspect;    /* An earlier agent has left it critical or drained. */
     bool is_announced;  /* Its registration has been logged. */
     bool has_failed;    /* A request has failed in the latest round that had any. */
+
+    /* For an instance that an earlier agent has left. */
+    bool is_container;
+    uint64_t hold_until_ms;            /* 0 if it is not to be renewed */
+    char address[IP_ADDRESS_TEXT_MAX]; /* where it is probed before each renewal */
+    char port[sizeof("65535")];
 };
 
 enum lease_request { SEND_REGISTER, SEND_RENEW, SEND_REPORT, SEND_EARLY_REPORT, SEND_DRAIN, SEND_UNDRAIN, SEND_REMOVE };
@@ -47,6 +59,7 @@ struct lease_round {
         enum lease_request kind;
     } sent[CLIENT_PIPELINE + LEASE_REQUESTS_MAX];
     size_t n_sent;
+    uint64_t probing_ms; /* spent so far */
     bool has_success;
     bool has_lost_lease;
     struct err trouble; /* the first error that concerns the server or the token rather than one instance */
@@ -119,6 +132,34 @@ static int link_items(struct leases *l, struct err *e)
 
 /* ── what an earlier agent has left ── */
 
+/* Allows renewals of a container, if it can be probed. A host name is not resolved, because that could block. */
+static void start_hold(struct agent_lease *a, const struct reply *listed)
+{
+    const char *addresses = reply_field_text(listed, "address", "");
+    uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
+    snprintf(a->address, sizeof(a->address), "%.*s", (int)strcspn(addresses, ","), addresses);
+    *decimal_put(a->port, port) = '\0';
+    struct address parsed;
+    if (port != 0 && address_parse(a->address, &parsed, NULL) == 0 && parsed.host == NULL)
+        a->hold_until_ms = clock_mono_ms() + HOLD_MS;
+}
+
+/* Returns whether a held container accepts a connection. After one failure, its address may become another's. */
+static bool confirm_hold(struct lease_round *r, struct agent_lease *a)
+{
+    uint64_t start_ms = clock_mono_ms();
+    if (start_ms >= a->hold_until_ms || r->probing_ms >= PROBE_BUDGET_MS)
+        return false;
+    int fd = client_connect(a->address, a->port, PROBE_TIMEOUT_MS, NULL);
+    r->probing_ms += clock_mono_ms() - start_ms;
+    if (fd < 0) {
+        a->hold_until_ms = 0;
+        return false;
+    }
+    close(fd);
+    return true;
+}
+
 static void adopt(struct leases *l, const struct reply *listed)
 {
     const char *service = reply_field_text(listed, "service", "");
@@ -132,6 +173,10 @@ static void adopt(struct leases *l, const struct reply *listed)
     a->may_be_on_server = true;
     a->is_drained = strncmp(source, SOURCE_STOPPING, strlen(SOURCE_STOPPING)) == 0;
     a->is_suspect = a->is_drained || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
+    const char *origin = a->is_drained ? source + strlen(SOURCE_STOPPING) : source;
+    a->is_container = strncmp(origin, SOURCE_CONTAINER, strlen(SOURCE_CONTAINER)) == 0;
+    if (a->is_container && !a->is_suspect)
+        start_hold(a, listed);
 }
 
 static int survey(struct leases *l, struct client *c, struct err *e)
@@ -354,7 +399,15 @@ static void queue_wanted(struct lease_round *r, struct agent_lease *a, bool is_r
 static void queue_unwanted(struct lease_round *r, struct agent_lease *a, bool is_renewal)
 {
     bool is_leftover = a->spec == NULL; /* A source that is still listing may yet want it. */
-    if (!a->may_be_on_server || (is_leftover && !r->leases->manifest->is_complete))
+    const struct manifest *m = r->leases->manifest;
+    if (!a->may_be_on_server)
+        return;
+    if (is_leftover && a->is_container && m->may_lack_containers) {
+        if (is_renewal && confirm_hold(r, a))
+            queue(r, a, SEND_RENEW, "RENEW", NULL);
+        return;
+    }
+    if (is_leftover && !m->is_complete)
         return;
     bool is_first_attempt = a->is_registered || !a->has_failed;
     if (!is_first_attempt && !is_renewal)

@@ -46,6 +46,7 @@ class FakeContainer:
         self.address = engine.new_address() if address is None else address
         self.status, self.started, self.port, self.listener = "created", 0, 0, None
         self.n_inspections = 0
+        self.n_failures = 0  # So many of the next inspections end with status 500.
         self.unlock = threading.Event()  # While it is clear, an inspection waits, as it does for the container's lock.
         self.unlock.set()
         self.close_port()
@@ -326,6 +327,13 @@ class FakeEngine:
                 return image
         return None
 
+    def _must_fail(self, path):
+        for container in list(self.containers.values()):
+            if path == f"/containers/{container.id}/json" and container.n_failures > 0:
+                container.n_failures -= 1
+                return True
+        return False
+
     def _supports(self, minor):
         version = self._version()
         return int(version["MinAPIVersion"][2:]) <= minor <= int(version["ApiVersion"][2:])
@@ -341,6 +349,8 @@ class FakeEngine:
         elif path == "/events":
             self._subscribe(connection, query)
             return
+        elif self._must_fail(path):
+            status, body = 500, {"message": "container has already been removed"}
         elif (body := self._find(path, query)) is not None:
             status = 200
         else:

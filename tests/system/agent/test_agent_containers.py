@@ -9,6 +9,8 @@ import threading
 
 import pytest
 
+import hosts
+from agent_process import Agent
 from fake_engine import FLAVORS, FakeEngine
 from listing import check, listed
 from ports import free_port
@@ -185,6 +187,54 @@ def test_restart_of_the_agent_changes_nothing(host):
     assert not [line for line in changes for c in (plain, checked, stopping) if c.id[:12] in line]
 
 
+def test_restart_of_the_agent_while_the_engine_is_down(host, tmp_path):
+    file = tmp_path / "db.json"
+    file.write_text('{"service": {"name": "db", "port": 5432}}')
+    survivor, victim = host.engine.run("survivor", WEB), host.engine.run("victim", WEB)
+    host.start_agent("--services", tmp_path)
+    host.wait_served(survivor, victim)
+    wait_until(lambda: host.served("db"))
+    host.engine.stop()
+    host.agent.kill()
+    file.unlink()
+    victim.exit()
+    n_lines = len(host.server.log().splitlines())
+    host.agent.start()
+    wait_until(lambda: not listed(host.server, "db"))
+    assert host.listed(survivor) and host.listed(victim)
+
+    def lease_left(container):
+        return host.listed(container)[0]["remaining_ms"]
+
+    wait_until(lambda: lease_left(survivor) > lease_left(victim) + 2000, what="only the survivor is renewed")
+    host.engine.start()
+    host.wait_state(victim)
+    host.wait_served(survivor)
+    assert not [line for line in host.server.log().splitlines()[n_lines:] if survivor.id[:12] in line]
+
+
+@pytest.mark.parametrize("other_engine, is_kept", [("absent", False), ("stopped", True)])
+def test_leftovers_wait_only_for_a_usual_engine_that_has_run(server, tmp_path, other_engine, is_kept):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    s = server()
+    run = s.path("run")
+    os.makedirs(f"{run}/podman" if other_engine == "stopped" else run)
+    agent = Agent(s, tmp_path, through=["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /run && exec "$@"', run])
+    del agent.command[-2:]  # --engine none
+    with FakeEngine(f"{run}/docker.sock") as engine, contextlib.ExitStack() as stack:
+        stack.callback(agent.stop)
+        host, web = Host(s, engine, None), engine.run("web", WEB)
+        agent.start()
+        host.wait_served(web)
+        agent.kill()
+        web.status = "exited"  # Its port stays open, as if it were Podman's, or another container had its address.
+        agent.start()
+        host.wait_listings(2)
+        host.catch_up()
+        assert bool(host.listed(web)) == is_kept
+
+
 def test_drain_ends_if_the_container_restarts_while_the_agent_is_down(host):
     web = host.engine.run("web", WEB, stop_timeout=600)
     host.start_agent()
@@ -293,6 +343,22 @@ def test_bad_labels_are_reported_once_and_harm_no_other_container(host):
     [error], [warning] = host.log_lines("level=error"), host.log_lines("level=warn")
     assert "container=bad" in error and "cannot have a script" in error
     assert "container=typo" in warning and "did you mean rollcall.weight?" in warning
+
+
+@pytest.mark.parametrize("flavor", ["podman"])
+def test_failed_inspection_is_reported_only_if_it_fails_again(host):
+    once, twice = host.engine.run("once", WEB), host.engine.run("twice", WEB)
+    once.n_failures, twice.n_failures = 1, 2
+    host.start_agent()
+    host.wait_served(once, twice)
+    [warning] = host.log_lines("level=warn")
+    assert f"event=container_not_inspected container={twice.id[:12]}" in warning
+
+
+def test_published_port_on_a_loopback_default_is_reported(host):
+    host.start_agent(address=())
+    host.engine.run("web", WEB, published=("0.0.0.0", 8080))
+    host.agent.wait_log("the host's address is 127.0.0.1")
 
 
 def test_labels_of_the_image_need_an_option(host):

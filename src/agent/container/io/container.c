@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/manifest.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
@@ -112,8 +113,8 @@ static void put(struct container *c)
     /* Without a result, a registration would renew whatever an earlier agent has reported. */
     if (t->spec == NULL || verdict.health == CHECK_NONE)
         return;
-    char origin[sizeof("container ") + CONTAINER_NAME_MAX];
-    snprintf(origin, sizeof(origin), "container %s", c->name);
+    char origin[sizeof(SOURCE_CONTAINER) + CONTAINER_NAME_MAX];
+    snprintf(origin, sizeof(origin), SOURCE_CONTAINER "%s", c->name);
     const struct source_instance instance = {
         .service = t->service,
         .spec = t->spec,
@@ -222,6 +223,7 @@ static void translate(struct container *c, const struct inspection *i)
         .uses_compose = t->options.compose,
         .agent = {.host_address = source_host_address(t->source),
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
+                  .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks},
     };
     struct buf warnings;
@@ -270,12 +272,14 @@ static bool apply(struct container *c, const struct inspection *i)
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
 
-/* The instance stays as it is. */
+/* The instance stays as it is. One failure is normal: Podman responds with status 500 while it removes a container. */
 static void retry_inspection(struct container *c, const char *reason)
 {
-    if (c->retry_ms == 0 && c->engine->state == ENGINE_UP)
-        log_event(c->table->options.is_dry_run ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "container_not_inspected",
-                  "container", c->name, "reason", reason, NULL);
+    bool is_dry_run = c->table->options.is_dry_run; /* It does not wait for a retry. */
+    uint32_t reported_retry_ms = is_dry_run ? 0 : RETRY_MIN_MS;
+    if (c->retry_ms == reported_retry_ms && c->engine->state == ENGINE_UP)
+        log_event(is_dry_run ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "container_not_inspected", "container", c->name,
+                  "reason", reason, NULL);
     c->retry_ms = MIN(MAX(2 * c->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
     c->inspect_at_ms = clock_mono_ms() + c->retry_ms;
     settle(c);
