@@ -27,8 +27,6 @@ services:
     environment:
       ROLLCALLD_OPT_DNS_LISTEN: 0.0.0.0:53
       ROLLCALLD_OPT_DNS_NS_ADDRESS: 172.28.53.253
-      # The client is in the subnet of the replicas, so glibc would otherwise always prefer the nearest addresses.
-      ROLLCALLD_OPT_DNS_ANSWER: balanced
       ROLLCALLD_OPT_ACCESS_TOKENS: /secrets/tokens
       ROLLCALLD_OPT_REGISTRY_LISTEN: 0.0.0.0:5380
       ROLLCALLD_OPT_REGISTRY_TLS_CERT: /secrets/cert.pem
@@ -56,6 +54,10 @@ services:
       ROLLCALL_TOKEN_FILE: /secrets/token
       ROLLCALL_TLS_CA: /secrets/ca.pem
     volumes: [/var/run/docker.sock:/run/docker.sock, agent-secrets:/secrets:ro]
+    # The instance IDs depend on the agent's host name and address, so both must outlast its container.
+    hostname: agent
+    networks:
+      default: {ipv4_address: 172.28.53.252}
     healthcheck: {disable: true} # The image's check is that of the server.
     cap_drop: [ALL]
     read_only: true

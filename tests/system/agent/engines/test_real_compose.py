@@ -153,18 +153,28 @@ def test_the_example(host, compose):
     programs = [f"{build}/{name}" for name in ("rollcalld", "rollcall", "rollcall-agent")]
     import_image(host, "rollcall", [*programs, "/usr/bin/openssl"], ROLLCALL_IMAGE, "USER 5380:5380",
                  'CMD ["rollcalld"]')
-    import_image(host, "nginx", ["/usr/sbin/nginx", "/usr/bin/curl"], NGINX_IMAGE, "EXPOSE 80", 'CMD ["nginx"]')
+    import_image(host, "nginx", ["/usr/sbin/nginx", "/usr/bin/curl", "/usr/bin/getent"], NGINX_IMAGE, "EXPOSE 80",
+                 'CMD ["nginx"]')
     shutil.copy(EXAMPLE, host.path("/run/compose.yaml"))
     if host.engine == "podman":  # as the package podman-docker does
         host.path(SOCKETS["docker"]).symlink_to(SOCKETS["podman"])
 
+    def resolved(client):
+        output = host.shell(f"{host.engine} exec {client} getent ahostsv4 web.service.local", False)
+        return {line.split()[0] for line in output.splitlines()}
+
+    def instance_ids():
+        return {instance["id"] for instance in json.loads(compose("exec -T server rollcall ls web --json"))}
+
     def client_reaches(count):
-        """Waits until the client's latest requests have gone to exactly the running replicas, and succeeded."""
+        """Waits until the client's latest requests have succeeded, and its responses have all running replicas."""
         assert len(replicas(host)) == count
-        wanted = {f"200 from {host.endpoint(name)[0]}" for name in replicas(host)}
+        addresses = {host.endpoint(name)[0] for name in replicas(host)}
+        successes = {f"200 from {address}" for address in addresses}  # glibc prefers some of them.
         client, = [name for name in host.running() if "client" in name]
         try:
-            wait_until(lambda: set(host.cli(f"logs {client}").splitlines()[-2 * count:]) == wanted)
+            wait_until(lambda: resolved(client) == addresses)
+            wait_until(lambda: sum(line in successes for line in host.cli(f"logs {client}").splitlines()[-3:]) == 3)
         except AssertionError:
             pytest.fail(compose("logs --no-color"))
 
@@ -172,7 +182,10 @@ def test_the_example(host, compose):
     client_reaches(3)
     assert compose("exec -T server rollcall ls web").count("passing") >= 3
     assert "token" in compose("exec -T agent rollcall register db 10.0.0.1 80 2>&1", check=False)
+    first_ids = instance_ids()
+    compose("up -d --no-deps --force-recreate agent")
     compose("scale web=5")
     client_reaches(5)
+    assert first_ids < instance_ids() and len(instance_ids()) == 5
     compose("down --volumes")
     assert host.running() == []
