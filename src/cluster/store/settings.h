@@ -9,6 +9,8 @@
 #include "cluster/layout.h"
 #include "cluster/store/store.h"
 
+struct key;
+
 static inline bool path_is_setting(const char *path)
 {
     return path[0] == '/';
