@@ -76,6 +76,8 @@ store_local_tokens() {
         as_private_admin token create "$token" "${rights[@]}" --output "$tmp/secret" --yes &>/dev/null </dev/null ||
             say "warning: the token $token is valid only at this server; the store takes only generated secrets"
     done <"$tmp/tokens"
+    say "  The store now has the tokens of $tokens. Remove [access] tokens and reload rollcalld."
+    say "  Until then, this server accepts them even after a revocation, and status cluster warns about it."
 }
 
 # Fills etcd while the standalone server is still answering, so that DNS is complete from the node's first query.
