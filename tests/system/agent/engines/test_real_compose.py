@@ -163,8 +163,10 @@ def test_the_example(host, compose):
         output = host.shell(f"{host.engine} exec {client} getent ahostsv4 web.service.local", False)
         return {line.split()[0] for line in output.splitlines()}
 
-    def instance_ids():
-        return {instance["id"] for instance in json.loads(compose("exec -T server rollcall ls web --json"))}
+    def id_suffixes():
+        """Returns the agent's part of the IDs. Scaling may replace the containers."""
+        instances = json.loads(compose("exec -T server rollcall ls web --json"))
+        return {instance["id"].split("-")[-1] for instance in instances}
 
     def client_reaches(count):
         """Waits until the client's latest requests have succeeded, and its responses have all running replicas."""
@@ -182,10 +184,11 @@ def test_the_example(host, compose):
     client_reaches(3)
     assert compose("exec -T server rollcall ls web").count("passing") >= 3
     assert "token" in compose("exec -T agent rollcall register db 10.0.0.1 80 2>&1", check=False)
-    first_ids = instance_ids()
-    compose("up -d --no-deps --force-recreate agent")
+    first_suffixes = id_suffixes()
+    if host.engine == "docker":  # With Podman, Compose 1 rejects a second `up`.
+        compose("up -d --no-deps --force-recreate agent")
     compose("scale web=5")
     client_reaches(5)
-    assert first_ids < instance_ids() and len(instance_ids()) == 5
+    assert id_suffixes() == first_suffixes
     compose("down --volumes")
     assert host.running() == []

@@ -245,7 +245,8 @@ def test_changes_while_the_agent_is_down(host):
     wait_until(lambda: len(host.instances()) == 2)
 
 
-def test_containers_stay_in_dns_while_their_engine_restarts(bare_host):
+@pytest.mark.parametrize("restarts_agent", [False, True])
+def test_containers_stay_in_dns_while_their_engine_restarts(bare_host, restarts_agent):
     host = bare_host
     host.enable_live_restore()
     host.start_engine(host.engine)
@@ -254,6 +255,9 @@ def test_containers_stay_in_dns_while_their_engine_restarts(bare_host):
     host.wait_served(web)
     with repeating(host.served, pause_s=0.01) as samples:
         host.stop_engine(host.engine)
+        if restarts_agent:
+            host.stop_agent()
+            host.start_agent()
         stays(lambda: host.agent.poll() is None, LONGER_THAN_RENEW_TIMEOUT_S)
         host.start_engine(host.engine)
         host.wait_served(host.start_container("db1", "-l rollcall.service=db --expose 80"), name="db")
