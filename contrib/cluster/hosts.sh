@@ -224,10 +224,18 @@ command_join() {
 
 # ── refresh ──
 
+# New endpoints would replace the node's process, and the cluster would take the new one for a node that has returned.
+check_not_removed() {
+    if [[ " ${servers[*]} " != *" $address "* ]]; then
+        fail "this server is no longer a member; run rollcall cluster leave here, or replace on another server"
+    fi
+}
+
 follow_servers() {
     if [ "$role" = server ]; then
         need_quorum
         load_servers_from_etcd
+        check_not_removed
     else
         load_servers_from_node
     fi
