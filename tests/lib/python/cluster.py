@@ -47,6 +47,12 @@ class Cluster:
         self.nodes.append(node)
         return node.start() if start else node
 
+    def add_leader(self, name, **kw):
+        """Starts the first node, and waits until it leads. One that joined before the election could win it."""
+        node = self.add(name, **kw)
+        wait_until(lambda: node.redis_unix().info("cluster")["leader"] == name, what="the first node leads")
+        return node
+
     def __getitem__(self, i):
         return self.nodes[i]
 

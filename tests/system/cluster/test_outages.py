@@ -59,9 +59,9 @@ def test_empty_values_are_replicated(cluster):
     """Under UBSan, this detects a NULL pointer in place of an empty value."""
     c = cluster(nodes=1)
     c[0].call("SILENCE", "web", "1h")
-    wait_until(lambda: c.etcd.keys("/rollcall/state/all/"))
+    wait_until(lambda: c.etcd.keys("/rollcall/state/all/silence/"))
     c[0].call("SILENCE", "web", "0")
-    wait_until(lambda: not c.etcd.keys("/rollcall/state/all/"))
+    wait_until(lambda: not c.etcd.keys("/rollcall/state/all/silence/"))
     for key in ("leader", "last", "nodes/x", "instances/web/x"):
         c.etcd.ctl("put", f"/rollcall/{key}", "")
     c[0].wait_log("event=invalid_etcd_value")

@@ -119,7 +119,7 @@ def test_http_listens_on_the_configured_addresses(server):
 @pytest.mark.invariant
 def test_non_loopback_registry_requires_a_password():
     done = rollcalld("--dev", "--registry", "0.0.0.0:0", "-t")
-    assert done.returncode == 1 and "[access] tokens" in done.stderr
+    assert done.returncode == 1 and "[access] closed = yes" in done.stderr
 
 
 # ── startup and shutdown ──

@@ -108,7 +108,8 @@ def test_every_command(server, options, ca, tmp_path):
     commands = ["register --id a --check 'ttl 1h' web 10.0.0.1 80", "renew web a", "report web a passing",
                 "pick web", "ls web", "events", "silence web 1m", "export", f"backup {backup}", "drain web a",
                 "deregister web a", f"import {backup}", f"restore {backup}", "status", "notify",
-                "queries --duration 1ms", "explain web", "set web a --weight 2", "flush"]
+                "queries --duration 1ms", "explain web", "set web a --weight 2", "flush", "config show",
+                "token list"]
     for command in commands:
         s.cli(*shlex.split(command), env=env)
     assert "not part of a cluster" in s.cli("forget", "a", env=env, check=False).stderr
@@ -116,9 +117,8 @@ def test_every_command(server, options, ca, tmp_path):
     with CliProcess(s, "watch", env=env) as watch, \
             CliProcess(s, *"run --service job --port 1 --wait-port 0 -- sleep 600".split(), env=env):
         watch.wait_line("job")
-    offline = {"token"}
     external = {"agent", "cluster"}  # Their own tests use TLS.
-    assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - offline - external == \
+    assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - external == \
         {command.split()[0] for command in commands} | {"doctor", "watch", "run", "forget"}
 
 

@@ -56,9 +56,8 @@ def test_listeners_and_their_cas(server, tmp_path):
 def test_follower_watches_etcd_and_renews_without_losing_a_lease(cluster, tmp_path):
     files = ClusterCredentials(tmp_path)
     c = cluster(nodes=0, tls=tmp_path)
-    nodes = [c.add(name, config="", options={**files.node_options(name, "127.0.0.1"), "access.tokens": None})
-             for name in "ab"]
-    a, b = nodes
+    a, b = (add(name, config="", options={**files.node_options(name, "127.0.0.1"), "access.tokens": None})
+            for add, name in ((c.add_leader, "a"), (c.add, "b")))
     a.redis_unix().execute_command("REGISTER", "web", "10.0.0.1", 80, "ID", "w")
     c.wait_answer("web", ["10.0.0.1"])
 
@@ -83,7 +82,7 @@ def test_follower_watches_etcd_and_renews_without_losing_a_lease(cluster, tmp_pa
     served = ssl.get_server_certificate((b.registry_host, b.registry_port))
     assert served == (tmp_path / "b.pem").read_text()
     assert b.redis_unix().execute_command("RENEW", "web", "w") > 0
-    assert not [node for node in nodes if re.search("session_lost|etcd_failing|etcd_reconnect_failed", node.log())]
+    assert not [node for node in (a, b) if re.search("session_lost|etcd_failing|etcd_reconnect_failed", node.log())]
 
     for new, path in zip(Authority(tmp_path, "wrong").issue(tmp_path / "new"), files.client):
         shutil.copy(new, path)

@@ -42,7 +42,7 @@ def wait_saved(c, text):
 
 def test_leader_without_notifiers_and_the_death_of_the_sender(cluster):
     c = cluster(nodes=0)
-    leader = c.add("z")
+    leader = c.add_leader("z")
     a, b = (c.add(name, config=notifier("ops"), options=options) for name, options in (("a", SHORT), ("b", {})))
     wait_until(lambda: leader.call("SILENCE", "db", "1h") and b.call("SILENCE"), what="the silence has spread")
     report(leader, "db", "CRITICAL")
@@ -62,7 +62,7 @@ def test_leader_without_notifiers_and_the_death_of_the_sender(cluster):
 
 def test_each_notifier_and_each_filter_is_served_once(cluster):
     c = cluster(nodes=0)
-    a = c.add("a", config=notifier("all") + notifier("team", "services = web"))
+    a = c.add_leader("a", config=notifier("all") + notifier("team", "services = web"))
     b = c.add("b", config=notifier("all") + notifier("team", "services = db") + notifier("own"))
     for service in "web", "db":
         report(b, service, "CRITICAL")
@@ -84,7 +84,7 @@ def test_alert_of_a_node_without_the_notifier(cluster, tmp_path):
     ca = Authority(tmp_path, "ca")
     pem, key = ca.issue(tmp_path / "b", days=10)
     c = cluster(nodes=0)
-    a = c.add("a", config=notifier("both") + notifier("ops"))
+    a = c.add_leader("a", config=notifier("both") + notifier("ops"))
     b = c.add("b", config=notifier("both"),
               options={"http.tls_listen": "127.0.0.1:0", "http.tls_cert": pem, "http.tls_key": key})
     events = ["degraded /HTTPS certificate of node b", "restored /HTTPS certificate of node b"]
@@ -99,7 +99,7 @@ def test_alert_of_a_node_without_the_notifier(cluster, tmp_path):
 def test_etcd_outage_reaches_every_notifier(cluster):
     """The sender of `ops` fails together with etcd, while the leader survives."""
     c = cluster(nodes=0, options={"etcd.stale_after": "2s"})
-    a = c.add("a", config=notifier("all"))
+    a = c.add_leader("a", config=notifier("all"))
     b, last = (c.add(name, config=notifier("all") + notifier("ops")) for name in "bc")
     wait_until(lambda: senders(c) == ["a", "b"])
     b.kill()
