@@ -12,7 +12,7 @@ static void report_member(const struct etcd_endpoint *p)
 {
     const struct etcd_client *c = p->client;
     char name[sizeof(p->text) + 32];
-    snprintf(name, sizeof(name), "etcd member %s certificate", p->text);
+    snprintf(name, sizeof(name), "etcd %s certificate", p->text);
     c->report_certificate(c->report_arg, name, p->certificate_expiry_us);
 }
 

@@ -342,14 +342,17 @@ void alerting_report(struct alerting *n, const struct condition *c)
         n->has_announcement_changed = true;
 }
 
-/* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own. */
+/* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own.
+ * A name with an endpoint is that of another program's certificate, which the node has only seen. */
 static void report_certificate(void *arg, const struct condition *c)
 {
     struct alerting *n = arg;
     char subject[CERTIFICATE_NAME_MAX + sizeof(" of node ") + NODE_NAME_MAX];
     struct condition named = *c;
     if (is_clustered(n)) {
-        snprintf(subject, sizeof(subject), "%s of node %s", c->subject, n->deps.node_name);
+        bool has_endpoint = strchr(c->subject, ':') != NULL;
+        const char *relation = has_endpoint ? "seen by" : "of node";
+        snprintf(subject, sizeof(subject), "%s %s %s", c->subject, relation, n->deps.node_name);
         named.subject = subject;
     }
     alerting_report(n, &named);

@@ -19,7 +19,7 @@ def alerts(s):
 
 
 def own_alerts(s):
-    return {subject for subject in alerts(s) if subject.endswith(f" of node {s.node}")}
+    return {subject for subject in alerts(s) if subject.endswith((f" of node {s.node}", f" seen by {s.node}"))}
 
 
 def days_left(s):
@@ -71,8 +71,8 @@ def test_follower_watches_etcd_and_renews_without_losing_a_lease(cluster, tmp_pa
         reload(b)
 
     issue(10)
-    member = f"etcd member {c.etcd.members[0].endpoint}"
-    expected = {f"{name} certificate of node b" for name in ("registry", "HTTPS", "etcd client", member)}
+    expected = {f"{name} certificate of node b" for name in ("registry", "HTTPS", "etcd client")}
+    expected.add(f"etcd {c.etcd.members[0].endpoint} certificate seen by b")
     wait_until(lambda: own_alerts(b) == expected, what="the node that does not lead raises the alerts")
     assert b.redis_unix().info("cluster")["leader"] == "a"
     assert days_left(b)["etcd CA certificate"] == 399
