@@ -218,6 +218,9 @@ save_servers() { # TIME at which the new ones became known
     done | put "$state/servers" 644
 }
 
+# Prints GENERATION SERIAL of the installed credentials; see next_version.
+installed_version() { cat "$state/version" 2>/dev/null || echo 0 0; }
+
 other_servers() { printf '%s\n' "${servers[@]}" | grep -vxF "$address" || :; }
 
 # ── the rollcall client ──
@@ -236,8 +239,13 @@ as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
 # Prints the value of a line of `rollcall status`, from standard input.
 status_field() { awk -v key="$1" '$1 == key { print $2 }'; }
 
-# Prints NAME ENDPOINT STATE for each node.
+# Prints NAME ADDRESS STATE for each node. A node that is down may have no address, which is printed as "-".
 list_nodes() {
-    as_admin status cluster |
-        awk '$1 == "NODE" { on = 1; next } NF == 0 { on = 0 } on { sub(/,/, "", $3); print $1, $2, $3 }'
+    as_admin status cluster | awk '
+        $1 == "NODE" { on = 1; next }
+        NF == 0 { on = 0 }
+        !on { next }
+        { gsub(/,/, "") }
+        $2 !~ /:/ { print $1, "-", $2; next }
+        { gsub(/:[0-9]+$|\[|\]/, "", $2); print $1, $2, $3 }'
 }

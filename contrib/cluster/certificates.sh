@@ -73,7 +73,11 @@ mark_renewed() { # NAME
 }
 
 begin_stage() {
-    list_hosts | awk -v own="$name" '$1 != own { print $1 }' >"$pending"
+    local hosts generation serial
+    hosts=$(list_hosts)
+    awk -v own="$name" '$1 != own { print $1 }' <<<"$hosts" >"$pending"
+    read -r generation serial <<<"$(installed_version)"
+    put "$state/version" 644 <<<"$((generation + 1)) $serial"
 }
 
 # Fails unless `FUNCTION ADDRESS` succeeds for every host whose role matches the pattern.
@@ -119,34 +123,77 @@ retire_other_cas() {
     openssl x509 -in "$ca_key" | put "$state/ca.pem" 644
 }
 
+trusts_only_own_ca() { [ "$(openssl x509 -in "$ca_key")" = "$(cat "$state/ca.pem")" ]; }
+
+# `ca add` appends to the list. Another server may have a copy of the old key, and must not take it for the new one.
+need_newest_ca_key() {
+    need_ca_key
+    if [[ $(cat "$state/ca.pem") != *"$(openssl x509 -in "$ca_key")" ]]; then
+        fail "this host has only the key of the old CA; run the command on the server that ran ca add"
+    fi
+}
+
+describe_only_ca() {
+    local created
+    created=$(openssl x509 -in "$ca_key" -noout -startdate)
+    echo "the CA of ${created#*=} is still in use; to replace it, start with: rollcall cluster ca add"
+}
+
+# Each stage_ function sets this if its stage was complete already.
+repetition=''
+
+stage_add() {
+    if [ -e "$next_ca_key" ] && is_signed_by "$state/ca.pem" "$next_ca_key"; then
+        repetition='the new CA is trusted already'
+    else
+        step "create a CA, and trust it in addition to the present one" add_ca
+    fi
+}
+
+stage_switch() {
+    if [ -e "$next_ca_key" ]; then
+        check_stage_complete
+        check_hosts server accepts_next_ca "does not accept the new CA"
+    else
+        need_newest_ca_key
+        if trusts_only_own_ca; then
+            fail "there is no new CA, and $(describe_only_ca)"
+        fi
+        if is_signed_by "$ca_key" "$state/node.pem" && is_signed_by "$ca_key" "$state/member.pem"; then
+            repetition='this host signs with the new CA already'
+            return
+        fi
+    fi
+    step "sign with the new CA, and renew this host's certificates" switch_ca
+}
+
+stage_retire() {
+    [ ! -e "$next_ca_key" ] || fail "the new CA is not in use yet; run: rollcall cluster ca switch"
+    need_newest_ca_key
+    if ! trusts_only_own_ca; then
+        check_stage_complete
+        check_hosts 'server|node' presents_current_ca "has no certificate of the new CA"
+        step "trust only the new CA" retire_other_cas
+    elif [[ $(installed_version) == '0 '* ]]; then
+        fail "there is no old CA to retire, and $(describe_only_ca)"
+    else
+        repetition="the old CA was retired earlier, and $(describe_only_ca)"
+    fi
+}
+
 command_ca() {
+    local renewal='rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join'
     check_operands 1 1 "add, switch or retire"
     [[ ${operands[0]} =~ ^(add|switch|retire)$ ]] || usage_error "ca: expected add, switch or retire"
     begin
     load_server_identity
-    case ${operands[0]} in
-    add)
-        step "create a CA, and trust it in addition to the present one" add_ca
-        ;;
-    switch)
-        if [ -e "$next_ca_key" ]; then
-            check_stage_complete
-            check_hosts server accepts_next_ca "does not accept the new CA"
-        else
-            need_ca_key
-        fi
-        step "sign with the new CA, and renew this host's certificates" switch_ca
-        ;;
-    retire)
-        [ ! -e "$next_ca_key" ] || fail "the new CA is not in use yet; run: rollcall cluster ca switch"
-        need_ca_key
-        if [ "$(openssl x509 -in "$ca_key")" != "$(cat "$state/ca.pem")" ]; then
-            check_stage_complete
-        fi
-        check_hosts 'server|node' presents_current_ca "has no certificate of the new CA"
-        step "trust only the new CA" retire_other_cas
-        ;;
-    esac
-    step "apply the change to this host" apply_all
-    conclude "Next, for every other host: rollcall cluster renew NAME | ssh NAME sudo rollcall cluster join"
+    "stage_${operands[0]}"
+    # The earlier run of a repeated stage may have been interrupted before this step.
+    step "bring this host's services up to date" apply_all
+    if [ -n "$repetition" ]; then
+        say "Nothing has changed: $repetition"
+    fi
+    if [ -s "$pending" ]; then
+        conclude "Next, for each of $(xargs <"$pending"): $renewal"
+    fi
 }

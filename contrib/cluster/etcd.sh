@@ -6,6 +6,7 @@ etcd_environment=$state/etcd.env
 etcd_bootstrap=$state/etcd-bootstrap.env # read only while the data directory is empty
 etcd_once=$run/etcd-once.env             # applies to one start
 etcd_drop_in=etcd.service.d/rollcall.conf
+learner_key=cluster-setup/learner        # ADDRESS NAME of the latest learner, which has no name until it starts
 
 peer_url() { echo "https://$(endpoint "$1" "$peer_port")"; }
 
@@ -192,6 +193,7 @@ add_learner() {
     local members
     set_etcd_data_aside
     remove_member "$address"
+    retry 30 "write to etcd" etcd_at "$voter" put $learner_key "$address $name"
     retry 30 "add this host to etcd" try_add_learner
     members=$(list_members | while read -r _ each_address _ each; do
         echo "${each:-$name}=$(peer_url "$each_address")"

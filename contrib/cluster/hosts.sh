@@ -1,29 +1,59 @@
 # The commands that add, renew and remove hosts.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
+fail_to_list() { # WHAT
+    fail "cannot list the $1. If this server's token was revoked, invite the server again from another one"
+}
+
 # Prints NAME ROLE ADDRESS STATE for each host. The list is derived from etcd's members, the nodes and the tokens, so
-# there is no record that could disagree with them.
+# there is no record that could disagree with them. See rollcall-cluster(8) for the states.
 list_hosts() {
+    local learner members nodes tokens
     need_quorum
+    learner=$(etcd_at "$voter" get --print-value-only $learner_key) || fail "cannot read from etcd"
+    members=$(list_members) || fail "cannot list etcd's members"
+    nodes=$(list_nodes) || fail_to_list nodes
+    tokens=$(list_tokens) || fail_to_list tokens
     {
-        list_members | sed 's/^/member /'
-        list_nodes | sed 's/^/node /'
-        list_tokens | sed -n 's/^host-/token /p'
+        echo "learner $learner"
+        awk 'NF { print "member", $0 }' <<<"$members"
+        awk 'NF { print "node", $0 }' <<<"$nodes"
+        awk 'NF { print "token", $0 }' <<<"$tokens"
     } | awk '
+        function role_of(host) {
+            if (host in member) return "server"
+            if (("admin-" host) in token && ("host-" host) in token) return "server"
+            if (host in node || ("host-" host ".node") in token) return "node"
+            return "host"
+        }
+        function state_of(host) {
+            if (host in member && member[host] == "learner") return "joining"
+            if (host in member && !(host in node)) return "down"
+            if (host in member) return node[host]
+            if (role_of(host) == "host") return "-"
+            if (!(host in node)) return "invited"
+            if (role_of(host) == "server") return "detached"
+            if (node[host] == "leaving" && !(host in has_token)) return "removed"
+            return node[host]
+        }
+        $1 == "learner" { learner[$2] = $3 }
         $1 == "member" {
-            host = $5 == "" ? $3 : $5
-            role[host] = "server"
+            host = $5
+            if (host == "") host = learner[$3]
+            if (host == "") host = $3
+            member[host] = $4
             address[host] = $3
-            state[host] = $4 == "learner" ? "joining" : "down"
         }
-        $1 == "node" && !($2 in role) {
-            gsub(/:[0-9]+$|\[|\]/, "", $3)
-            role[$2] = "node"
-            address[$2] = $3
+        $1 == "node" { node[$2] = $4 }
+        $1 == "node" && !($2 in address) { address[$2] = $3 }
+        $1 == "token" { token[$2] = 1 }
+        $1 == "token" && $2 ~ /^host-[a-z0-9-]+(\.node)?$/ {
+            host = substr($2, length("host-") + 1)
+            sub(/\.node$/, "", host)
+            has_token[host] = 1
+            if (!(host in address)) address[host] = "-"
         }
-        $1 == "node" && state[$2] != "joining" { state[$2] = $4 }
-        $1 == "token" && !($2 in role) { role[$2] = "host"; address[$2] = "-"; state[$2] = "-" }
-        END { for (host in role) print host, role[host], address[host], state[host] }' | sort
+        END { for (host in address) print host, role_of(host), address[host], state_of(host) }' | sort
 }
 
 # Sets known_name, known_role, known_address and known_state for the host with that name or address, or empties them.
@@ -43,10 +73,12 @@ begin_on_server() {
 }
 
 command_list() {
+    local hosts
     check_operands 0 0
     is_dry_run=yes # It needs no lock.
     begin_on_server
-    { echo NAME ROLE ADDRESS STATE && list_hosts; } | xargs printf '%-20s %-7s %-16s %s\n'
+    hosts=$(list_hosts)
+    xargs printf '%-20s %-7s %-16s %s\n' NAME ROLE ADDRESS STATE <<<"$hosts"
 }
 
 # ── invite ──
@@ -63,13 +95,25 @@ create_invitation() { # ROLE
     grant_tokens as_admin "$1" "$target"
 }
 
+# A host would lose its token at once, or keep rights that its new role must not have.
+check_role_is_kept() { # ROLE
+    local tokens
+    find_host "$target"
+    if [ -n "$known_name" ] && [ "$known_role" != "$1" ] && [ "$known_state" != removed ]; then
+        fail "$target is a $known_role; to make it a $1, first run: rollcall cluster remove $target"
+    fi
+    tokens=$(list_tokens)
+    if [ "$1" != server ] && grep -qxF "admin-$target" <<<"$tokens"; then
+        fail "$target still has an admin token; first run: rollcall token revoke admin-$target"
+    fi
+}
+
 # An invitation may be repeated, but must not give away the name or the address of another host.
 check_target_is_free() { # ROLE
     local advice='choose another, or use rollcall cluster remove or replace'
     find_host "$target"
-    if [[ $known_role =~ ^(server|node)$ ]]; then
-        [ "$known_address" = "$target_address" ] || fail "$target is the $known_role at $known_address; $advice"
-        [ "$known_role" != server ] || [ "$1" = server ] || fail "$target is a server; $advice"
+    if [ "${known_address:--}" != - ] && [ "$known_address" != "$target_address" ]; then
+        fail "$target is the $known_role at $known_address; $advice"
     fi
     [ "$1" != host ] || return 0
     find_host "$target_address"
@@ -92,6 +136,7 @@ command_invite() {
     check_invitation_output
     begin_on_server
     [ "$invited_role" = host ] || need_ca_key
+    check_role_is_kept "$invited_role"
     check_target_is_free "$invited_role"
     invite "$invited_role"
 }
@@ -119,6 +164,7 @@ adopt_invitation() {
     elif [ "${invitation[kind]}" = renew ]; then
         fail "this host has not joined, so there is nothing to renew; use rollcall cluster invite"
     fi
+    check_invitation_is_current
     cluster_id=${invitation[cluster]} name=${invitation[name]} role=${invitation[role]} address=${invitation[address]}
     # shellcheck disable=SC2086 # Addresses contain no spaces.
     order_servers ${invitation[servers]}
@@ -136,6 +182,11 @@ Only those in service files will move to the cluster. Save the others with rollc
 
 install_invitation() {
     save_identity
+    install_versioned_credentials
+}
+
+install_versioned_credentials() {
+    put "$state/version" 644 <<<"${invitation[version]}"
     install_credentials
 }
 
@@ -213,11 +264,11 @@ command_join() {
         check_own_address "$address"
         check_certificates
     fi
-    [ -z "$with_resolver" ] || detect_resolver >/dev/null
+    check_resolver_options
     if [ "${invitation[kind]}" = join ]; then
         join_cluster
     else
-        step "install the renewed certificates in $state" install_credentials
+        step "install the renewed certificates in $state" install_versioned_credentials
         step "apply them" apply_all
     fi
 }
@@ -248,6 +299,7 @@ command_refresh() {
     [[ ${operands[0]:-10.0.0.1} =~ ^$address_pattern$ ]] || usage_error "refresh: invalid address \"${operands[0]}\""
     begin
     load_identity
+    check_resolver_options
     before=${servers[*]}
     [ ${#operands[@]} -eq 0 ] || servers=("${operands[0]}")
     if [ -n "$is_dry_run" ]; then
@@ -286,6 +338,9 @@ command_renew() {
     begin_on_server
     find_host "$target"
     [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
+    if [ "$known_role" != host ] && [ "$known_address" = - ]; then
+        fail "the address of $target is unknown, because it is $known_state; start, invite or remove it"
+    fi
     [ -z "$with_ca_key" ] || [ "$known_role" = server ] || fail "--with-ca-key applies only to a server"
     # Between `ca add` and `ca switch`, the hosts need only the list of CAs, and the old key may be lost.
     if [ ! -e "$next_ca_key" ] && [ "$known_role" != host ]; then
@@ -336,6 +391,9 @@ prepare_removal() { # ADDRESS of a member
 }
 
 remove_known_host() { # after find_host
+    if [ "$known_role" = server ] && [ "$known_state" != invited ] && [ ! -e "$ca_key" ]; then
+        say "warning: this host does not have the CA key, so $known_name may have the only copy, in $ca_key"
+    fi
     [ "$known_role" != server ] || prepare_removal "$known_address"
     [ "$known_role" = host ] || step "forget the node $known_name, so that it raises no alert" forget_node "$known_name"
     [ "$known_role" != server ] || step "remove the etcd member $known_name" remove_member "$known_address"
@@ -348,7 +406,7 @@ list_leases() { # NAME
     local services service
     services=$(as_admin ls | awk '$1 == "SERVICE" { on = 1; next } NF == 0 { on = 0 } on { print $1 }')
     for service in $services; do
-        matching_instances as_admin "$service" '"lease_ms":[1-9].*"author":"[a-z]*:host-'"$1"'"'
+        matching_instances as_admin "$service" '"lease_ms":[1-9].*"author":"[a-z]*:host-'"$1"'\(\.node\)\?"'
     done
 }
 
@@ -374,7 +432,9 @@ command_remove() {
         leave_cluster
     else
         remove_known_host
-        [ "$known_state" = down ] || say "If $known_name is still running, run there: rollcall cluster leave"
+        if [ "$known_state" != down ] && [ "$known_state" != invited ]; then
+            say "If $known_name is still running, run there: rollcall cluster leave"
+        fi
         if [ "$known_role" != host ]; then
             say "A certificate stays valid until it expires. If $known_name is in the wrong hands, replace the CA."
         fi
@@ -388,8 +448,13 @@ command_replace() {
     begin_on_server
     need_ca_key
     [ "$target" != "$name" ] || fail "a server cannot replace itself; run the command on another one"
+    check_role_is_kept server
     find_host "$target"
-    if [ "$known_role" = server ] && ! member_responds "$known_address"; then
+    if [ -z "$known_name" ] || [[ $known_state =~ ^(invited|removed)$ ]]; then
+        say "There is no server $target to replace, so this only invites one. To undo: rollcall cluster remove $target"
+    elif [ "$known_state" = detached ]; then
+        say "$target has no etcd member to remove, so this only invites it again."
+    elif ! member_responds "$known_address"; then
         remove_known_host
     fi
     # What remains is either the successor, if the command is repeated, or a server that is not dead.
@@ -460,9 +525,20 @@ remove_state() {
     rm -r "$state"
 }
 
+# This host's own list may be a minute behind etcd's.
+current_other_servers() (
+    if find_voter; then
+        load_servers_from_etcd
+    fi
+    other_servers
+)
+
 leave_cluster() {
-    local advice=''
-    if [ -e "$ca_key" ] && [ -n "$(other_servers)" ]; then
+    local advice='' heirs=''
+    if [ -e "$ca_key" ]; then
+        heirs=$(current_other_servers)
+    fi
+    if [ -n "$heirs" ]; then
         confirm "This host has the CA key. Unless another server has it too, first pass it on with:
     rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
     fi

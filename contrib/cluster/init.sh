@@ -188,6 +188,7 @@ command_init() {
     check_own_address "$address"
     check_etcd_unused
     check_settings
+    check_resolver_options
     if is_standalone && [ ! -e "$node_config" ]; then
         read_standalone
         check_shared_rights

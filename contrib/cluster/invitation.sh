@@ -17,6 +17,7 @@ declare -A field_patterns=(
     [name]=$name_pattern
     [role]='server|node|host'
     [address]="$address_pattern|-"
+    [version]='(0|[1-9][0-9]{0,8}) (0|[1-9][0-9]{0,14})'
     [servers]="$address_pattern( $address_pattern)*"
 )
 
@@ -40,12 +41,13 @@ check_invitation_output() {
 
 # print_invitation KIND ROLE NAME ADDRESS: includes the files in $bundle.
 print_invitation() {
-    local file
+    local file version
+    version=$(next_version "$2")
     cp "$state/ca.pem" "$bundle"
     [ -z "$with_ca_key" ] || cp "$ca_key" "$bundle"
     {
         printf '%s\n' "$invitation_header" "kind $1" "cluster $cluster_id" "role $2" "name $3" "address $4"
-        echo "servers ${servers[*]}"
+        printf '%s\n' "version $version" "servers ${servers[*]}"
         for file in "$bundle"/*; do
             echo "file ${file##*/} $(base64 -w 0 "$file")"
         done
@@ -114,6 +116,40 @@ check_certificates() {
 
 is_in_force() { [[ $(openssl verify -CAfile "$bundle/ca.pem" "$1" 2>&1) != *'not yet valid'* ]]; }
 
+# ── order ──
+
+# A version is GENERATION SERIAL. The generation counts the stages of `ca`, and so orders the lists of trusted CAs
+# without a clock. The serial orders the certificates of one generation.
+serial_key=cluster-setup/serial
+
+# The counter in etcd covers clocks that differ, and the clock covers a counter that a restore has set back.
+next_version() { # ROLE
+    local generation last serial=0
+    read -r generation _ <<<"$(installed_version)"
+    if [ "$1" != host ]; then
+        last=$(etcd_at "$voter" get --print-value-only $serial_key)
+        serial=$EPOCHSECONDS
+        if [[ $last =~ ^[1-9][0-9]*$ ]] && [ "$last" -ge "$serial" ]; then
+            serial=$((last + 1))
+        fi
+        quietly etcd_at "$voter" put $serial_key "$serial"
+    fi
+    echo "$generation $serial"
+}
+
+check_invitation_is_current() {
+    local generation serial own_generation own_serial
+    local advice='nothing has changed. Create a new one on a server that is up to date, or add --force'
+    [ -z "$is_forced" ] || return 0
+    read -r generation serial <<<"${invitation[version]}"
+    read -r own_generation own_serial <<<"$(installed_version)"
+    if [ "$generation" -lt "$own_generation" ]; then
+        fail "the invitation is older than this host's list of trusted CAs; $advice"
+    elif [ "$generation" -eq "$own_generation" ] && [ "$serial" -lt "$own_serial" ]; then
+        fail "the invitation is older than this host's certificates; $advice"
+    fi
+}
+
 # ── tokens ──
 
 # The server keeps the tokens that it has issued, so that repeating an invitation does not lock the host out.
@@ -121,10 +157,10 @@ issued=$state/issued
 
 is_rejected() { [[ $("$@" status server 2>&1) =~ WRONGPASS|NOAUTH ]]; } # CLIENT...
 
-# grant CLIENT KIND NAME RIGHTS...: adds the token KIND-NAME to $bundle. CLIENT runs rollcall with admin rights.
+# grant CLIENT FILE TOKEN RIGHTS...: adds the token to $bundle as FILE. CLIENT runs rollcall with admin rights.
 grant() {
-    local file=$issued/$2-$3.token output
-    local create=("$1" token create "$2-$3" "${@:4}" --output "$file" --yes)
+    local file=$issued/$3.token output
+    local create=("$1" token create "$3" "${@:4}" --output "$file" --yes)
     mkdir -p "$issued"
     # Another server may have revoked it, and that secret must not become valid again.
     if [ -e "$file" ] && is_rejected "$1" --token-file "$file"; then
@@ -134,16 +170,23 @@ grant() {
         [[ $output == *BADARG* ]] || fail "$output"
         rm -f "$file"
         quietly "${create[@]}" --replace
-        say "  The token $2-$3 has a new secret. $3 cannot register until it has joined with this invitation."
+        say "  The token $3 has a new secret. Its host cannot register until it has joined with this invitation."
     fi
-    cp "$file" "$bundle/$2.token"
+    cp "$file" "$bundle/$2"
 }
 
+# The names of a host's tokens record its role, even before it has joined.
 grant_tokens() { # CLIENT ROLE NAME
     local rights=("write=${write_scope:-*}")
     [ -z "$read_scope" ] || rights+=("read=$read_scope")
-    [ "$2" != server ] || grant "$1" admin "$3" admin
-    grant "$1" host "$3" "${rights[@]}"
+    if [ "$2" = server ]; then
+        grant "$1" admin.token "admin-$3" admin
+    fi
+    if [ "$2" = node ]; then
+        grant "$1" host.token "host-$3.node" "${rights[@]}"
+    else
+        grant "$1" host.token "host-$3" "${rights[@]}"
+    fi
 }
 
 # Prints the names of the valid tokens.
@@ -152,12 +195,12 @@ list_tokens() {
 }
 
 revoke_tokens() { # NAME
-    local tokens kind
+    local tokens token
     tokens=$(list_tokens)
-    rm -f "$issued/host-$1.token" "$issued/admin-$1.token"
-    for kind in host admin; do
-        if grep -qxF "$kind-$1" <<<"$tokens"; then
-            quietly as_admin token revoke "$kind-$1" --yes
+    for token in "host-$1" "host-$1.node" "admin-$1"; do
+        rm -f "$issued/$token.token"
+        if grep -qxF "$token" <<<"$tokens"; then
+            quietly as_admin token revoke "$token" --yes
         fi
     done
 }

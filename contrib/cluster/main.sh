@@ -32,6 +32,7 @@ options:
       --resolver                init, join, refresh: point the resolver at the cluster; undone if resolution breaks
       --verify NAME             with --resolver: a name that must still resolve; repeatable
       --force                   remove, leave, ca: skip the checks that depend on other hosts
+                                join: accept an invitation that is older than what this host has
   -s, --server ADDRESS          init, join: the address of the standalone server on this host
       --token-file FILE         init, join: an admin token of that server
   -h, --help                    show this help
@@ -46,7 +47,7 @@ END
 declare -A options_of=(
     [init]='--days --resolver --verify --server --token-file'
     [invite]='--server --node --host --write --read --with-ca-key --days'
-    [join]='--resolver --verify --server --token-file'
+    [join]='--force --resolver --verify --server --token-file'
     [leave]='--force'
     [remove]='--force'
     [replace]='--write --read --with-ca-key --days'

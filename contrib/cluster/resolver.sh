@@ -142,13 +142,28 @@ restore_resolver() {
 
 resolves() { timeout 15 getent ahosts "$1" >/dev/null; }
 
-# Prints the names that resolve now and must still resolve afterwards.
-names_to_keep() {
+check_verified_names() {
     local each
     for each in "${verified_names[@]}"; do
         resolves "$each" || fail "--verify $each: the name does not resolve even now"
-        echo "$each"
     done
+}
+
+# Finds what would make --resolver fail, before the command changes anything.
+check_resolver_options() {
+    [ -n "$with_resolver" ] || return 0
+    # An interrupted attempt may have broken the names, so configure_resolver undoes it before it checks them.
+    if [ ! -e "$state/resolver" ] || [ -e "$resolver_verified" ]; then
+        check_verified_names
+    fi
+    detect_resolver >/dev/null
+}
+
+# Prints the names that resolve now and must still resolve afterwards.
+names_to_keep() {
+    local each
+    check_verified_names
+    printf '%s\n' "${verified_names[@]}"
     # shellcheck disable=SC2013 # Domains contain no spaces.
     for each in example.com "$(hostname)" $(sed -n 's/^\(search\|domain\)[ \t]//p' $resolv_conf); do
         ! resolves "$each" || echo "$each"

@@ -15,24 +15,25 @@ from waiting import TIMEOUT_S
 FAILED, USAGE = 1, 2
 SECRET = "the-secret-of-the-host"
 FIELDS = {"kind": "join", "cluster": "0123456789abcdef", "role": "host", "name": "app1", "address": "-",
-          "servers": "10.0.0.1 10.0.0.2"}
+          "version": "0 0", "servers": "10.0.0.1 10.0.0.2"}
 FILES = {"ca.pem": "certificate", "host.token": SECRET}
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    """Runs a copy of the script that has its directories in tmp_path, and a client that always succeeds."""
+    """Runs a copy of the script that has its directories in tmp_path, a client that always succeeds, and no DNS."""
     text = (Path(os.environ["ROLLCALL"]).parent / "rollcall-cluster").read_text()
     text, count = re.subn(r"^(etc|units|run)=.*", rf"\1={tmp_path}/\1", text, flags=re.MULTILINE)
     assert count == 3
-    for name, content in [("rollcall-cluster", text), ("rollcall", "#!/bin/sh\n")]:
+    for name, content in [("rollcall-cluster", text), ("rollcall", "#!/bin/sh\n"), ("getent", "#!/bin/sh\nexit 2\n")]:
         (tmp_path / name).write_text(content)
         (tmp_path / name).chmod(0o755)
 
     def run(*args, input="", stdout=subprocess.PIPE):
+        before = set(tmp_path.rglob("*"))
         done = subprocess.run([tmp_path / "rollcall-cluster", *args], input=input, stdout=stdout, text=True,
                               stderr=subprocess.PIPE, timeout=TIMEOUT_S, cwd=tmp_path)
-        assert {path.name for path in tmp_path.rglob("*")} <= {"rollcall-cluster", "rollcall", "run"}
+        assert set(tmp_path.rglob("*")) <= before | {tmp_path / "run"}
         assert SECRET not in done.stderr and encode(SECRET) not in done.stderr
         return done
 
@@ -95,7 +96,31 @@ def test_dry_run_lists_the_steps(cluster):
         ["would", "install"], ["would", "write"], ["would", "start"]]
 
 
+def test_names_are_verified_before_any_step(cluster):
+    done = cluster("join", "--dry-run", "--resolver", "--verify", "nosuch.corp", input=invitation())
+    assert done.returncode == FAILED and "nosuch.corp" in done.stderr and "would" not in done.stderr
+
+
+@pytest.mark.parametrize("version, options, is_accepted", [
+    ("2 100", [], True),
+    ("2 101", [], True),
+    ("10 5", [], True),
+    ("2 99", [], False),
+    ("1 200", [], False),
+    ("1 200", ["--force"], True),
+])
+def test_older_renewals_are_refused(cluster, tmp_path, version, options, is_accepted):
+    state = tmp_path / "etc/cluster"
+    state.mkdir(parents=True)
+    (state / "identity").write_text(f"{FIELDS['cluster']} app1 host -\n")
+    (state / "servers").write_text("10.0.0.1 0\n")
+    (state / "version").write_text("2 100\n")
+    done = cluster("join", "--dry-run", *options, input=invitation({"ca.pem": "x"}, kind="renew", version=version))
+    assert (done.returncode == 0) == is_accepted and ("is older" in done.stderr) != is_accepted
+
+
 INVALID = {
+    "command in the version": (invitation(version="x[$(touch${IFS}executed)] 1"), "invalid version"),
     "empty": ("", "it is empty"),
     "other text": (f"{SECRET}\n", "unknown format"),
     "cut short": (invitation()[:-20], "incomplete"),
