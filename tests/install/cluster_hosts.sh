@@ -14,7 +14,8 @@ address_of() { echo "$hosts" | sed -n "s/ $1\$//p"; }
 create_network() {
     mount -t tmpfs tmpfs /run
     ip link set lo up
-    ip link add lan type bridge
+    # Without an address of its own, a bridge uses that of a port, and is cut off when that host is destroyed.
+    ip link add lan address 02:00:00:00:01:00 type bridge
     ip address add $gateway/24 dev lan
     ip link set lan up
     "$top/tests/install/cluster_network" $gateway >"$work/alerts" 2>"$work/network.log" &
