@@ -133,8 +133,8 @@ restart_node() {
     if [ -e "$state/applied/node" ] && is_active rollcalld; then
         install -m 644 /dev/null $replace_request
         systemctl reload rollcalld
-        # Each list of endpoints has its own snapshot.
-        find "$(server_state_dir)" -maxdepth 1 -name "snapshot-$name-*" -mtime +30 -delete
+        # Each list of endpoints has its own snapshot. The node may be renaming a new one just now.
+        find "$(server_state_dir)" -ignore_readdir_race -maxdepth 1 -name "snapshot-$name-*" -mtime +30 -delete
     else
         systemctl restart rollcalld
     fi
