@@ -30,7 +30,7 @@ struct manifest_item {
 struct manifest {
     char suffix[AGENT_SUFFIX_LEN + 1]; /* ends every ID, after a hyphen */
     bool is_complete;                  /* Every source has ended a listing. */
-    bool may_lack_containers;          /* An engine that may have containers has not been listed yet. */
+    bool may_lack_containers;          /* No engine has been listed yet. */
     size_t n;
     struct manifest_item items[];
 };

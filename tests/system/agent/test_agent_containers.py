@@ -213,8 +213,8 @@ def test_restart_of_the_agent_while_the_engine_is_down(host, tmp_path):
     assert not [line for line in host.server.log().splitlines()[n_lines:] if survivor.id[:12] in line]
 
 
-@pytest.mark.parametrize("other_engine, is_kept", [("absent", False), ("stopped", True)])
-def test_leftovers_wait_only_for_a_usual_engine_that_has_run(server, tmp_path, other_engine, is_kept):
+@pytest.mark.parametrize("other_engine", ["absent", "stopped"])
+def test_leftovers_do_not_wait_for_a_second_engine(server, tmp_path, other_engine):
     if reason := hosts.skip_reason():
         pytest.skip(reason)
     s = server()
@@ -228,11 +228,11 @@ def test_leftovers_wait_only_for_a_usual_engine_that_has_run(server, tmp_path, o
         agent.start()
         host.wait_served(web)
         agent.kill()
-        web.status = "exited"  # Its port stays open, as if it were Podman's, or another container had its address.
+        web.status = "exited"  # Its port stays open, as if another container had its address.
         agent.start()
         host.wait_listings(2)
         host.catch_up()
-        assert bool(host.listed(web)) == is_kept
+        assert not host.listed(web)
 
 
 def test_drain_ends_if_the_container_restarts_while_the_agent_is_down(host):

@@ -19,8 +19,6 @@ struct container_source {
     struct curl_loop *curl;
     ev_timer wakeup;
     bool has_ended_listing;
-    bool uses_usual_engines;
-    bool has_seen_all;                   /* Every engine that may have containers has been listed. */
     bool seeks_own_container;            /* Inspections wait, because their addresses depend on the result. */
     char host_address[ADDRESS_TEXT_MAX]; /* at the last listing */
     struct ifaddrs *interfaces;          /* read once per listing, or NULL */
@@ -28,10 +26,7 @@ struct container_source {
     struct engine_link engines[];
 };
 
-static const struct {
-    const char *socket;
-    const char *directory; /* Unlike the socket, it remains when the engine stops. */
-} usual_engines[] = {{DOCKER_SOCKET, "/run/docker"}, {PODMAN_SOCKET, "/run/podman"}};
+static const char *const usual_sockets[] = {DOCKER_SOCKET, PODMAN_SOCKET};
 
 static void inspect_all(struct container_source *all)
 {
@@ -214,23 +209,15 @@ static bool is_first_listing_complete(const struct container_source *all)
     return all->table.n_unsettled == 0;
 }
 
-/* Most hosts have only one of the usual engines, and must not wait for the other. */
-static bool is_in_use(const struct container_source *all, size_t i)
+/* Once any engine runs, it can give the address of a removed container to a new one, which a probe cannot notice. */
+static bool has_listed_an_engine(const struct container_source *all)
 {
-    if (!all->uses_usual_engines)
-        return true;
-    return access(usual_engines[i].socket, F_OK) == 0 || access(usual_engines[i].directory, F_OK) == 0;
-}
-
-static bool sees_all_containers(const struct container_source *all)
-{
-    bool is_any_up = false;
+    if (!is_first_listing_complete(all))
+        return false;
     for (size_t i = 0; i < all->n_engines; i++)
         if (all->engines[i].state == ENGINE_UP)
-            is_any_up = true;
-        else if (is_in_use(all, i))
-            return false;
-    return is_any_up && all->table.n_unsettled == 0;
+            return true;
+    return false;
 }
 
 static void on_wakeup(struct ev_loop *loop, ev_timer *timer, int revents)
@@ -242,17 +229,15 @@ static void on_wakeup(struct ev_loop *loop, ev_timer *timer, int revents)
         all->has_ended_listing = true;
         source_end_listing(all->table.source);
     }
-    if (!all->has_seen_all && sees_all_containers(all)) {
-        all->has_seen_all = true;
+    if (has_listed_an_engine(all))
         source_set_may_lack_containers(all->table.source, false);
-    }
 }
 
 /* ── setup ── */
 
 static size_t count_engines(const struct containers_options *o)
 {
-    return o->n_engines != 0 ? o->n_engines : sizeof(usual_engines) / sizeof(usual_engines[0]);
+    return o->n_engines != 0 ? o->n_engines : sizeof(usual_sockets) / sizeof(usual_sockets[0]);
 }
 
 static int add_engine(struct container_source *all, const char *socket, bool is_optional, struct err *e)
@@ -290,10 +275,10 @@ static int start(struct container_source *all, struct inventory *inventory, cons
         return err_set(e, ERR_NOMEM, "out of memory");
     source_begin_listing(t->source);
     source_set_may_lack_containers(t->source, true);
-    all->uses_usual_engines = o->n_engines == 0;
+    bool is_usual = o->n_engines == 0;
     for (size_t i = 0; i < count_engines(o); i++) {
-        const char *socket = all->uses_usual_engines ? usual_engines[i].socket : o->engines[i];
-        int rc = add_engine(all, socket, all->uses_usual_engines, e);
+        const char *socket = is_usual ? usual_sockets[i] : o->engines[i];
+        int rc = add_engine(all, socket, is_usual, e);
         if (rc != 0)
             return rc;
     }
