@@ -107,9 +107,9 @@ static void report(struct private_restore *r, const char *name, enum outcome out
     } outcomes[] = {
         [OUTCOME_RESTORED] = {"restored", "restored", "would be restored"},
         [OUTCOME_REVOKED] = {"revoked", "revoked, as in the backup", "would be revoked, as in the backup"},
-        [OUTCOME_KEPT_REVOKED] = {"kept_revoked", "stays revoked"},
-        [OUTCOME_KEPT] = {"kept", "not restored, because the server has another version"},
-        [OUTCOME_SKIPPED] = {"skipped", "removed after the backup (use --deregistered to restore)"},
+        [OUTCOME_KEPT_REVOKED] = {"kept_revoked", "stays revoked", NULL},
+        [OUTCOME_KEPT] = {"kept", "not restored, because the server has another version", NULL},
+        [OUTCOME_SKIPPED] = {"skipped", "removed after the backup (use --deregistered to restore)", NULL},
     };
     if (r->cli->is_json) {
         struct json j = json_line(&r->report);
