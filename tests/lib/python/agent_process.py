@@ -46,8 +46,8 @@ class Agent:
         """Ends the process, if there is one, and returns its exit status."""
         if self.process is None:
             return 0
+        self.process.send_signal(signal.SIGCONT)  # If sent last, it can hang LeakSanitizer at exit.
         self.process.send_signal(number)
-        self.process.send_signal(signal.SIGCONT)
         status, self.process = self.process.wait(TIMEOUT_S), None
         return status
 

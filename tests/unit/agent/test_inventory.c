@@ -273,8 +273,9 @@ static void a_failed_allocation_is_reported_or_repaired(void **state)
         if (rc == 0) {
             f->now_ms += 1000;
             run_probe(f, CHECK_PASSING, "connected");
-            assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
-            assert_string_equal(only_item(f)->spec->id + strlen("a-"), f->manifest->suffix);
+            const struct manifest_item *item = only_item(f);
+            assert_int_equal(item->reports[0].status, CHECK_PASSING);
+            assert_string_equal(item->spec->id + strlen("a-"), f->manifest->suffix);
         } else {
             assert_int_equal(rc, ERR_NOMEM);
             assert_int_equal(manifest(f)->n, 0);
