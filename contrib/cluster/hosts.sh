@@ -10,7 +10,7 @@ fail_to_list() { # WHAT
 list_hosts() {
     local learner members nodes tokens
     need_quorum
-    learner=$(etcd_at "$voter" get --print-value-only $learner_key) || fail "cannot read from etcd"
+    learner=$(etcd_at "$voter" get --print-value-only "$learner_key") || fail "cannot read from etcd"
     members=$(list_members) || fail "cannot list etcd's members"
     nodes=$(list_nodes) || fail_to_list nodes
     tokens=$(list_tokens) || fail_to_list tokens

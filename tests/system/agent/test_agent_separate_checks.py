@@ -124,7 +124,8 @@ def test_a_script_needs_a_trusted_file_and_takes_its_service_from_the_server(ser
     assert "web.json" in s.wait_log("another file gives it a check with args")[0]
     agent = start_agent(s)
     assert "a.json" in agent.wait_log("a file that only root can change")[0]
-    assert listed(s, "web") == []
+    instance, = wait_states(s, "web", "passing")  # The refused file is ignored, like an invalid one.
+    assert instance["file"] is None and instance["checks"] == []
     os.chown(files / "a.json", 0, 0)
     wait_states(s, "web", "warning")
     catch_up(s, files, "marker")

@@ -154,7 +154,8 @@ def test_response_in_flight_does_not_refill_the_cache(s, upstream):
 def test_reply_waits_for_every_worker(s):
     if reason := StoppedThread.skip_reason(s.pid):
         pytest.skip(reason)
-    with StoppedThread(threads(s.pid, "worker")[-1]):
+    workers = wait_until(lambda: threads(s.pid, "worker"), what="a worker has named its thread")
+    with StoppedThread(workers[-1]):
         done = s.cli("--timeout", "300ms", "flush", check=False)
         assert done.returncode != 0 and "cache_flushed" not in s.log()
     s.wait_log("event=cache_flushed")
