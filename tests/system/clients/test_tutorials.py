@@ -1,95 +1,377 @@
-"""Runs the commands of the README and of the getting started guide, and compares their output with the documents.
+"""Runs the commands of the README and the guides, validates their configuration samples, and compares their output.
 
-In a `console` block, "$ " starts a command and the following lines are its output, where "..." matches any text. An
-`sh` block may contain only the commands in NOT_RUN. Private network and mount namespaces provide the default ports and
-a writable /etc/resolv.conf."""
+Each test is named after its document, and adds only what the document assumes or describes in prose. The table
+"Guides" in docs/design/testing.md lists the steps that are not run."""
 
-import os
-import re
-from pathlib import Path
+import contextlib
 
 import pytest
 
 import hosts
-from lone_host import LoneHost
-from source_tree import source_path
-from waiting import wait_until
+from guide import Guide, Terminal
+from tools import Tool
 
-# These commands build, test or install rollcall.
-NOT_RUN = {
-    "contrib/try",
-    "contrib/test",
-    "contrib/package && sudo apt-get install ./rollcall-server_*.deb ./rollcall-client_*.deb",
-    "autoreconf -i && mkdir -p build && cd build && ../configure && make",
-    'export PATH="$PWD:$PATH"',
-}
-# Read-only commands are retried, because records rotate and health checks are asynchronous.
-RETRIED = ("dig ", "getent ", "rollcall ls ")
-# The test is already root, and redis-cli must format its output as it does on a terminal.
-PRELUDE = 'set -o pipefail; sudo() { "$@"; }; redis-cli() { command redis-cli --no-raw "$@"; }'
-
-
-def examples(document):
-    """Yields each command of the document with its expected output."""
-    text = Path(source_path(document)).read_text(encoding="utf-8")
-    fenced = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
-    assert "\n\n    " not in fenced.sub("", text), "indented code blocks are not tested; use a console block"
-    for language, block in fenced.findall(text):
-        assert language in ("console", "sh", "text")
-        if language == "sh":
-            assert {line.split("#")[0].strip() for line in block.splitlines()} <= NOT_RUN
-        elif language == "console":
-            assert block.startswith("$ ")
-            for example in re.split(r"^\$ ", block.replace("\\\n", ""), flags=re.M)[1:]:
-                yield example.split("\n", 1)
-
-
-class Terminal:
-    def __init__(self, host, directory):
-        self.host = host
-        programs = ":".join(os.path.dirname(os.environ[name]) for name in ("ROLLCALLD", "ROLLCALL"))
-        self.prelude = f'{PRELUDE}; PATH="{programs}:$PATH"; cd "{directory}"'
-
-    def start(self, command):
-        # The PID namespace ensures that the children of the command exit with it.
-        self.host.start(*hosts.PREFIX, "bash", "-c", f"{self.prelude}; {command}")
-        wait_until(lambda: self.prints("redis-cli -p 5380 PING", "PONG"), what="the server is ready")
-
-    def prints(self, command, expected):
-        """Returns whether the command succeeds with the expected output, ignoring differences in white space."""
-        output = self.host.output("bash", "-c", f'{self.prelude}; {command}; echo "status=$?"')
-        print(f"$ {command}\n{output}")
-        pattern = ".*".join(map(re.escape, " ".join([*expected.split(), "status=0"]).split("...")))
-        return re.fullmatch(pattern, " ".join(output.split())) is not None
-
-    def follow(self, document):
-        steps = list(examples(document))
-        assert steps
-        for command, expected in steps:
-            if command.endswith("&"):
-                assert not expected
-                self.start(command.removesuffix("&"))
-            elif command.startswith(RETRIED):
-                wait_until(lambda c=command, e=expected: self.prints(c, e), what=f"{command} prints {expected!r}")
-            else:
-                assert self.prints(command, expected)
+MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
 
 
 @pytest.fixture
 def terminal(tmp_path):
     if reason := hosts.skip_reason():
         pytest.skip(reason)
-    host = LoneHost(str(tmp_path))
-    # The C library must not reach rollcalld until a document changes this file.
-    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.99\n")
-    yield Terminal(host, tmp_path)
-    host.close()
+    with contextlib.closing(Terminal(tmp_path)) as t:
+        t.install()
+        yield t
 
 
-def test_readme(terminal):
-    terminal.start("rollcalld --dev --dns 127.0.0.1:53")  # This replaces the server that the Debian package starts.
-    terminal.follow("README.md")
+@pytest.fixture
+def guide(request, terminal):
+    """The document that the test is named after."""
+    name = request.node.name.removeprefix("test_").replace("_", "-")
+    return Guide("README.md" if name == "readme" else f"docs/{name}.md", terminal)
 
 
-def test_getting_started(terminal):
-    terminal.follow("docs/getting-started.md")
+def serves(terminal, name, addresses):
+    terminal.wait(f"dig @127.0.0.1 +short {name}.service.local | sort", addresses)
+
+
+def add_network(terminal):
+    """Makes the guides' addresses local, so that programs can listen on them and probes are refused."""
+    terminal.run("ip address del 10.77.0.1/24 dev lo && ip address add 10.0.0.53/24 dev lo")
+
+
+def add_certificate(terminal, name):
+    terminal.run(f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \
+        -addext subjectAltName=IP:10.0.0.53 -keyout /etc/rollcall/{name}.key -out /etc/rollcall/{name}.pem &&
+        chmod 0640 /etc/rollcall/{name}.key""")
+
+
+def add_programs(terminal, *names):
+    for name in names:
+        program = Tool(name)
+        libraries = program.env.get("LD_LIBRARY_PATH", "")
+        terminal.write(f"/usr/local/bin/{name}", f'#!/bin/sh\nLD_LIBRARY_PATH={libraries} exec {program.program} "$@"')
+
+
+def start_etcd(terminal):
+    terminal.run("etcd --unsafe-no-fsync &")
+    terminal.wait("etcdctl endpoint health")
+
+
+def test_readme(terminal, guide):
+    terminal.start_server()
+    guide.finish()
+
+
+def test_getting_started(guide):
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_access_control(terminal, guide):
+    add_certificate(terminal, "http")
+    terminal.start_server()
+    guide.run("rollcall token list")
+    terminal.run("! rollcall --token-file shop.token register db 10.0.0.1 1")
+    terminal.run("rollcall token create ops admin --file /etc/rollcall/tokens")
+    guide.run("sudo rm /etc/rollcall/rescue")
+    terminal.run("! rollcall ls")
+    terminal.run("export ROLLCALL_TOKEN_FILE=new-admin.token")
+    terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
+    terminal.run('curl -f -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
+    event = guide.take("event=deregistered")
+    terminal.wait("sed s/127.0.0.1/10.0.0.5/ rollcalld.log", f"... {event} ...")
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_alerts(terminal, guide):
+    add_programs(terminal, "jq")
+    terminal.run("echo secret | tee /etc/rollcall/{mail-password,hook-secret} && chmod 0640 /etc/rollcall/*-*")
+    terminal.write("/usr/local/bin/notify-phone", "#!/bin/sh")
+    terminal.run("export ROLLCALL_SEVERITY=critical ROLLCALL_SUMMARY='web: down' ROLLCALL_TEXT='none left'")
+    for request in ("... Title: web: down Priority: urgent ... none left", '... "text": "none left" ...'):
+        terminal.write("script", guide.take("#!/bin/sh"))
+        terminal.start(r"printf 'HTTP/1.1 204 OK\r\n\r\n' | nc -l 127.0.0.1 80")
+        terminal.wait("./script http://127.0.0.1/")
+        terminal.wait("cat job", request)
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_application_hosts(terminal, guide):
+    add_network(terminal)
+    terminal.write("/etc/rollcall/rollcalld.conf",
+                   "[registry]\nlisten = 10.0.0.53:5380, 127.0.0.1:5380, unix:/run/rollcall/rollcall.sock\n"
+                   "services_dir =\n[access]\nclosed = yes")
+    terminal.start_server()
+    terminal.run("rollcall token create admin admin >admin.token && export ROLLCALL_TOKEN_FILE=admin.token")
+    guide.run("rollcall token create app1")
+    terminal.run("unset ROLLCALL_TOKEN_FILE; install -m 0600 app1.token /etc/rollcall")
+    terminal.write("/etc/rollcall/client.conf", guide.take("[client]"))
+    terminal.write("/etc/rollcall/services.d/db.json", guide.take("{"))
+    terminal.start("nc -lk 127.0.0.1 5432 & rollcall agent")
+    serves(terminal, "db", "10.0.0.53")
+    terminal.run("rollcall register web 10.0.0.53 80 --id id")  # for the placeholder ID
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_configuring_hosts(terminal, guide):
+    terminal.start_server()
+    guide.go_to("[forward]")
+    resolv_conf = guide.take("nameserver")
+    terminal.run("rollcall doctor --snippet resolv --dns 10.0.0.53 | grep -v '^#'", resolv_conf)
+    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1\n" + guide.take("search"))
+    terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
+    terminal.wait("getent hosts web", "10.0.0.5 web.service.local")
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_databases(terminal, guide):
+    add_network(terminal)
+    terminal.start_server()
+    guide.run("rollcall register db")
+    terminal.stop_server()
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[script redis-primary]"))
+    terminal.write("/usr/local/bin/redis-is-primary", guide.take("#!/bin/sh"))
+    terminal.start_server()
+    terminal.start(r"while :; do printf '*1\r\n+master\r\n' | nc -l 10.0.0.31 6379; done")
+    terminal.run("rollcall register scheduler 10.0.0.41 80 --id s1 --check 'ttl 10s tag=leader'")
+    guide.finish()
+    serves(terminal, "primary.cache", "10.0.0.31")
+    serves(terminal, "leader.scheduler", "10.0.0.41")
+
+
+@pytest.mark.extended
+def test_health_checks(terminal, guide):
+    terminal.start_server()
+    guide.run("rollcall report")
+    serves(terminal, "worker", "10.0.0.7")
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_installation(terminal, guide):
+    terminal.start_server()
+    terminal.run("touch /etc/rollcall/service.internal.zone")
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_layouts(terminal, guide):
+    add_network(terminal)
+    terminal.start_server()
+    terminal.write("my-server", MY_SERVER)
+    terminal.start(guide.take("rollcall run"))
+    serves(terminal, "web", "10.0.0.5")
+    terminal.stop()
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_load_balancing(terminal, guide):
+    add_programs(terminal, "haproxy")
+    terminal.start_server()
+    terminal.run("mkdir -p /etc/{haproxy,nginx,prometheus} /var/lib/knot")
+    terminal.run("ln -s /bin/true /usr/local/bin/nginx && ln -s /bin/true /usr/local/bin/knotc")
+    terminal.run("rollcall register web 10.0.0.5 8080")
+    terminal.run("rollcall register api 10.0.0.7 80 --ttl 0 --named-port metrics=9090")
+    guide.run("rollcall register web 10.0.0.6")
+    terminal.wait("dig @127.0.0.1 web.service.local", "... balanced subset of all.web.service.local. ...")
+
+    terminal.run("rollcall deregister web 10-0-0-5-8080 && rollcall deregister web 10-0-0-6-8080")
+    terminal.run("rollcall register web 10.0.0.21 80 --ttl 0 && rollcall register web 10.0.0.22 80 --ttl 0")
+    terminal.run("ip link add eth0 up type veth peer name peer && ip link set peer up")
+    terminal.run("ip address add 10.0.0.20/24 dev eth0 && echo nameserver 127.0.0.1 >/etc/resolv.conf")
+    terminal.run("rollcall doctor web", f"... {guide.take('warning  balance')} ...")
+
+    terminal.write("/etc/haproxy/haproxy.cfg", "defaults\n    mode http\n" + guide.take("frontend"))
+    for path, address in (("haproxy/services.cfg", "10.0.0.21"), ("nginx/rollcall.conf", "10.0.0.21"),
+                          ("haproxy/services.cfg", "10.0.0.7"), ("prometheus/rollcall.json", "10.0.0.7:9090")):
+        terminal.start(guide.take("rollcall export"))
+        terminal.wait(f"grep {address} /etc/{path}")
+        terminal.stop()
+    terminal.run("haproxy -c -f /etc/haproxy/haproxy.cfg -f /etc/haproxy/services.cfg")
+    guide.finish()
+    terminal.run("grep 10.0.0.21 /var/lib/knot/service.local.zone")
+
+
+@pytest.mark.extended
+def test_migrating_from_consul(terminal, guide):
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[dns]"))
+    terminal.start_server()
+    guide.run("curl -X PUT")
+    terminal.run(guide.take("curl"), '... "10.0.0.5" ...')
+    terminal.wait("dig @127.0.0.1 +short web.service.dc1.consul", "10.0.0.5")
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_monitoring(terminal, guide):
+    terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")
+    terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
+    terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
+    terminal.run("rollcall register web 10.0.0.3 80 --id c --ttl 1s")
+    terminal.run("rollcalld --dev --dns 127.0.0.1:0 --registry 127.0.0.1:0 --http 127.0.0.1:0 -o server.log_format=json"
+                 " 2>json.log &")
+    terminal.wait("grep ready json.log")
+    terminal.run("pkill -n rollcalld")
+    terminal.wait("cat json.log", "..." + guide.take('{"time"'))
+    for name in ("web.service.local", "example.com", "web.service.local", "example.org"):
+        terminal.start(guide.take(("rollcall queries", "sudo rollcall queries")))
+        terminal.wait(f"dig @127.0.0.1 +tries=1 +timeout=1 {name}; grep {name} job")
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_operations(terminal, guide):
+    terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.5 80 --id stable --ttl 0")
+    terminal.run("rollcall register web 10.0.0.6 80 --id canary --ttl 0")
+    guide.run("rollcall set web stable --priority")
+    serves(terminal, "web", "10.0.0.6")
+    guide.run("rollcall ls --host")
+    serves(terminal, "all.web", "10.0.0.6")
+    guide.run("rollcall drain --host")
+    serves(terminal, "web", "10.0.0.5 10.0.0.6")
+    terminal.run("vi() { printf '[dns]\\nttl = 2s\\n' >>$1; }")
+    guide.run("rollcall events")
+
+    terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
+    terminal.run("rollcall register web 10.0.0.7 80 --id a && rollcall set web a --weight 5")
+    terminal.run("rollcall drain --host 10.0.0.5 --reason disk")
+    terminal.run("rollcall events | sed s/127.0.0.1/10.0.0.9/", f"... {guide.take('2026')} ...")
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_querying_services(terminal, guide):
+    terminal.start_server()
+    terminal.start(guide.take("rollcall register --keep"))
+    terminal.wait("dig @127.0.0.1 +short SRV _etcd-server-ssl._tcp.peers.etcd.service.local", "... 2380 ...")
+    for words in ("rollcall watch", "redis-cli", "curl"):
+        terminal.start(guide.take(words))
+        terminal.wait("rollcall register web 10.0.0.5 $((++port)) && grep 10.0.0.5 job")
+        terminal.stop()
+    guide.finish()
+
+
+@pytest.mark.soak
+def test_regions_and_failover(terminal, guide):
+    add_programs(terminal, "jq")
+    regions = guide.take("[region eu]")
+    terminal.write("/etc/rollcall/rollcalld.conf", regions)
+    terminal.write("/etc/rollcall/samples/rollcalld.conf", regions)
+    terminal.start_server()
+    terminal.run("for address in 10.{1,2,3}.0.{1..9}; do rollcall register web $address 80 --ttl 0 --check 'ttl 1h'"
+                 " && rollcall report web ${address//./-}-80 passing; done")
+    terminal.run("for id in 10-1-0-{1..6}-80; do rollcall report web $id critical; done")
+    # Expired leases count only after five minutes, so these instances have failed instead, and are still registered.
+    shares = guide.take("REGION").replace("eu      3       3", "eu 3 9")
+    terminal.wait("rollcall ls web", f"... {shares} ...")
+    guide.finish()
+    terminal.run("rollcall ls web | grep -c '^10-1-.*draining'", "9")
+
+
+@pytest.mark.soak
+def test_registering_services(terminal, guide):
+    add_programs(terminal, "etcd", "etcdctl")
+    terminal.run("ip link add eth0 up type veth peer name peer && ip link set peer up")
+    terminal.run("ip address add 192.168.1.20/24 dev eth0 && ip route add default via 192.168.1.1")
+    add_network(terminal)
+    terminal.start_server()
+    terminal.write("my-server", MY_SERVER)
+    for words in ("rollcall run", "rollcall register web"):
+        terminal.start(guide.take(words))
+        serves(terminal, "web", "10.0.0.5")
+        terminal.stop()
+        serves(terminal, "web", "")
+    terminal.start(guide.take("while"))
+    serves(terminal, "user_service", "10.0.0.5")
+    terminal.stop()
+    terminal.write("/etc/rollcall/services.d/db.json", guide.take("{"))
+    serves(terminal, "db", "10.0.0.20")
+
+    # The development servers use the same ports.
+    terminal.stop_server()
+    terminal.start(guide.take("rollcalld --dev"))
+    terminal.wait("rollcall status server", f"... {guide.take('default_address')} ...")
+    terminal.stop()
+    start_etcd(terminal)
+    for output in ("... 8080 a.web.service.local. ...", "... /svc/web/rollcall-10-0-0-5-8080 10.0.0.5:8080 ..."):
+        terminal.start(guide.take("rollcalld --dev"))
+        terminal.wait(guide.take(("etcdctl", "redis-cli")), output)
+        terminal.stop()
+    terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
+    guide.finish()
+    serves(terminal, "web", "")
+
+
+@pytest.mark.soak
+def test_shared_settings(terminal, guide):
+    add_programs(terminal, "etcd", "etcdctl")
+    start_etcd(terminal)
+    # The guide's output names lines 9 and 12.
+    terminal.write("/etc/rollcall/rollcalld.conf",
+                   "\n" * 5 + "[store]\ntype = etcd\n[dns]\norder = fixed\n\n\nttl = 5s")
+    for number, node in enumerate("abc", 1):
+        ip = f"127.0.0.{number}"
+        terminal.run(f"rollcalld --dns {ip}:53 --registry {ip}:5380 --http {ip}:8500 -o etcd.node={node}"
+                     f" -o etcd.address={ip}:5380 -o server.state_dir=/var/lib/rollcall/{node} &")
+    terminal.wait("rollcall status cluster", "... live ... live ... live ...")
+    settings = guide.take("[dns]")
+    terminal.write("shared.conf", settings.replace("ttl = 2s", "ttl = 1s"))
+    terminal.run("for n in 1 2 3; do echo old$n >hook-secret && rollcall config apply shared.conf; done")
+    terminal.write("shared.conf", settings)
+    terminal.run("echo new >hook-secret; vi() { :; }")
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_tls(terminal, guide):
+    add_network(terminal)
+    add_certificate(terminal, "server")
+    terminal.run("cp /etc/rollcall/{server,ca}.pem")
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[registry]"))
+    terminal.write("/etc/rollcall/conf.d/open.conf",
+                   "[registry]\nlisten = 10.0.0.53:5380\ninsecure = yes\n[http]\ninsecure = yes")
+    terminal.start_server()
+    terminal.run("! rollcall -s 10.0.0.53 ls")
+    guide.finish()
+
+
+@pytest.mark.extended
+def test_upgrades_and_backups(terminal, guide):
+    terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
+    guide.run("rollcalld -c")
+    terminal.wait("cat rollcalld.log", "... event=upgrade_started ...")
+    guide.run("rollcall restore /var")
+
+    terminal.run("echo 127.0.0.1 old >>/etc/hosts && ip address add 10.0.0.1 dev lo && mkdir other")
+    terminal.start("rollcalld --dev --registry 10.0.0.1:5380 --http 127.0.0.1:0 -o registry.insecure=yes"
+                   " -o store.type=sqlite -o store.path=$PWD/other/registry.db")
+    terminal.wait("rollcall -s 10.0.0.1 ls")
+    guide.run("rollcall -s 10.0.0.1")
+    terminal.stop()
+
+    terminal.run("cp other/registry.db . && head -c 24 /dev/zero | dd of=registry.db conv=notrunc")
+    guide.finish()
+    terminal.start("rollcalld --dev --registry 127.0.0.1:0 --http 127.0.0.1:0 -o store.type=sqlite"
+                   " -o store.path=$PWD/registry.db")
+    terminal.wait("dig @127.0.0.1 -p 5300 +short web.service.local", "10.0.0.5")
+
+
+@pytest.mark.extended
+def test_zone_files(terminal, guide):
+    terminal.write("/etc/rollcall/db.service", guide.take("$TTL"))
+    terminal.write("/etc/rollcall/db.192.168.1", "1 PTR router.example.")
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[dns]"))
+    terminal.start_server()
+    terminal.run("rollcall register ingress 10.0.0.5 80 --ttl 0")
+    serves(terminal, "shop.apps", "10.0.0.5 ingress.service.local.")
+    terminal.run("dig @127.0.0.1 +short -x 192.168.1.1", "router.example.")
+    guide.finish()

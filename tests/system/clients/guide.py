@@ -1,0 +1,187 @@
+"""Follows a guide in a shell on a private host. docs/design/testing.md, section "Guides", describes the rules.
+
+    guide = Guide("docs/operations.md", terminal)
+    guide.run("rollcall drain")                   # performs all steps up to the one that starts with these words
+    terminal.wait("rollcall ls web", "... maintenance ...")
+    terminal.start(guide.take("rollcall watch"))  # performs the steps before that one, and returns its text
+    guide.finish()                                # performs the remaining steps"""
+
+import os
+import re
+import select
+import subprocess
+import textwrap
+from pathlib import Path
+
+import hosts
+from lone_host import LoneHost
+from source_tree import source_path
+from waiting import TIMEOUT_S, wait_until
+
+# Read-only commands are retried, because records rotate and health checks are asynchronous.
+RETRIED = ("dig ", "getent ", "rollcall ls ", "rollcall explain ")
+# Gives the shell its own /etc, /var/lib, /var/backups and /usr/local/bin, laid out as by the Debian packages.
+INSTALL = """
+mkdir etc && mount -t tmpfs -o mode=755 none etc && cp -RP /etc/. etc && mount --bind etc /etc &&
+mount -t tmpfs none /var/lib && mount -t tmpfs none /var/backups && mount -t tmpfs none /usr/local/bin &&
+echo rollcall:x:64002:64002::/:/bin/false >>/etc/passwd && echo rollcall:x:64002: >>/etc/group &&
+rm -rf /etc/rollcall && install -d -m 2755 -g rollcall /etc/rollcall /etc/rollcall/{conf.d,services.d,samples/conf.d} &&
+touch /etc/rollcall/{rollcalld.conf,client.conf,samples/rollcalld.conf} &&
+install -d -o rollcall -g rollcall /var/lib/rollcall /run/rollcall
+"""
+# The shell is already root, the build's prefix is unknown, and redis-cli must print what it does on a terminal.
+PRELUDE = """
+set -o pipefail
+export ROLLCALL_CONFIG=/etc/rollcall/client.conf
+sudo() { "$@"; }
+rollcalld() {
+    [[ $1 = --dev || $1 = -c ]] || set -- -c /etc/rollcall/rollcalld.conf "$@"
+    "$ROLLCALLD" "$@"
+}
+redis-cli() { command redis-cli --no-raw "$@"; }
+"""
+SYSTEMCTL = """#!/bin/sh
+[ "$*" != "reload rollcalld" ] || exec "$ROLLCALLD" --reload "$(cat /run/rollcalld.pid)"
+"""
+
+
+def normalize(output):
+    """Removes what differs between runs: white space, times of day, and the age of a state."""
+    output = re.sub(r"\d{4}-\d\d-\d\d[ T][\d:.]+", "TIME", output)
+    output = re.sub(r"\bfor (\d+[hms])+", "for AGE", output)
+    return " ".join(output.split())
+
+
+class Terminal:
+    """A root shell. Its files are private, and close() ends all programs that it has started."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.count = 0
+        self.host = LoneHost(str(directory))
+        # The C library must not reach rollcalld until a document changes this file.
+        (directory / "resolv.conf").write_text("nameserver 127.0.0.99\n")
+        self.shell = self.host.start(*hosts.PREFIX, "bash", stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                     cwd=directory)
+
+    def install(self):
+        self.run(INSTALL)
+        self.run(f'{PRELUDE}\nPATH={os.path.dirname(os.environ["ROLLCALL"])}:/usr/local/bin:$PATH')
+        self.write("/usr/local/bin/systemctl", SYSTEMCTL)
+
+    def prints(self, command, expected):
+        """Returns whether the command succeeds with the expected output, in which "..." matches any text."""
+        self.count += 1
+        script, log = self.directory / f"{self.count}.sh", self.directory / f"{self.count}.log"
+        script.write_text(command, encoding="utf-8")
+        print(f"$ {command}")
+        print(f". {script} </dev/null >{log} 2>&1; echo $?", file=self.shell.stdin, flush=True)
+        assert select.select([self.shell.stdout], [], [], TIMEOUT_S)[0], f"{command} does not end"
+        status = int(self.shell.stdout.readline())
+        output = log.read_text(encoding="utf-8")
+        print(f"{output}status {status}")
+        pattern = ".*".join(re.escape(part.strip()) for part in normalize(expected).split("..."))
+        return status == 0 and re.fullmatch(pattern, normalize(output)) is not None
+
+    def run(self, command, expected="..."):
+        assert self.prints(command, expected), f"{command} must succeed and print {expected!r}"
+
+    def wait(self, command, expected="..."):
+        wait_until(lambda: self.prints(command, expected), what=f"{command} prints {expected!r}")
+
+    def write(self, path, text):
+        self.run(f"install -D -m 0755 /dev/stdin {path} <<'END'\n{text}\nEND\n")
+
+    def start(self, command):
+        """Runs a command in the background, with its output in the file `job`. stop() ends the latest one."""
+        self.run(f"set -m; {{ {command}\n}} >job 2>&1 & set +m")
+
+    def stop(self):
+        self.run("kill -- -$!")
+        self.wait("! kill -0 -- -$!")
+
+    def start_server(self):
+        """Starts the server as its systemd unit does."""
+        self.run('"$ROLLCALLD" -c /etc/rollcall/rollcalld.conf >rollcalld.log 2>&1 & echo $! >/run/rollcalld.pid')
+        self.wait("cat rollcalld.log", "... event=ready ...")
+
+    def stop_server(self):
+        self.run("kill $(cat /run/rollcalld.pid) && wait $(cat /run/rollcalld.pid)")
+
+    def close(self):
+        self.prints("tail job rollcalld.log", "...")  # pytest shows this after a failure
+        self.host.close()
+
+
+def split_block(block):
+    """Yields the steps of a code block as (text, expected output)."""
+    if block.startswith("$ "):
+        for example in re.split(r"^\$ ", block.replace("\\\n", ""), flags=re.M)[1:]:
+            command, _, expected = example.partition("\n")
+            yield command, expected
+    elif re.match(r"[\[{$]|#!|# /", block):  # the contents of a file
+        yield re.sub(r"\A# /.*\n", "", block), "..."
+    else:
+        for command in re.split(r"\n(?! |done)", block):
+            if not command.startswith("#"):
+                yield command, "..."
+
+
+def steps(document):
+    text = Path(source_path(document)).read_text(encoding="utf-8")
+    # A blank line ends an indented block, unless a section of a configuration file follows.
+    blocks = r"^```(\w*)\n((?s:.*?))\n```$|(?<=\n\n)( {4}.*(?:\n {4}.*|\n\n {4}\[.*)*)"
+    for language, fenced, indented in re.findall(blocks, text, re.M):
+        if language in ("text", "python"):
+            yield fenced, "..."
+        else:
+            yield from split_block(fenced or textwrap.dedent(indented))
+
+
+def not_run(document):
+    """Returns the first words of the steps that the table in testing.md exempts."""
+    table = Path(source_path("docs/design/testing.md")).read_text(encoding="utf-8")
+    link = re.escape(os.path.relpath(document, "docs/design"))
+    cell = re.search(rf"^\| \[.*\]\({link}\) \|.*\|(.*)\|$", table, re.M)[1]
+    return tuple(re.findall("`(.*?)`", cell))
+
+
+class Guide:
+    def __init__(self, document, terminal):
+        self.terminal = terminal
+        exempt = not_run(document)
+        found = list(steps(document))
+        for words in exempt:
+            assert any(text.startswith(words) for text, _ in found), f"{document} no longer has {words}"
+        self.pending = [(text, expected) for text, expected in found if not text.startswith(exempt)]
+
+    def perform_next(self):
+        text, expected = self.pending.pop(0)
+        if text.startswith("["):
+            # Samples may refer to earlier ones, so they add up. They do not affect the running server.
+            self.terminal.write(f"/etc/rollcall/samples/conf.d/{self.terminal.count:04}.conf", text)
+            self.terminal.run("rollcalld -c /etc/rollcall/samples/rollcalld.conf -t")
+        elif text.endswith("&"):
+            self.terminal.run(text, expected)
+            self.terminal.wait("redis-cli -p 5380 PING", "PONG")
+        elif text.startswith(RETRIED):
+            self.terminal.wait(text, expected)
+        else:
+            self.terminal.run(text, expected)
+
+    def go_to(self, words):
+        assert any(text.startswith(words) for text, _ in self.pending), f"no further step starts with {words}"
+        while not self.pending[0][0].startswith(words):
+            self.perform_next()
+
+    def run(self, words):
+        self.go_to(words)
+        self.perform_next()
+
+    def take(self, words):
+        self.go_to(words)
+        return self.pending.pop(0)[0]
+
+    def finish(self):
+        while self.pending:
+            self.perform_next()
