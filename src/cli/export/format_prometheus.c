@@ -79,6 +79,8 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
         write_label(f, "state", instance_state_name(i->state));
     if (attribute_text(spec, ATTRIBUTE_REGION) != NULL)
         write_label(f, "region", attribute_text(spec, ATTRIBUTE_REGION));
+    if (attribute_text(spec, ATTRIBUTE_SOURCE) != NULL)
+        write_label(f, "source", attribute_text(spec, ATTRIBUTE_SOURCE));
     write_tags(f, spec);
     write_meta(f, s, spec);
     buf_puts(f->out, "}}");

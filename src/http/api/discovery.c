@@ -75,6 +75,7 @@ static void write_target(struct http_call *call, struct json *j, struct instance
 {
     const struct instance_spec *d = i->spec;
     char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + sizeof("[]:65535")];
+    char source_buffer[SOURCE_MAX + 1];
     uint16_t port;
     if (!select_port(call, d, &port))
         return;
@@ -91,6 +92,9 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     json_text(j, "__meta_rollcall_state", instance_state_name(i->state));
     if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
         json_text(j, "__meta_rollcall_region", attribute_text(d, ATTRIBUTE_REGION));
+    const char *source = registry_source(call->server->deps->registry, i, source_buffer);
+    if (source != NULL)
+        json_text(j, "__meta_rollcall_source", source);
     write_tags(j, d);
     for (uint16_t k = 0; k < d->n_meta; k++)
         write_meta(j, &d->more->meta[k]);

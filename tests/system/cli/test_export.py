@@ -139,6 +139,8 @@ def test_prometheus_gets_a_list_of_groups(server):
     assert labels["service"] == "user_service" and labels["__meta_rollcall_metadata_k"] == 'x"\n;}'
     metrics = json.loads(export(s, "--format", "prometheus", "--port", "metrics"))
     assert [g["targets"] for g in metrics] == [["10.0.0.5:9100"], ["10.0.0.6:9101"]]
+    s.call("REGISTER", "shop", "10.0.0.9", 80, "SOURCE", "container a on app1")
+    assert '"__meta_rollcall_source": "container a on app1"' in export(s, "--format", "prometheus")
 
 
 def test_exported_zone_matches_dns_responses(server):

@@ -61,12 +61,12 @@ def test_prometheus_scrapes_the_tcp_port_of_a_name(server):
 def test_targets_for_prometheus(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "TAG", "blue", "META", "rack-no", "7", "PORT",
-           "metrics", 9100, "REGION", "eu")
+           "metrics", 9100, "REGION", "eu", "SOURCE", "container a on app1")
     s.call("REGISTER", "web", "2001:db8::1", 80, "ID", "b", "CHECK", "ttl 1h")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "c")
     label = "__meta_rollcall_"
     a = {"targets": ["10.0.0.5:80"], "labels": {"service": "web", f"{label}id": "a", f"{label}state": "passing",
-                                                f"{label}region": "eu",
+                                                f"{label}region": "eu", f"{label}source": "container a on app1",
                                                 f"{label}tags": ",v1,blue,", f"{label}metadata_rack_no": "7"}}
     b = {"targets": ["[2001:db8::1]:80"], "labels": {"service": "web", f"{label}id": "b", f"{label}state": "starting"}}
     status, headers, text = http_request(s, "GET", "/v1/prometheus/web")
