@@ -173,7 +173,7 @@ struct http_server {
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
     struct http_protection_log protection_log;
     const struct alert_tracker *alert_events; /* alert events for /v1/history */
-    const struct notify *notify;              /* for the silences; may be NULL */
+    struct notify *notify;                    /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;

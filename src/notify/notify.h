@@ -13,6 +13,7 @@
 #ifndef NOTIFY_NOTIFY_H
 #define NOTIFY_NOTIFY_H
 
+#include "access/access.h"
 #include "base/metrics.h"
 #include "core/core.h"
 #include "notify/alert_event.h"
@@ -28,6 +29,14 @@
 
 struct notify;
 
+/* A client's request to set or end a silence. */
+struct silence_request {
+    const char *service;                /* service name or glob pattern */
+    const char *duration;               /* such as "2h"; "0" ends the silence */
+    const char *note;                   /* may be NULL */
+    const struct access_client *client; /* must have the right to write `service` */
+};
+
 struct notify_callbacks {
     void *arg;
     /* Starts delivering `m`, which is valid only during the call. The result must be reported to notify_sent later, not
@@ -36,6 +45,8 @@ struct notify_callbacks {
     /* Saves a value of at most NOTIFY_VALUE_MAX bytes for the next process or leader. A `len` of 0 deletes the key. */
     void (*save)(void *arg, const char *key, const void *value, size_t len);
     unsigned (*minute)(void *arg, uint64_t wall_us); /* returns minutes since local midnight, for quiet hours */
+    /* Logs a request that has been applied. May be NULL. */
+    void (*log_silence)(const struct silence_request *request);
 };
 
 /* Borrows the tracker and `sender`, the node or host name shown in messages. Returns 0 or ERR_NOMEM. */
@@ -95,6 +106,10 @@ struct notify_silence {
  * or ERR_NOMEM. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
+/* Applies a request within the write rate quota of the client's token, and logs it. Returns 0, ERR_QUOTA, ERR_BADARG
+ * for an invalid duration, or an error of notify_silence. */
+int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
+                           const struct loop_time *t, struct err *e) MUST_CHECK;
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);
 

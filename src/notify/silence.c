@@ -6,11 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "notify/private.h"
 
 #define SILENCES_MAX      1000
+#define SILENCE_MS_MAX    (UINT64_C(366) * 24 * 3600 * 1000)
 #define SILENCE_VALUE_MAX (24 + AUTHOR_SIZE + SILENCE_NOTE_MAX)
 /* Every alert is matched against every pattern, so a token's pattern counts as this many silences towards its share. */
 #define PATTERN_SLOTS 25
@@ -173,6 +175,36 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     if (rc != 0)
         return rc;
     save(n, folded, find(n, folded));
+    return 0;
+}
+
+int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
+                           const struct loop_time *t, struct err *e)
+{
+    const char *actor = request->client->actor;
+    struct notify_silence silence = {.service = request->service, .note = request->note != NULL ? request->note : ""};
+    uint64_t duration_ms;
+    int rc = duration_parse(request->duration, &duration_ms);
+    if (rc != 0 || duration_ms > SILENCE_MS_MAX)
+        return err_set(e, ERR_BADARG,
+                       "invalid duration \"%.32s\": expected at most a year, such as 2h; 0 ends a silence",
+                       request->duration);
+    if (!access_allows(request->client, RIGHT_ADMIN, NULL))
+        silence.token = access_name(request->client);
+    if (duration_ms == 0) {
+        rc = quota_admit_recovery(r, actor, t->now_ms, e);
+    } else {
+        silence.until_us = t->wall_us + duration_ms * 1000;
+        rc = quota_admit_change(r, actor, t->now_ms, e);
+    }
+    if (rc != 0)
+        return rc;
+    rc = notify_silence(n, &silence, t, e);
+    if (rc != 0)
+        return rc;
+    quota_count_value(r, actor, strlen(silence.note), t->now_ms);
+    if (n->callbacks.log_silence != NULL)
+        n->callbacks.log_silence(request);
     return 0;
 }
 

@@ -138,11 +138,10 @@ struct command_call {
 enum command_outcome {
     COMMAND_REPLIED,
     COMMAND_EVENT,
-    COMMAND_TEST,     /* the caller must call command_tasks.test with argv[2] */
-    COMMAND_FLUSH,    /* the caller must call command_tasks.flush with call->domain */
-    COMMAND_FORGET,   /* the caller must call command_tasks.forget with argv[1] */
-    COMMAND_SILENCED, /* the reply is written; the caller logs the silence in argv */
-    COMMAND_CLOSE,    /* the reply is written; close the connection after sending it */
+    COMMAND_TEST,   /* the caller must call command_tasks.test with argv[2] */
+    COMMAND_FLUSH,  /* the caller must call command_tasks.flush with call->domain */
+    COMMAND_FORGET, /* the caller must call command_tasks.forget with argv[1] */
+    COMMAND_CLOSE,  /* the reply is written; close the connection after sending it */
 };
 
 struct command {

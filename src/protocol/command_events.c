@@ -1,14 +1,11 @@
 /* EVENTS and AUDIT list the history, QUERIES reads the query log, and SILENCE suppresses notifications for a time. */
-#include "base/duration.h"
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 #include "protocol/listing.h"
 #include "protocol/resp_backend.h"
 #include "querylog/querylog.h"
-#include "registry/quota/quota.h"
 
-#define DEFAULT_COUNT  100 /* number of events returned if COUNT is omitted */
-#define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
+#define DEFAULT_COUNT 100 /* number of events returned if COUNT is omitted */
 
 /* ── EVENTS ── */
 
@@ -75,51 +72,25 @@ static enum command_outcome list_silences(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-/* Sets or ends a silence, within the write rate quota of the client's token. */
-static int write_silence(const struct command_call *call, const struct notify_silence *silence, struct err *e)
-{
-    const struct command_server *s = call->server;
-    const char *actor = call->client->access.actor;
-    int rc;
-    if (silence->until_us == 0)
-        rc = quota_admit_recovery(s->registry, actor, s->time->now_ms, e);
-    else
-        rc = quota_admit_change(s->registry, actor, s->time->now_ms, e);
-    if (rc == 0)
-        rc = notify_silence(s->notify, silence, s->time, e);
-    if (rc == 0)
-        quota_count_value(s->registry, actor, strlen(silence->note), s->time->now_ms);
-    return rc;
-}
-
 /* SILENCE [<service>|<pattern> <duration> [note]]: suppresses the notifications of matching services, ends that with a
- * duration of 0, or lists the silences. Returns COMMAND_SILENCED after a change, so that the caller logs it. */
+ * duration of 0, or lists the silences. */
 enum command_outcome command_silence(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    const struct render_context context = command_context(call);
-    uint64_t duration_ms;
     struct err e;
 
     if (call->argc == 1)
         return list_silences(call);
-    struct notify_silence silence = {.service = call->argv[1].text, .note = ""};
-    if (!command_authorize(call, RIGHT_WRITE, silence.service))
+    struct silence_request request = {.service = call->argv[1].text, .client = &call->client->access};
+    if (!command_authorize(call, RIGHT_WRITE, request.service))
         return COMMAND_REPLIED;
     if (call->argc == 2)
         return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
-                            silence.service);
-    int rc = duration_parse(call->argv[2].text, &duration_ms);
-    if (rc != 0 || duration_ms > SILENCE_MS_MAX)
-        return command_bad_arg(call, 2, "a duration of at most a year, such as 2h; 0 ends a silence");
-    if (duration_ms > 0)
-        silence.until_us = s->time->wall_us + duration_ms * 1000;
+                            request.service);
+    request.duration = call->argv[2].text;
     if (call->argc > 3)
-        silence.note = call->argv[3].text;
-    if (!access_allows(context.client, RIGHT_ADMIN, NULL))
-        silence.token = access_name(context.client);
-    if (write_silence(call, &silence, &e) != 0)
+        request.note = call->argv[3].text;
+    if (notify_request_silence(s->notify, s->registry, &request, s->time, &e) != 0)
         return command_fail_err(call, &e);
-    (void)command_ok(call);
-    return COMMAND_SILENCED;
+    return command_ok(call);
 }

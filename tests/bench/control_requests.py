@@ -46,7 +46,7 @@ WRITES = (
     ("PUT /v1/catalog/deregister", {"Node": "e"}), ("PUT /v1/instances/web/i0?drain=yes", None),
     ("PUT /v1/instances/web/i0?drain=no", None), ("DELETE /v1/instances/web/none", None),
     ("PUT /v1/hosts/10.0.0.1?drain=yes", None), ("PUT /v1/hosts/10.0.0.1?drain=no", None),
-    ("POST /v3/discovery:endpoints", {"resource_names": ["web"]}))
+    ("PUT /v1/silences/web?duration=1h", None), ("POST /v3/discovery:endpoints", {"resource_names": ["web"]}))
 
 HTTP = (*((f"GET {target}", "") for target in READS),
         *((line, json.dumps(body) if body else "") for line, body in WRITES),

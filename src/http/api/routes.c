@@ -18,6 +18,8 @@ const struct http_route http_api_routes[] = {
     {HTTP_GET, "/v1/host-instances/:host", RIGHT_ANY, api_host, .help = "Lists the instances on a host."},
     {HTTP_GET, "/v1/overrides", RIGHT_ANY, api_overrides, .help = "Lists the overrides and the drained hosts."},
     {HTTP_DELETE, "/v1/instances/:service/:id", RIGHT_WRITE, api_deregister, .help = "Deregisters an instance."},
+    {HTTP_PUT, "/v1/silences/:service", RIGHT_WRITE, api_silence, .query = "duration note",
+     .help = "Silences the alerts of a service or pattern; duration=0 ends the silence."},
     {HTTP_GET, "/v1/history", RIGHT_ANY, api_history, .query = "service count",
      .help = "Lists recent alerts and recoveries, like EVENTS in rollcall-protocol(7)."},
     {HTTP_GET, "/v1/queries", RIGHT_CUSTOM, api_queries, .query = "name top cursor",

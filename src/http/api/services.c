@@ -1,9 +1,11 @@
-/* Native API handlers that list services, instances and overrides, and that drain, override or deregister. */
+/* Native API handlers that list services, instances and overrides, and that drain, override, silence or
+ * deregister. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "http/api/api.h"
 #include "http/consul/consul.h"
+#include "notify/notify.h"
 #include "registry/override/override.h"
 
 struct render_context api_context(const struct http_call *call)
@@ -149,7 +151,7 @@ enum http_outcome api_overrides(struct http_call *call)
     return http_list(call, &kind);
 }
 
-/* ── drain, override and deregister ── */
+/* ── drain, override, silence and deregister ── */
 
 static uint16_t status_of(int code)
 {
@@ -284,6 +286,34 @@ enum http_outcome api_drain_host(struct http_call *call)
         return HTTP_RESPONDED;
     ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
     return run_write(call, ev);
+}
+
+/* PUT /v1/silences/SERVICE: sets or ends a silence, like SILENCE. Responds with the readable silences. */
+enum http_outcome api_silence(struct http_call *call)
+{
+    static const char *const known[] = {"duration", "note", "token", "pretty", NULL};
+    const struct http_server *s = call->server;
+    const struct render_context context = api_context(call);
+    const struct silence_request request = {.service = call->args[0],
+                                            .duration = http_param(call, "duration"),
+                                            .note = http_param(call, "note"),
+                                            .client = &call->access};
+    struct json j;
+    struct err e;
+    if (has_other_params(call, known))
+        return fail_params(call);
+    if (request.duration == NULL)
+        return http_fail(call, 400, "missing duration parameter; example: ?duration=2h (0 ends a silence)");
+    if (s->notify == NULL)
+        return http_fail(call, 503, "alerts are not available");
+    int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &e);
+    if (rc != 0)
+        return http_fail(call, status_of(rc), "%s", e.text);
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    struct writer w = writer_json(&j);
+    render_silences(&w, NULL, &context);
+    return HTTP_RESPONDED;
 }
 
 /* DELETE /v1/instances/SERVICE/ID: returns HTTP_EVENT to deregister the instance, and responds when it runs again with

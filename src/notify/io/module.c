@@ -111,6 +111,15 @@ static void on_sent(void *arg, const struct notifier_result *r)
     main_loop_wake(n->deps.main_loop);
 }
 
+static void log_silence(const struct silence_request *request)
+{
+    if (!log_admit("token", access_name(request->client)))
+        return;
+    const struct actor_fields by = actor_split(request->client->actor);
+    log_event(LOG_LEVEL_INFO, "silenced", "service", request->service, "duration", request->duration, ACTOR_LOG(by),
+              NULL);
+}
+
 /* ── saved state ── */
 
 static bool has_known_version(const void *value, size_t len)
@@ -450,7 +459,8 @@ static void unload(void *config)
 int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
                         const struct module_settings *settings, struct err *e)
 {
-    const struct notify_callbacks callbacks = {.arg = n, .send = on_send, .save = on_save, .minute = on_minute};
+    const struct notify_callbacks callbacks = {
+        .arg = n, .send = on_send, .save = on_save, .minute = on_minute, .log_silence = log_silence};
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
     n->certificates.report = report_certificate;

@@ -193,11 +193,6 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     reply_end(c, out, mark);
     if (outcome == COMMAND_CLOSE)
         c->is_ending = true;
-    if (outcome == COMMAND_SILENCED && log_admit("token", access_name(&c->client.access))) {
-        const struct actor_fields by = actor_split(c->client.access.actor);
-        log_event(LOG_LEVEL_INFO, "silenced", "service", call.argv[1].text, "duration", call.argv[2].text,
-                  ACTOR_LOG(by), NULL);
-    }
     count_auth_failure(c);
     if (c->client.watch != watch)
         update_watchers(c);

@@ -75,8 +75,8 @@ ROUTES = [
              ("/v1/catalog/deregister", {"Node": "far"}), ("/v1/catalog/deregister", {"Node": "far", "ServiceID": "b"}),
              ("/v1/catalog/deregister", {"Node": "far", "CheckID": "remote"}),
              "/v1/instances/{payroll}/{a}?drain=yes", "/v1/instances/{payroll}/{a}?weight=2",
-             "PUT /v1/services/{payroll}?answer=all"]),
-    (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true"]),
+             "PUT /v1/services/{payroll}?answer=all", "/v1/silences/{payroll}?duration=1h"]),
+    (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true", "/v1/silences/{*}?duration=0"]),
 ]
 
 ZONE = """static A 192.0.2.1

@@ -4,6 +4,7 @@ import json
 import re
 
 from cli_process import CliProcess
+from http_client import http_request
 
 
 def test_events(server):
@@ -27,6 +28,20 @@ def test_events(server):
     assert s.cli("events", "db").stdout == ""
 
 
+def test_silence_over_http(server):
+    s = server()
+    status, _, text = http_request(s, "PUT", "/v1/silences/Db-*?duration=2h&note=a%20move")
+    assert (status, [(x["service"], x["note"]) for x in json.loads(text)]) == (200, [("db-*", "a move")])
+    s.wait_log("event=silenced service=Db-* duration=2h token=anonymous client=127.0.0.1 interface=http")
+    for target, error in (("db-*", "missing duration"), ("db-*?duration=", "invalid duration"),
+                          ("db-*?duration=367d", "invalid duration"), ("db-*?duration=0&reason=x", "unknown or"),
+                          ("db-*?duration=0&note=" + "x" * 101, "the note exceeds"), ("a!b?duration=1h", "invalid")):
+        status, _, text = http_request(s, "PUT", f"/v1/silences/{target}")
+        assert status == 400 and text.startswith(error), target
+    assert [x["service"] for x in json.loads(s.cli("silence", "--json").stdout)] == ["db-*"]
+    assert json.loads(http_request(s, "PUT", "/v1/silences/db-*?duration=0")[2]) == []
+
+
 def test_silence(server):
     s = server()
     assert s.cli("silence").stderr == "no active silences\n"
@@ -38,4 +53,4 @@ def test_silence(server):
     s.cli("silence", "web", "0")
     assert [x["service"] for x in json.loads(s.cli("silence", "--json").stdout)] == ["db-*"]
     assert s.cli("silence", "web", check=False).returncode == 2
-    assert "argument 2" in s.cli("silence", "web", "soon", check=False).stderr
+    assert 'invalid duration "soon"' in s.cli("silence", "web", "soon", check=False).stderr

@@ -196,7 +196,9 @@ def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     assert http_request(s, "GET", "/v1/agent/service/deregister/web", headers=browser)[0] == 403
     drain = "/v1/instances/web/10-0-0-1-80?drain=yes"
     for origin in ("http://evil.example:8500", "http://1.evil.example", "null"):
-        assert http_request(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 403
+        for target in (drain, "/v1/hosts/10.0.0.1?drain=yes", "/v1/silences/web?duration=1h"):
+            assert http_request(s, "PUT", target, headers={**browser, "Origin": origin})[0] == 403
+    assert s.call("SILENCE") == s.call("OVERRIDE") == []
     for origin in ("http://127.0.0.1:8500", "http://[::1]:8500", "http://localhost:8500",
                    "https://rollcall.example.com"):
         assert http_request(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 200

@@ -100,8 +100,8 @@ static void silences_are_listed(void **state)
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG missing duration; example:");
-    expect_start("SILENCE web soon\n", "-BADARG argument 2 ");
-    expect_start("SILENCE web 367d\n", "-BADARG argument 2 ");
+    expect_start("SILENCE web soon\n", "-BADARG invalid duration \"soon\"");
+    expect_start("SILENCE web 367d\n", "-BADARG invalid duration \"367d\"");
     expect_start("SILENCE web/a 1h\n", "-BADARG ");
 }
 
