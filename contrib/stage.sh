@@ -96,7 +96,7 @@ build() {
     mkdir "$bin"
     if [ -n "${ROLLCALL_BUILD:-}" ]; then
         packages_need "$packages_try"
-        cp "$ROLLCALL_BUILD"/{rollcalld,rollcall,contrib/demo} "$bin"
+        cp "$ROLLCALL_BUILD"/{rollcalld,rollcall,rollcall-agent,rollcall-cluster,contrib/demo} "$bin"
         cd "$work" || exit
         return
     fi
@@ -108,7 +108,7 @@ build() {
         tail -n 40 "$work/build.log" >&2
         fail "the build failed"
     fi
-    cp rollcalld rollcall contrib/demo "$bin"
+    cp rollcalld rollcall rollcall-agent rollcall-cluster contrib/demo "$bin"
     cd "$work" || exit
     note "done: $("$bin/rollcalld" --version | head -n 1)"
 }
