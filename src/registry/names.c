@@ -30,13 +30,25 @@ bool is_reserved(const struct registry *r, const char *service, const char *id)
     return false;
 }
 
+/* Rejects a full DNS name in place of a service name. Other names with a dot are accepted, as in Consul, although they
+ * do not resolve either: programs such as go-micro use them with the HTTP API. */
+static int check_domain_suffix(const struct registry *r, const char *service, struct err *x)
+{
+    for (const char *dot = strchr(service, '.'); dot != NULL; dot = strchr(dot + 1, '.'))
+        if (is_reserved(r, dot, NULL))
+            return err_set(x, ERR_BADARG,
+                           "service \"%s\" would not resolve, because the server appends the domain %s; use \"%.*s\"",
+                           service, dot + 1, (int)(dot - service), service);
+    return 0;
+}
+
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x)
 {
     const char *service = e->pub.service->name;
     const char *id = spec->id;
     if (!service_name_is_in_dns(service))
-        return 0;
+        return check_domain_suffix(r, service, x);
     if (is_reserved(r, service, NULL))
         return err_set(x, ERR_BADARG,
                        "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "

@@ -28,7 +28,7 @@ static inline uint64_t name_hash(const struct registry *r, const char *folded, s
 
 /* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
 bool is_reserved(const struct registry *r, const char *service, const char *id);
-/* Returns ERR_BADARG if a name is reserved. */
+/* Returns ERR_BADARG if a name is reserved, or if the service name ends in a served domain. */
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x) MUST_CHECK;
 /* Initializes `out` as a map of the normalized names. On ERR_NOMEM nothing remains allocated. */

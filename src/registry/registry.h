@@ -213,7 +213,8 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
                        const struct service_section *sections, size_t n_sections, uint64_t now_ms,
                        struct effects *out) MUST_CHECK;
 /* Replaces the set of names reserved by zone files, relative to the domain ("ns", "id.web", "_http._tcp.web"). REGISTER
- * rejects these names, and existing services that match are hidden (CHANGE_POLICY). Returns 0 or ERR_NOMEM. */
+ * rejects these names, and existing services that match are hidden (CHANGE_POLICY). A name with a dot in front is a
+ * served domain, in which a new service name must not end. Returns 0 or ERR_NOMEM. */
 int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 

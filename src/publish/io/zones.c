@@ -54,6 +54,15 @@ static int reserve_zone(struct zones *n, const struct zone *z)
     return 0;
 }
 
+/* Reserves the service names that end in the domain. Returns 0 or ERR_NOMEM. */
+static int reserve_suffix(struct zones *n, const struct dns_name *apex)
+{
+    char suffix[1 + DNS_NAME_TEXT_MAX] = ".";
+    dns_name_text(apex->wire, suffix + 1);
+    suffix[strlen(suffix) - 1] = '\0';
+    return reserve(n, suffix);
+}
+
 /* Returns true if the server adds the name ns.DOMAIN, because the zone, which may be NULL, has no NS records. */
 static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
 {
@@ -80,6 +89,8 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         if (reserve(n, "ns") != 0)
             return no_memory(e);
     }
+    if (reserve_suffix(n, &apex) != 0)
+        return no_memory(e);
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
     n->n_domains++;
     return 0;

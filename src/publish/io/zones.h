@@ -12,7 +12,7 @@ struct zones {
     struct zone *zones[CONFIG_LIST_MAX]; /* Owned; NULL for a domain without a zone file. */
     struct dns_name *clusters;           /* Owned array of the subdomains that belong to remote clusters. */
     size_t n_clusters;
-    char **reserved; /* Owned relative names, such as "ns" or "id.web", for registry_reserve. */
+    char **reserved; /* Owned names, such as "ns", "id.web" or ".service.local", for registry_reserve. */
     size_t n_reserved, cap_reserved;
 };
 

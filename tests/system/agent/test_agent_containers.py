@@ -345,6 +345,15 @@ def test_bad_labels_are_reported_once_and_harm_no_other_container(host):
     assert "container=typo" in warning and "did you mean rollcall.weight?" in warning
 
 
+@pytest.mark.parametrize("flavor", ["docker"])
+def test_label_with_a_full_dns_name_is_reported_with_the_fix(host):
+    host.engine.run("shop", {"rollcall.service": "shop.service.local"})
+    web = host.engine.run("web", WEB)
+    host.start_agent()
+    host.wait_served(web)
+    host.agent.wait_log("appends the domain service.local; use")
+
+
 @pytest.mark.parametrize("flavor", ["podman"])
 def test_failed_inspection_is_reported_only_if_it_fails_again(host):
     once, twice = host.engine.run("once", WEB), host.engine.run("twice", WEB)
