@@ -25,6 +25,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/export.c \
 	src/cli/cmd/flush.c \
 	src/cli/cmd/forget.c \
+	src/cli/cmd/help.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \
@@ -76,6 +77,14 @@ libcli_a_SOURCES = \
 	src/cli/export/formats.c \
 	src/cli/export/output.c \
 	src/cli/export/output.h \
+	src/cli/input/endpoint.c \
+	src/cli/input/endpoint.h \
+	src/cli/input/instance.c \
+	src/cli/input/instance.h \
+	src/cli/input/service.c \
+	src/cli/input/service.h \
+	src/cli/input/suggest.c \
+	src/cli/input/suggest.h \
 	src/cli/json.c \
 	src/cli/json.h \
 	src/cli/keepalive.c \

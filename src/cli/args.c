@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/text/nearest.h"
+#include "cli/input/suggest.h"
 
 const struct arg_row args_global[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",
@@ -63,14 +63,11 @@ static void add_rows(struct getopt_table *t, const struct arg_row *rows)
 /* Prints that `word` is an unknown option, with any similar one. Sets a->failed and returns NULL. */
 static const struct arg_row *fail_unknown(struct args *a, const char *word)
 {
-    struct nearest near;
-    nearest_init(&near, word + strspn(word, "-"));
-    for (const struct arg_row *row = a->options; row != NULL && row->key != 0; row++)
-        nearest_offer(&near, row->name);
-    for (const struct arg_row *row = args_global; row->key != 0; row++)
-        nearest_offer(&near, row->name);
-    if (nearest_best(&near) != NULL)
-        fprintf(stderr, "rollcall: unknown option %s; did you mean --%s?\n", word, nearest_best(&near));
+    const char *suggestion = suggest_option(word + strspn(word, "-"), a->options);
+    if (suggestion != NULL)
+        fprintf(stderr, "rollcall: unknown option %s; did you mean --%s?\n", word, suggestion);
+    else if (a->usage != NULL)
+        fprintf(stderr, "rollcall: unknown option %s; expected %s\n", word, a->usage);
     else
         fprintf(stderr, "rollcall: unknown option %s; use --help to list the options\n", word);
     a->failed = true;
@@ -98,6 +95,16 @@ static bool is_exact(const struct arg_row *row, const char *word)
     return row->value != NULL || word[2] == '\0'; /* Only a value may follow the letter. */
 }
 
+/* Returns true for a long option with one dash, such as -port=80 in the style of Go. getopt_long reads "-p ort=80". */
+static bool lacks_dash(const struct getopt_table *t, const char *word)
+{
+    size_t len = strcspn(word + 1, "=");
+    for (int i = 0; i < t->n; i++)
+        if (strlen(t->rows[i]->name) == len && strncmp(word + 1, t->rows[i]->name, len) == 0)
+            return true;
+    return false;
+}
+
 /* Looks up an option by its getopt_long code, which is its letter, or else LONG_ONLY plus its index. Returns the
  * option's row, or NULL if no option has this code. */
 static const struct arg_row *find_row(const struct getopt_table *t, int code)
@@ -114,7 +121,7 @@ static const struct arg_row *check_option(struct args *a, const struct getopt_ta
 {
     bool is_error = code == '?' || code == ':';
     const struct arg_row *row = find_row(t, is_error ? optopt : code);
-    if (row == NULL || !is_exact(row, word))
+    if (row == NULL || !is_exact(row, word) || lacks_dash(t, word))
         return fail_unknown(a, word);
     if (is_error)
         return fail_value(a, row);

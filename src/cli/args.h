@@ -24,6 +24,7 @@ struct args {
     int argc;
     char **argv;
     const struct arg_row *options; /* the command's own options, or NULL */
+    const char *usage;             /* synopsis for the message about an unknown option, or NULL */
     int at;
     bool stops_at_operand; /* stop parsing at the first non-option argument */
     char *value;           /* value of the option that args_next returned; points into argv */

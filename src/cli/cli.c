@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/text/nearest.h"
 #include "cli/backoff.h"
+#include "cli/input/suggest.h"
 #include "cli/screen.h"
 
 #define TIMEOUT_MAX_MS 3600000
@@ -48,58 +48,14 @@ int cli_fail_err(const struct err *e)
     return cli_fail(CLI_UNREACHABLE, "%s", e->text);
 }
 
-/* ── help ── */
-
-static void print_options(const struct arg_row *rows)
-{
-    for (; rows != NULL && rows->key != 0; rows++) {
-        char name[64];
-        if (rows->value != NULL)
-            snprintf(name, sizeof(name), "--%s %s", rows->name, rows->value);
-        else
-            snprintf(name, sizeof(name), "--%s", rows->name);
-        if (rows->letter != 0)
-            printf("  -%c, %-27s %s\n", rows->letter, name, rows->help);
-        else
-            printf("      %-27s %s\n", name, rows->help);
-    }
-}
-
-void cli_print_overview(void)
-{
-    printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n\n");
-    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++)
-        printf("  %-11s %s\n", cmd->name, cmd->summary);
-    printf("\nglobal options:\n");
-    print_options(args_global);
-    printf("\nRun `rollcall help COMMAND` for details of a command.\n"
-           "Exit status: 0 success, 1 request failed, 2 usage error, 3 server unreachable.\n");
-}
-
-void cli_print_command(const struct cli_command *cmd)
-{
-    printf("usage: rollcall %s %s\n\n%s: %s.\n", cmd->name, cmd->usage, cmd->name, cmd->summary);
-    if (cmd->details != NULL)
-        printf("%s", cmd->details);
-    if (cmd->options != NULL) {
-        printf("\noptions:\n");
-        print_options(cmd->options);
-    }
-    printf("\nglobal options:\n");
-    print_options(args_global);
-}
-
 const struct cli_command *cli_find_command(const char *name)
 {
-    struct nearest near;
-    nearest_init(&near, name);
-    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++) {
+    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++)
         if (strcmp(cmd->name, name) == 0)
             return cmd;
-        nearest_offer(&near, cmd->name);
-    }
-    if (nearest_best(&near) != NULL)
-        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, nearest_best(&near));
+    const char *suggestion = suggest_command(name);
+    if (suggestion != NULL)
+        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, suggestion);
     else
         (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; run `rollcall help` to list the commands", name);
     return NULL;
@@ -240,6 +196,8 @@ static int check_reply(const char *request, struct reply *r)
         fputs("rollcall: run `rollcall ls` to list the services\n", stderr);
     else if (reply_is_error(r, "NOLEASE"))
         fputs("rollcall: run `rollcall ls SERVICE` to list the registered instance IDs\n", stderr);
+    else if (reply_is_error(r, "BADARG unknown INFO section"))
+        fputs("rollcall: for the status of a service, run `rollcall ls SERVICE`\n", stderr);
     reply_fini(r);
     return status;
 }

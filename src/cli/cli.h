@@ -59,7 +59,11 @@ struct cli_command {
     const char *usage;             /* synopsis of the arguments */
     const char *summary;           /* one line of help, starting in lower case, without a period */
     const char *details;           /* newline-terminated text for `help COMMAND`, or NULL */
+    const char *example;           /* arguments of a typical use */
+    const char *heading;           /* the task of this and the following commands in the overview, or NULL */
     const struct arg_row *options; /* terminated by a row with key 0; may be NULL */
+    const char *common_options;    /* space-separated names that the help lists first; NULL means all */
+    const char *internal_options;  /* space-separated names that only the man page lists, or NULL */
     /* NULL for an external command: the program rollcall-NAME, beside `rollcall`, gets all other arguments and prints
      * its own help. Libraries that only such a command needs then do not slow down the others. */
     int (*run)(struct cli *cli, struct args *a);
@@ -110,11 +114,11 @@ int cli_unexpected_reply(struct reply *r);
 /* Writes the buffer to stdout and frees it. Returns CLI_OK, or CLI_REFUSED if the write fails. */
 int cli_print(struct buf *out);
 
-/* Prints the list of commands, the global options and the exit statuses to stdout. */
+/* Prints the commands by task, the global options and the exit statuses to stdout. */
 void cli_print_overview(void);
-/* Prints the help for one command to stdout: its usage, description and options, and the global options. */
+/* Prints the help for one command to stdout: its usage, description, options and example, and the global options. */
 void cli_print_command(const struct cli_command *cmd);
-/* Looks up a command. For an unknown name, prints an error with the closest match and returns NULL. */
+/* Looks up a command. For an unknown name, prints an error with a suggestion and returns NULL. */
 const struct cli_command *cli_find_command(const char *name);
 
 #endif

@@ -220,6 +220,8 @@ static const char *split_server(const char *server, char host[NI_MAXHOST])
     const char *port = CLIENT_DEFAULT_PORT;
     const char *end = server + strlen(server);
     const char *colon = strchr(server, ':');
+    if (strstr(server, "://") != NULL) /* a URL, as for Consul or Redis */
+        return NULL;
     if (server[0] == '[') {
         server++;
         end = strchr(server, ']');

@@ -145,6 +145,8 @@ static void on_registered(struct keepalive *k, struct reply *r)
         print_registered(k, r->items[1].number, r->items[2].number);
         set_unit_status("Registered as", k->id);
     }
+    if (!k->was_registered)
+        registration_warn_if_hidden(k->registration);
     k->was_registered = true;
     k->retries_all_errors = true;
 }

@@ -29,7 +29,7 @@ static int exec_external(const struct cli_command *cmd, char **argv)
 static int help(struct args *a)
 {
     const char *name = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
-    if (name == NULL) {
+    if (name == NULL || strcmp(name, "help") == 0) {
         cli_print_overview();
         return CLI_OK;
     }
@@ -68,6 +68,7 @@ static int run(struct cli *cli, int argc, char **argv)
     }
     struct args rest;
     args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->command->options);
+    rest.usage = cli->command->usage;
     return cli->command->run(cli, &rest);
 }
 

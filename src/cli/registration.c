@@ -15,6 +15,11 @@ static bool is_health_check(const char *text)
     return check_spec_parse(text, strings, &spec, NULL) == 0 && !spec.has_tag;
 }
 
+const char *registration_ttl(const char *text)
+{
+    return strcmp(text, "permanent") == 0 ? "0" : text;
+}
+
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value)
 {
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
@@ -29,13 +34,55 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK) && is_health_check(value))
         r->has_health_check = true;
     r->options[r->n_options++] = a->keyword;
-    if (value != NULL)
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_TTL))
+        r->options[r->n_options++] = registration_ttl(value);
+    else if (value != NULL)
         r->options[r->n_options++] = value;
     if (equals != NULL) {
         *equals = '\0';
         r->options[r->n_options++] = equals + 1;
     }
     return CLI_OK;
+}
+
+void registration_set_service(struct registration *r, char *name)
+{
+    char *last_dot = strrchr(name, '.');
+    bool is_absolute = last_dot != strchr(name, '.') && last_dot[1] == '\0';
+    if (is_absolute)
+        *last_dot = '\0';
+    r->service = name;
+}
+
+int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port)
+{
+    if (address == NULL && port != NULL && !endpoint_is_port(port)) {
+        address = port;
+        port = NULL;
+    }
+    r->address = address;
+    r->port = port;
+    if (address != NULL && endpoint_parse(address, &r->endpoint)) {
+        bool has_port = r->endpoint.port[0] != '\0';
+        if (has_port && port != NULL && strcmp(port, r->endpoint.port) != 0)
+            return cli_usage(cli, "unexpected \"%s\": %s already has a port", port, address);
+        if (has_port)
+            r->port = r->endpoint.port;
+        bool is_only_port = has_port && r->endpoint.address[0] == '\0';
+        r->address = is_only_port ? NULL : r->endpoint.address;
+    }
+    if (r->port != NULL)
+        return CLI_OK;
+    if (address != NULL && strchr(address, '/') != NULL)
+        return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080", address);
+    return cli_usage(cli, "missing port");
+}
+
+void registration_warn_if_hidden(const struct registration *r)
+{
+    if (!service_name_is_in_dns(r->service))
+        (void)cli_fail(CLI_OK, "warning: %s will not resolve, because DNS does not serve a service name with a dot",
+                       r->service);
 }
 
 void registration_add_renew_timeout(struct registration *r)

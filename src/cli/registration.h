@@ -6,6 +6,7 @@
 
 #include "cli/args.h"
 #include "cli/cli.h"
+#include "cli/input/endpoint.h"
 #include "spec/attribute.h"
 
 #define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
@@ -24,15 +25,26 @@
 
 struct registration {
     const char *service, *address, *port;
-    const char *renew_timeout; /* the value of --renew-timeout, or NULL */
+    struct endpoint_operand endpoint; /* storage for registration_set_endpoint */
+    const char *renew_timeout;        /* the value of --renew-timeout, or NULL */
     bool has_health_check;
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };
 
+/* Returns the value of --ttl as a duration. It may also be "permanent", which `ls` prints. */
+const char *registration_ttl(const char *text);
 /* Adds an option from REGISTRATION_ROWS, splitting NAME=VALUE in place. Prints an error and returns CLI_USAGE if it is
  * invalid. */
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
+/* Sets the service. Cuts the final dot off a full DNS name, so that the server can say which name to use. */
+void registration_set_service(struct registration *r, char *name);
+/* Sets the address, which stays NULL for this host's own, and the port. `address` may include the port, and `port` the
+ * address; either may be NULL. Both may then point into `r`. Prints an error and returns CLI_USAGE if the port is
+ * missing or a part is given twice. */
+int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port);
+/* Warns if the registered service cannot be served in DNS. */
+void registration_warn_if_hidden(const struct registration *r);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health
  * check. Call it once, after all options. */
 void registration_add_renew_timeout(struct registration *r);

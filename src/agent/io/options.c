@@ -35,14 +35,15 @@ static const struct arg_row flag_rows[] = {
 };
 
 static const struct cli_command command = {
-    "agent",
-    "[OPTIONS]",
-    "keep this host's service files and containers registered",
-    "The agent runs the health checks itself, and follows changes. After SIGTERM, its instances stay registered for a\n"
-    "restart; SIGINT deregisters them. Each option but --dry-run is also a key of [agent] in client.conf.\n"
-    "See rollcall-agent(8).\n",
-    flag_rows,
-    NULL,
+    .name = "agent",
+    .usage = "[OPTIONS]",
+    .summary = "keep this host's service files and containers registered",
+    .details = "The agent runs the health checks itself, and follows changes. After SIGTERM, its instances stay\n"
+               "registered for a restart; SIGINT deregisters them. Each option but --dry-run is also a key of\n"
+               "[agent] in client.conf.\n"
+               "See rollcall-agent(8).\n",
+    .example = "--dry-run",
+    .options = flag_rows,
 };
 
 static int parse_flags(struct cli *cli, struct args *a, struct agent_options *flags)

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cli/cmd/table.h"
+#include "cli/input/instance.h"
 
 enum { KEY_HOLD = 1 };
 
@@ -10,26 +11,41 @@ const struct arg_row deregister_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-int cli_cmd_deregister(struct cli *cli, struct args *a)
+static int print_result(const struct cli *cli, const struct instance_operand *instance, bool is_removed)
 {
-    const char *hold = NULL;
-    struct reply r;
-    while (cli_next_option(cli, a) != NULL)
-        hold = a->value;
-    int status = cli_check_operands(cli, a, 2, 2);
-    if (status != CLI_OK)
-        return status;
-    const char *const argv[] = {"DEREGISTER", a->operands[0], a->operands[1], "HOLD", hold};
-    status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
-    if (status != CLI_OK)
-        return status;
-    bool is_removed = r.number != 0;
     if (cli->is_json)
         printf("{\"removed\":%s}\n", is_removed ? "true" : "false");
     else if (is_removed)
         printf("deregistered\n");
+    else if (instance->has_id)
+        printf("instance %s of service %s was not registered\n", instance->id, instance->service);
     else
-        printf("instance %s of service %s was not registered\n", a->operands[1], a->operands[0]);
-    reply_fini(&r);
+        printf("no instance was registered at %s\n", instance->address);
     return CLI_OK;
+}
+
+int cli_cmd_deregister(struct cli *cli, struct args *a)
+{
+    const char *hold = NULL;
+    struct instance_operand instance;
+    struct reply r;
+    while (cli_next_option(cli, a) != NULL)
+        hold = a->value;
+    int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
+    if (status == CLI_OK)
+        status = instance_search(cli, a->operands, a->n_operands, &instance);
+    if (status != CLI_OK)
+        return status;
+    bool is_address_unused = !instance.has_id && instance.address != NULL;
+    if (is_address_unused && hold == NULL)
+        return print_result(cli, &instance, false);
+    if (!instance.has_id)
+        return instance_fail_missing(cli, &instance);
+    const char *const argv[] = {"DEREGISTER", instance.service, instance.id, "HOLD", hold};
+    status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
+    if (status != CLI_OK)
+        return status;
+    status = print_result(cli, &instance, r.number != 0);
+    reply_fini(&r);
+    return status;
 }

@@ -5,6 +5,8 @@
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
+#include "cli/input/endpoint.h"
+#include "cli/input/instance.h"
 #include "spec/spec.h"
 
 enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_REASON };
@@ -19,6 +21,7 @@ const struct arg_row drain_options[] = {
 
 struct drain_request {
     const char *host; /* NULL to drain the instance that the operands name */
+    struct endpoint_operand host_buffer;
     const char *reason;
     bool is_off, should_wait;
 };
@@ -45,11 +48,14 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         else if (option->key == KEY_REASON)
             request->reason = a->value;
         else if (request->host == NULL)
-            request->host = a->value;
+            request->host = endpoint_host(a->value, &request->host_buffer);
         else
             return cli_usage(cli, "--host is given twice");
-    int n_operands = request->host != NULL ? 0 : 2;
-    int status = cli_check_operands(cli, a, n_operands, n_operands);
+    int status;
+    if (request->host != NULL)
+        status = cli_check_operands(cli, a, 0, 0);
+    else
+        status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;
     if (request->is_off && request->should_wait)
@@ -62,7 +68,11 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
 
 static int drain_instance(struct cli *cli, const struct args *a, bool is_off, struct reply *out)
 {
-    const char *const argv[] = {"DRAIN", a->operands[0], a->operands[1], "OFF"};
+    struct instance_operand instance;
+    int status = instance_find(cli, a->operands, a->n_operands, &instance);
+    if (status != CLI_OK)
+        return status;
+    const char *const argv[] = {"DRAIN", instance.service, instance.id, "OFF"};
     return cli_request(cli, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
 }
 

@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "cli/cmd/table.h"
+#include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/overrides.h"
 #include "cli/screen.h"
@@ -122,6 +123,8 @@ int cli_cmd_events(struct cli *cli, struct args *a)
         else
             request.count = a->value;
     int status = cli_check_operands(cli, a, 0, 1);
+    if (status == CLI_OK && a->n_operands > 0)
+        status = service_operand_shorten(cli, a->operands[0]);
     if (status != CLI_OK)
         return status;
     if (a->n_operands > 0)

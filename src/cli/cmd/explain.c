@@ -1,8 +1,13 @@
 /* rollcall explain: shows why a name does or does not resolve. */
+#include <stdio.h>
+#include <string.h>
+
 #include "base/buf.h"
 #include "cli/cmd/table.h"
+#include "cli/input/instance.h"
 #include "cli/json.h"
 #include "cli/screen.h"
+#include "spec/spec.h"
 
 static void write_line(const char *indent, const char *text, struct buf *out)
 {
@@ -26,14 +31,41 @@ static void write_text(const struct reply *explanation, struct buf *out)
         write_line("  ", reply_field_text(&instances->items[i], "text", "?"), out);
 }
 
+/* Returns true for an IP address or for anything with a port. */
+static bool is_endpoint(const char *text)
+{
+    struct address address;
+    return strchr(text, ':') != NULL || (address_parse(text, &address, NULL) == 0 && address.host == NULL);
+}
+
+/* Asks for the explanation of a name, or of the name of the instance that the operands identify. */
+static int request(struct cli *cli, const struct args *a, struct reply *out)
+{
+    struct instance_operand instance = {.has_id = false};
+    char instance_name[sizeof(instance.id) + sizeof(instance.service)];
+    const char *name = a->operands[0];
+    int status = CLI_OK;
+    if (a->n_operands > 1 || is_endpoint(name))
+        status = instance_find(cli, a->operands, a->n_operands, &instance);
+    else if (instance_id_check(name, NULL) == 0)
+        status = instance_search(cli, a->operands, 1, &instance);
+    if (status != CLI_OK)
+        return status;
+    if (instance.has_id) {
+        snprintf(instance_name, sizeof(instance_name), "%s.%s", instance.id, instance.service);
+        name = instance_name;
+    }
+    return cli_request(cli, (const char *[]){"EXPLAIN", name}, 2, REPLY_LIST, out);
+}
+
 int cli_cmd_explain(struct cli *cli, struct args *a)
 {
     struct reply explanation;
     struct buf out;
-    int status = cli_check_operands(cli, a, 1, 1);
+    int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;
-    status = cli_request(cli, (const char *[]){"EXPLAIN", a->operands[0]}, 2, REPLY_LIST, &explanation);
+    status = request(cli, a, &explanation);
     if (status != CLI_OK)
         return status;
     buf_init(&out, 0);

@@ -7,6 +7,7 @@
 #include "base/text/nearest.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
+#include "cli/input/service.h"
 #include "cli/signals.h"
 
 #define DOMAIN_MAX          120 /* the same limit as in rollcalld */
@@ -108,8 +109,7 @@ static int read_minimum(struct export *x, char *value)
 {
     char *equals = strchr(value, '=');
     const char *digits = equals != NULL ? equals + 1 : value;
-    const char *service = NULL;
-    struct err e = {.code = 0};
+    char *service = NULL;
     size_t len = strlen(digits);
     if (len == 0 || len > 9 || strspn(digits, "0123456789") != len)
         return cli_usage(x->cli, "invalid --min-instances \"%s\": expected a number or SERVICE=number", value);
@@ -118,8 +118,6 @@ static int read_minimum(struct export *x, char *value)
     if (equals != NULL) {
         *equals = '\0';
         service = value;
-        if (service_name_check(service, &e) != 0)
-            return cli_usage(x->cli, "invalid --min-instances: %s", e.text);
     }
     x->minimums[x->n_minimums++] = (struct export_minimum){service, strtoul(digits, NULL, 10)};
     return CLI_OK;
@@ -171,15 +169,36 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
 
 /* ── command ── */
 
+/* Replaces a DNS name in `text` with its service, and validates that. Prints any error and returns an exit status. */
+static int read_service(struct export *x, char *text)
+{
+    struct err e = {.code = 0};
+    int status = service_operand_shorten(x->cli, text);
+    if (status == CLI_OK && service_name_check(text, &e) != 0)
+        return cli_usage(x->cli, "%s", e.text);
+    return status;
+}
+
+/* Reads the services of --min-instances, which has to wait until the options have selected the server. */
+static int read_minimum_services(struct export *x)
+{
+    int status = CLI_OK;
+    for (size_t i = 0; i < x->n_minimums && status == CLI_OK; i++)
+        if (x->minimums[i].service != NULL)
+            status = read_service(x, x->minimums[i].service);
+    return status;
+}
+
 /* Parses the operands: service names, then the optional command after `--`. The caller frees x->command. Prints any
  * error and returns an exit status. */
 static int read_operands(struct export *x, struct args *a)
 {
     size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_operands;
-    struct err e = {.code = 0};
-    for (size_t i = 0; i < n; i++)
-        if (service_name_check(a->operands[i], &e) != 0)
-            return cli_usage(x->cli, "%s", e.text);
+    for (size_t i = 0; i < n; i++) {
+        int status = read_service(x, a->operands[i]);
+        if (status != CLI_OK)
+            return status;
+    }
     x->names = (const char *const *)a->operands;
     x->n_names = n;
     x->options.is_unlisted = n == 0;
@@ -275,6 +294,8 @@ int cli_cmd_export(struct cli *cli, struct args *a)
         return CLI_USAGE;
     buf_init(&x.last_warnings, 0);
     int status = read_operands(&x, a);
+    if (status == CLI_OK)
+        status = read_minimum_services(&x);
     if (status == CLI_OK)
         status = check_options(&x, seen);
     if (status == CLI_OK)

@@ -3,8 +3,10 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "cli/cmd/table.h"
+#include "cli/input/endpoint.h"
 #include "cli/json.h"
 #include "cli/registrar.h"
+#include "cli/registration.h"
 
 /* Stands for this host's address in a dry run, which needs no server. No real instance has it (RFC 5737). */
 #define DRY_RUN_ADDRESS "192.0.2.255"
@@ -79,6 +81,7 @@ int cli_cmd_import(struct cli *cli, struct args *a)
 {
     struct registrar r = {.cli = cli, .may_use_own_address = true};
     const char *address = NULL;
+    struct endpoint_operand endpoint;
     bool is_dry_run = false;
     uint64_t ms;
     const struct arg_row *row;
@@ -86,9 +89,9 @@ int cli_cmd_import(struct cli *cli, struct args *a)
         if (row->key == KEY_DRY_RUN)
             is_dry_run = true;
         else if (row->key == KEY_ADDRESS)
-            address = a->value;
-        else if (duration_parse(a->value, &ms) == 0)
-            r.ttl = a->value;
+            address = endpoint_parse(a->value, &endpoint) ? endpoint.address : a->value;
+        else if (duration_parse(registration_ttl(a->value), &ms) == 0)
+            r.ttl = registration_ttl(a->value);
         else
             return cli_usage(cli, "invalid --ttl \"%s\": expected a duration such as 30s or 5m, or 0 for permanent",
                              a->value);

@@ -6,9 +6,12 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "cli/cmd/table.h"
+#include "cli/input/endpoint.h"
+#include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/owners.h"
 #include "cli/screen.h"
+#include "spec/spec.h"
 
 enum { KEY_HOST = 1, KEY_OVERRIDES };
 
@@ -52,7 +55,7 @@ static void write_states(const struct reply *service, struct buf *out)
 }
 
 /* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing or
- * unresolved, protection mode, and the regions whose traffic spills over to others. */
+ * unresolved, a name that DNS cannot serve, protection mode, and the regions whose traffic spills over to others. */
 static void write_issues(const struct reply *service, struct buf *out)
 {
     const struct reply *spillover = reply_field_list(service, "spillover");
@@ -65,6 +68,10 @@ static void write_issues(const struct reply *service, struct buf *out)
     if (n_unresolved > 0) {
         separate(out, ", ");
         buf_printf(out, "%lld unresolved", (long long)n_unresolved);
+    }
+    if (!service_name_is_in_dns(reply_field_text(service, "name", ""))) {
+        separate(out, ", ");
+        buf_puts(out, "not in DNS (dot in the name)");
     }
     if (protection_ms > 0) {
         separate(out, ", ");
@@ -163,7 +170,7 @@ static bool has_tag(const struct reply *instance, const char *tag)
 {
     const struct reply *tags = reply_field_list(instance, "tags");
     for (size_t k = 0; k < tags->n; k++)
-        if (strcmp(reply_text(&tags->items[k], ""), tag) == 0)
+        if (label_equal(reply_text(&tags->items[k], ""), tag))
             return true;
     return false;
 }
@@ -399,24 +406,52 @@ static void append_expired(const struct cli *cli, struct reply *list)
 /* What `rollcall ls` lists, and the request for it. */
 struct ls_request {
     enum { LS_SERVICES, LS_INSTANCES, LS_HOST, LS_OVERRIDES } kind;
-    const char *service; /* for LS_INSTANCES */
+    const char *operand;            /* or NULL */
+    struct service_operand service; /* for LS_INSTANCES */
+    struct endpoint_operand host_buffer;
     const char *argv[3];
     size_t argc;
 };
 
-/* Determines from the command line what to list, and builds the request. Returns CLI_OK, or CLI_USAGE after printing an
- * error. */
+static void request_host(struct ls_request *request, const char *text)
+{
+    request->kind = LS_HOST;
+    request->argv[0] = "HOST";
+    request->argv[1] = endpoint_host(text, &request->host_buffer);
+    request->argc = 2;
+}
+
+/* Builds the request for an operand, which is a service, one of its DNS names, or else an address. */
+static int parse_operand(struct cli *cli, const char *operand, struct ls_request *out)
+{
+    int status = service_operand_parse(cli, operand, &out->service);
+    if (status != CLI_OK)
+        return status;
+    out->operand = operand;
+    bool may_be_address = !out->service.is_dns_name && strpbrk(operand, ".:") != NULL;
+    if (may_be_address && !service_is_registered(cli, operand)) {
+        request_host(out, operand);
+    } else {
+        out->kind = LS_INSTANCES;
+        out->argc = client_list_request(out->service.name, out->argv);
+    }
+    return CLI_OK;
+}
+
+/* Determines from the command line what to list, and builds the request. Prints any error and returns an exit
+ * status. */
 static int parse_request(struct cli *cli, struct args *a, struct ls_request *out)
 {
     const struct arg_row *option = cli_next_option(cli, a);
+    *out = (struct ls_request){.kind = LS_SERVICES, .argv = {"LIST"}, .argc = 1};
     if (option == NULL) {
-        const char *service = a->n_operands > 0 ? a->operands[0] : NULL;
-        *out = (struct ls_request){.kind = service != NULL ? LS_INSTANCES : LS_SERVICES, .service = service};
-        out->argc = client_list_request(service, out->argv);
-        return cli_check_operands(cli, a, 0, 1);
+        int status = cli_check_operands(cli, a, 0, 1);
+        if (status != CLI_OK || a->n_operands == 0)
+            return status;
+        return parse_operand(cli, a->operands[0], out);
     }
     if (option->key == KEY_HOST)
-        *out = (struct ls_request){.kind = LS_HOST, .argv = {"HOST", a->value}, .argc = 2};
+        request_host(out, a->value);
     else
         *out = (struct ls_request){.kind = LS_OVERRIDES, .argv = {"OVERRIDE"}, .argc = 1};
     if (cli_next_option(cli, a) != NULL)
@@ -424,11 +459,29 @@ static int parse_request(struct cli *cli, struct args *a, struct ls_request *out
     return cli_check_operands(cli, a, 0, 0);
 }
 
+/* Removes the instances that have `label` neither as their ID nor as a tag. */
+static void keep_labelled(struct reply *instances, const char *label)
+{
+    size_t n_kept = 0;
+    for (size_t i = 0; i < instances->n; i++) {
+        struct reply *instance = &instances->items[i];
+        if (label_equal(reply_field_text(instance, "id", ""), label) || has_tag(instance, label))
+            instances->items[n_kept++] = *instance;
+        else
+            reply_fini(instance);
+    }
+    instances->n = n_kept;
+}
+
 /* Appends the table for the kind of request. For an empty list of services or instances, prints a note to stderr
  * instead. The table of instances makes further requests to the server. */
 static void write_text(const struct cli *cli, const struct ls_request *request, const struct reply *list,
                        bool is_cluster, struct buf *out)
 {
+    if (list->n == 0 && request->operand != NULL) {
+        fprintf(stderr, "no instances of %s; see `rollcall explain`\n", request->operand);
+        return;
+    }
     switch (request->kind) {
     case LS_SERVICES:
         if (list->n == 0)
@@ -437,10 +490,7 @@ static void write_text(const struct cli *cli, const struct ls_request *request, 
             write_services(list, out);
         break;
     case LS_INSTANCES:
-        if (list->n == 0)
-            fprintf(stderr, "no instances of %s; see `rollcall explain`\n", request->service);
-        else
-            write_instances(cli, request->service, list, is_cluster, out);
+        write_instances(cli, request->service.name, list, is_cluster, out);
         break;
     case LS_HOST:
         write_host(list, out);
@@ -466,8 +516,10 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     reply_trim_padding(&list);
     if (request.kind == LS_SERVICES)
         append_expired(cli, &list);
+    if (request.service.label[0] != '\0')
+        keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
-        is_cluster = owners_fetch(cli, request.service, &list);
+        is_cluster = owners_fetch(cli, request.service.name, &list);
     buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &list);

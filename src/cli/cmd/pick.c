@@ -2,6 +2,7 @@
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"
+#include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/screen.h"
 
@@ -38,21 +39,28 @@ static void write_pick(const struct cli *cli, const struct reply *r, struct buf 
 
 int cli_cmd_pick(struct cli *cli, struct args *a)
 {
-    const char *argv[6] = {"PICK"};
+    const char *argv[8] = {"PICK"};
     size_t n = 2;
     const struct arg_row *row;
+    struct service_operand service;
     struct reply r;
     struct buf out;
     while ((row = cli_next_option(cli, a)) != NULL) {
-        if (n + 2 > sizeof(argv) / sizeof(argv[0]))
+        if (n == 6) /* The last two are for the tag in a DNS name. */
             return cli_usage(cli, "unexpected --%s: give --tag and --port at most once each", row->name);
         argv[n++] = row->key == KEY_TAG ? "TAG" : "PORT";
         argv[n++] = a->value;
     }
     int status = cli_check_operands(cli, a, 1, 1);
+    if (status == CLI_OK)
+        status = service_operand_parse(cli, a->operands[0], &service);
     if (status != CLI_OK)
         return status;
-    argv[1] = a->operands[0];
+    argv[1] = service.name;
+    if (service.label[0] != '\0') {
+        argv[n++] = "TAG";
+        argv[n++] = service.label;
+    }
     status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;

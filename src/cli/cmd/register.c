@@ -1,6 +1,6 @@
 /* rollcall register: registers an instance. With --keep, renews its lease until a signal stops the command. */
+#include <fnmatch.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"
@@ -50,6 +50,7 @@ static int register_once(struct cli *cli, const struct registration *r)
         status = cli_expect(&reply, REPLY_LIST, 3);
     if (status != CLI_OK)
         return status;
+    registration_warn_if_hidden(r);
     const char *id = reply_text(&reply.items[0], "");
     long long lease_s = reply.items[1].number;
     buf_init(&out, 0);
@@ -88,12 +89,6 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
     return register_once(cli, &r);
 }
 
-/* No address consists of digits alone, so this tells "SERVICE PORT" from "SERVICE ADDRESS". */
-static bool is_number(const char *text)
-{
-    return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0';
-}
-
 int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
@@ -109,18 +104,18 @@ int cli_cmd_register(struct cli *cli, struct args *a)
         if (registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
+    if (a->n_operands == 1 && fnmatch("*.json", a->operands[0], 0) == 0)
+        return cli_usage(cli, "for a service file, run `rollcall import %s`", a->operands[0]);
     if (cli_check_operands(cli, a, 2, 3) != CLI_OK)
         return CLI_USAGE;
-    bool has_address = a->n_operands == 3;
-    if (!has_address && !is_number(a->operands[1]))
-        return cli_usage(cli, "missing port");
+    const char *address = a->n_operands == 3 ? a->operands[1] : NULL;
+    if (registration_set_endpoint(cli, &r, address, a->operands[a->n_operands - 1]) != CLI_OK)
+        return CLI_USAGE;
     if (is_session && !should_keep)
         return cli_usage(cli, "--session requires --keep, which holds the connection open");
-    r.service = a->operands[0];
-    r.port = a->operands[a->n_operands - 1];
-    if (!has_address)
+    registration_set_service(&r, a->operands[0]);
+    if (r.address == NULL)
         return register_own_address(cli, r, should_keep);
-    r.address = a->operands[1];
     if (should_keep)
         return keep_registered(cli, &r, NULL);
     return register_once(cli, &r);

@@ -2,14 +2,18 @@
 #include <stdio.h>
 
 #include "cli/cmd/table.h"
+#include "cli/input/instance.h"
 
 int cli_cmd_renew(struct cli *cli, struct args *a)
 {
     struct reply r;
-    int status = cli_check_operands(cli, a, 2, 2);
+    struct instance_operand instance;
+    int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
+    if (status == CLI_OK)
+        status = instance_find(cli, a->operands, a->n_operands, &instance);
     if (status != CLI_OK)
         return status;
-    const char *const argv[] = {"RENEW", a->operands[0], a->operands[1]};
+    const char *const argv[] = {"RENEW", instance.service, instance.id};
     status = cli_request(cli, argv, 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;

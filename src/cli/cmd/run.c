@@ -72,7 +72,7 @@ static int parse_option(struct run *r, const struct arg_row *row, char *value)
 {
     switch (row->key) {
     case KEY_SERVICE:
-        r->registration.service = value;
+        registration_set_service(&r->registration, value);
         return CLI_OK;
     case KEY_ADDRESS:
         r->registration.address = value;
@@ -100,8 +100,12 @@ static int read_options(struct run *r, struct args *a)
             return CLI_USAGE;
     if (a->failed)
         return CLI_USAGE;
-    if (r->registration.service == NULL || r->registration.port == NULL)
+    struct registration *registration = &r->registration;
+    bool has_endpoint = registration->port != NULL || registration->address != NULL;
+    if (registration->service == NULL || !has_endpoint)
         return cli_usage(r->cli, "--service and --port are required");
+    if (registration_set_endpoint(r->cli, registration, registration->address, registration->port) != CLI_OK)
+        return CLI_USAGE;
     if (a->dashes < 0 && a->at < a->argc)
         return cli_usage(r->cli, "missing -- before the command \"%s\"", a->argv[a->at]);
     if (a->n_operands == 0)

@@ -3,6 +3,8 @@
 #include <stdio.h>
 
 #include "cli/cmd/table.h"
+#include "cli/input/instance.h"
+#include "cli/input/service.h"
 
 enum { KEY_WEIGHT = 1, KEY_PRIORITY, KEY_ANSWER, KEY_RESET, KEY_END };
 
@@ -43,6 +45,27 @@ static void print_result(const struct cli *cli, const char *service, bool is_res
     reply_fini(&explanation);
 }
 
+/* Finds the instance or the service that the command is about. A single operand can be either. */
+static int find_target(struct cli *cli, struct args *a, const char *const values[KEY_END], bool is_reset,
+                       struct instance_operand *out)
+{
+    if (a->n_operands > 1 || values[KEY_WEIGHT] != NULL || values[KEY_PRIORITY] != NULL)
+        return instance_find(cli, a->operands, a->n_operands, out);
+    bool has_answer = values[KEY_ANSWER] != NULL;
+    if (is_reset == has_answer)
+        return cli_usage(cli, "without an instance ID, give either --answer or --reset");
+    if (has_answer) {
+        int status = service_operand_shorten(cli, a->operands[0]);
+        snprintf(out->service, sizeof(out->service), "%s", a->operands[0]);
+        return status;
+    }
+    int status = instance_search(cli, a->operands, 1, out);
+    if (status != CLI_OK || out->has_id)
+        return status;
+    bool may_be_service = out->address == NULL || host_name_is_valid(out->address);
+    return may_be_service ? CLI_OK : instance_fail_missing(cli, out);
+}
+
 int cli_cmd_set(struct cli *cli, struct args *a)
 {
     const char *values[KEY_END] = {NULL};
@@ -54,19 +77,17 @@ int cli_cmd_set(struct cli *cli, struct args *a)
             return cli_usage(cli, "--%s may be given only once", row->name);
         else
             values[row->key] = a->value;
-    if (cli_check_operands(cli, a, 1, 2) != CLI_OK)
-        return CLI_USAGE;
-    bool has_id = a->n_operands == 2;
-    if (!has_id && (values[KEY_WEIGHT] != NULL || values[KEY_PRIORITY] != NULL))
-        return cli_usage(cli, "missing instance ID");
-    bool has_answer = values[KEY_ANSWER] != NULL;
-    if (!has_id && is_reset == has_answer)
-        return cli_usage(cli, "without an instance ID, give either --answer or --reset");
+    struct instance_operand target = {.has_id = false};
+    int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
+    if (status == CLI_OK)
+        status = find_target(cli, a, values, is_reset, &target);
+    if (status != CLI_OK)
+        return status;
 
-    const char *argv[3 + 2 * KEY_END] = {"OVERRIDE", a->operands[0]};
+    const char *argv[3 + 2 * KEY_END] = {"OVERRIDE", target.service};
     size_t n = 2;
-    if (has_id)
-        argv[n++] = a->operands[1];
+    if (target.has_id)
+        argv[n++] = target.id;
     for (const struct arg_row *row = set_options; row->name != NULL; row++) {
         if (values[row->key] != NULL) {
             argv[n++] = row->name;
@@ -76,8 +97,8 @@ int cli_cmd_set(struct cli *cli, struct args *a)
     if (is_reset)
         argv[n++] = "RESET";
     struct reply r;
-    int status = cli_request(cli, argv, n, REPLY_NUMBER, &r);
+    status = cli_request(cli, argv, n, REPLY_NUMBER, &r);
     if (status == CLI_OK)
-        print_result(cli, a->operands[0], is_reset, r.number);
+        print_result(cli, target.service, is_reset, r.number);
     return status;
 }

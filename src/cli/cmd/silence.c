@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "cli/cmd/table.h"
+#include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/screen.h"
 
@@ -78,6 +79,9 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
         return list_silences(cli);
     if (a->n_operands == 1)
         return cli_usage(cli, "missing duration");
+    status = service_operand_shorten(cli, a->operands[0]);
+    if (status != CLI_OK)
+        return status;
     const char *const argv[] = {"SILENCE", a->operands[0], a->operands[1], note};
     status = cli_request(cli, argv, 4, REPLY_TEXT, &r);
     if (status != CLI_OK)

@@ -15,7 +15,7 @@
 
 /* One --min-instances requirement. */
 struct export_minimum {
-    const char *service; /* the service to count, or NULL to count all exported services */
+    char *service; /* the service to count, or NULL to count all exported services */
     uint64_t count;
 };
 

@@ -172,6 +172,18 @@ def test_help_covers_every_command(server):
     assert plain("--version").stdout.startswith("rollcall ")
 
 
+def test_help_puts_the_common_case_first():
+    overview = plain("--help").stdout
+    assert "\nregister instances:\n  register " in overview and "\ntroubleshoot:\n  explain " in overview
+    for command in ("register", "run"):
+        page = plain("help", command).stdout
+        places = [page.index(text) for text in ("\noptions:", " --check SPEC", f"\nexample:\n  rollcall {command} ",
+                                                "\nmore options:", " --weight N", "\nglobal options:", "rollcall(1)")]
+        assert places == sorted(places) and page.count(" --weight N") == 1
+        assert not [name for name in ("--author", "--client", "--node", "--bound", "--own-address") if name in page]
+    assert "more options" not in plain("help", "drain").stdout
+
+
 @pytest.mark.parametrize("command", EXTERNAL_COMMANDS)
 def test_external_command_runs_the_program_beside_the_client(tmp_path, command):
     (tmp_path / "bin").mkdir()

@@ -354,7 +354,7 @@ def test_invalid_input_changes_nothing(server):
                           ("set web a --priority 65536", "0 to 65535"), ("set web a", "give a weight"),
                           ("set web a --reset --weight 2", "only reset"), ("set web a --weight 2 --weight 3", "once"),
                           *((f"{command} --host={host}", "invalid address") for command in ("ls", "drain")
-                            for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "",
+                            for host in ("10.0.0", "10.0.0.256", "10.0.0.1:x", "10.0.0.0/8", "0.0.0.0", "",
                                          "10.0.0.l", "1O.0.0.1x")),
                           ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
                           ("set web --answer even", "expected auto, balanced"), ("set wbe --answer all", '"wbe"'),

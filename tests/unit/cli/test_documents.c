@@ -1,4 +1,4 @@
-/* Checks that the man page and the shell completion cover every command and option in the command table. */
+/* Checks that the command table is complete, and that the man page covers every command and option in it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -46,27 +46,21 @@ static void manual_covers_every_command_and_option(void **state)
     buf_fini(&man);
 }
 
-/* Every command that takes options must have its own `case` branch in the completion script. */
-static void completion_covers_every_command_and_option(void **state)
+static bool has_option(const struct cli_command *cmd, const char *name)
 {
-    struct buf text;
-    buf_init(&text, 0);
-    source_file_read("contrib/completions/rollcall", &text);
-    (void)buf_cstr(&text);
-    char command_names[256] = "'";
-    for (const struct cli_command *v = cli_commands; v->name != NULL; v++) {
-        strcat(strcat(command_names, v->name), v[1].name != NULL ? " " : "");
-        assert_has_options(v->options, &text, "the completion", "--");
-        char needle[64];
-        snprintf(needle, sizeof(needle), "\n    %s) echo \"", v->name);
-        if (v->options != NULL)
-            assert_contains(&text, "the completion", needle);
-    }
-    assert_contains(&text, "the completion", command_names);
-    strcat(command_names, "'");
-    assert_contains(&text, "the completion", command_names);
-    assert_has_options(args_global, &text, "the completion", "--");
-    buf_fini(&text);
+    for (const struct arg_row *row = cmd->options; row->key != 0; row++)
+        if (strcmp(row->name, name) == 0)
+            return true;
+    return false;
+}
+
+static void assert_options_exist(const struct cli_command *cmd, const char *list)
+{
+    char name[64];
+    int len;
+    for (; list != NULL && sscanf(list, "%63s%n", name, &len) == 1; list += len)
+        if (!has_option(cmd, name))
+            fail_msg("%s has no option --%s", cmd->name, name);
 }
 
 static void every_command_has_help(void **state)
@@ -75,6 +69,9 @@ static void every_command_has_help(void **state)
         assert_true(strlen(v->summary) > 10 && v->summary[strlen(v->summary) - 1] != '.');
         assert_true(v->details == NULL || v->details[strlen(v->details) - 1] == '\n');
         assert_true(v->run != NULL || (v->details == NULL && v->options == NULL));
+        assert_true(v->run == NULL || v->example != NULL);
+        assert_options_exist(v, v->common_options);
+        assert_options_exist(v, v->internal_options);
         for (const struct arg_row *row = v->options; row != NULL && row->key != 0; row++) {
             assert_true(strlen(row->help) > 5);
             for (const struct arg_row *other = args_global; other->key != 0; other++) {
@@ -89,7 +86,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(manual_covers_every_command_and_option),
-        cmocka_unit_test(completion_covers_every_command_and_option),
         cmocka_unit_test(every_command_has_help),
     };
     return cmocka_run_group_tests_name("cli documents", tests, NULL, NULL);

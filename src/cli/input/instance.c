@@ -1,0 +1,264 @@
+/* See instance.h. The protocol identifies instances only by service and ID, so the client searches the listings. */
+#include "cli/input/instance.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "cli/input/endpoint.h"
+#include "cli/input/service.h"
+#include "cli/screen.h"
+#include "spec/spec.h"
+
+#define CANDIDATES_MAX 20 /* listed in an error message */
+
+/* An instance matches if it has the ID, or else the address and the port. An empty part of `endpoint` matches all. */
+struct instance_query {
+    const char *id; /* or NULL */
+    struct endpoint_operand endpoint;
+    size_t n_matches;
+    struct buf candidates;          /* one line for each of the first matches */
+    struct instance_operand *match; /* receives the last match */
+};
+
+/* ── matching ── */
+
+/* Returns true if `text`, which may be a v4,v6 pair, includes all of `wanted`. */
+static bool includes_address(const char *text, const struct address *wanted)
+{
+    struct address address;
+    if (address_parse(text, &address, NULL) != 0)
+        return false;
+    if (wanted->host != NULL)
+        return address.host != NULL && label_equal(address.host, wanted->host);
+    if (wanted->has_v4 && (!address.has_v4 || memcmp(address.v4, wanted->v4, sizeof(address.v4)) != 0))
+        return false;
+    return !wanted->has_v6 || (address.has_v6 && memcmp(address.v6, wanted->v6, sizeof(address.v6)) == 0);
+}
+
+/* Besides the registered address, considers those that `pick` may print: of the host name, and for other regions. */
+static bool has_address(const struct reply *instance, const char *text)
+{
+    const struct reply *resolved = reply_field_list(instance, "resolved");
+    const struct reply *by_region = reply_field_list(instance, "region_addresses");
+    struct address wanted;
+    if (address_parse(text, &wanted, NULL) != 0)
+        return false;
+    for (size_t i = 0; i < resolved->n; i++)
+        if (includes_address(reply_text(&resolved->items[i], ""), &wanted))
+            return true;
+    for (size_t i = 1; i < by_region->n; i += 2)
+        if (includes_address(reply_text(&by_region->items[i], ""), &wanted))
+            return true;
+    return includes_address(reply_field_text(instance, "address", ""), &wanted);
+}
+
+static bool has_port(const struct reply *instance, const char *text)
+{
+    const struct reply *named = reply_field_list(instance, "ports");
+    long port = strtol(text, NULL, 10);
+    for (size_t i = 0; i < named->n; i++)
+        if (reply_field_number(&named->items[i], "number", -1) == port)
+            return true;
+    return reply_field_number(instance, "port", -1) == port;
+}
+
+static bool matches(const struct instance_query *s, const struct reply *instance)
+{
+    if (s->id != NULL)
+        return label_equal(reply_field_text(instance, "id", ""), s->id);
+    if (s->endpoint.port[0] != '\0' && !has_port(instance, s->endpoint.port))
+        return false;
+    return s->endpoint.address[0] == '\0' || has_address(instance, s->endpoint.address);
+}
+
+/* ── searching ── */
+
+static void add_candidate(struct buf *out, const char *service, const char *id, const struct reply *instance)
+{
+    buf_printf(out, "  %s %s  ", service, id);
+    screen_endpoint(out, reply_field_text(instance, "address", "?"), reply_field_number(instance, "port", 0));
+    buf_putc(out, '\n');
+}
+
+/* Records the matches in a reply to LIST SERVICE, and frees the reply. */
+static void search_listing(struct instance_query *s, const char *service, struct reply *instances)
+{
+    reply_trim_padding(instances);
+    for (size_t i = 0; i < instances->n; i++) {
+        const struct reply *instance = &instances->items[i];
+        const char *id = reply_field_text(instance, "id", "");
+        bool is_printable = service_name_check(service, NULL) == 0 && instance_id_check(id, NULL) == 0;
+        if (!is_printable || !matches(s, instance))
+            continue;
+        s->n_matches++;
+        if (s->n_matches <= CANDIDATES_MAX)
+            add_candidate(&s->candidates, service, id, instance);
+        snprintf(s->match->service, sizeof(s->match->service), "%s", service);
+        snprintf(s->match->id, sizeof(s->match->id), "%s", id);
+        s->match->has_id = true;
+    }
+    reply_fini(instances);
+}
+
+static int search_service(struct cli *cli, struct instance_query *s, const char *service)
+{
+    const char *argv[3];
+    struct reply instances;
+    int status = cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &instances);
+    if (status == CLI_OK)
+        search_listing(s, service, &instances);
+    return status;
+}
+
+static int search_all_services(struct cli *cli, struct instance_query *s)
+{
+    const char *argv[3];
+    struct reply services, instances;
+    struct client c;
+    struct err e = {.code = 0};
+    int status = cli_request(cli, argv, client_list_request(NULL, argv), REPLY_LIST, &services);
+    if (status != CLI_OK)
+        return status;
+    reply_trim_padding(&services);
+    client_init(&c, &cli->client);
+    if (client_open(&c, &e) != 0)
+        status = cli_fail_err(&e);
+    for (size_t i = 0; i < services.n && status == CLI_OK; i++) {
+        const char *service = reply_field_text(&services.items[i], "name", "");
+        status = cli_call(&c, argv, client_list_request(service, argv), &instances);
+        if (status == CLI_OK)
+            search_listing(s, service, &instances);
+    }
+    client_close(&c);
+    reply_fini(&services);
+    return status;
+}
+
+static void print_candidates(struct instance_query *s)
+{
+    if (s->n_matches > CANDIDATES_MAX)
+        buf_printf(&s->candidates, "  and %zu more\n", s->n_matches - CANDIDATES_MAX);
+    fputs(buf_cstr(&s->candidates), stderr);
+}
+
+/* Searches one service, or all if `service` is NULL, for `operand`. Fails if it is ambiguous. */
+static int search_unique(struct cli *cli, struct instance_query *s, const char *service, const char *operand)
+{
+    buf_init(&s->candidates, 0);
+    int status = service != NULL ? search_service(cli, s, service) : search_all_services(cli, s);
+    if (status == CLI_OK && s->n_matches > 1) {
+        status =
+            cli_fail(CLI_USAGE, "%s matches %zu instances; give the service and the ID of one:", operand, s->n_matches);
+        print_candidates(s);
+    }
+    buf_fini(&s->candidates);
+    return status;
+}
+
+/* ── the forms of the operands ── */
+
+/* Returns true if `text` is a valid address, a port after a colon, or both. */
+static bool parse_endpoint(const char *text, struct endpoint_operand *out)
+{
+    struct address address;
+    if (!endpoint_parse(text, out))
+        return false;
+    if (out->address[0] == '\0')
+        return out->port[0] != '\0';
+    return address_parse(out->address, &address, NULL) == 0;
+}
+
+static int set_id(struct instance_operand *out, const char *id)
+{
+    snprintf(out->id, sizeof(out->id), "%s", id);
+    out->has_id = true;
+    return CLI_OK;
+}
+
+/* Handles a single operand. */
+static int search_alone(struct cli *cli, const char *operand, struct instance_operand *out)
+{
+    struct instance_query s = {.match = out};
+    struct service_operand name;
+    bool is_endpoint = parse_endpoint(operand, &s.endpoint);
+    int status = service_operand_parse(cli, is_endpoint ? s.endpoint.address : operand, &name);
+    if (status != CLI_OK)
+        return status;
+    strcpy(out->service, name.name);
+    if (name.label[0] != '\0')
+        return set_id(out, name.label);
+    /* With a port, the DNS name of a service can be the address of an alias. */
+    bool is_service = name.is_dns_name ? s.endpoint.port[0] == '\0' : service_is_registered(cli, operand);
+    bool is_id = instance_id_check(operand, NULL) == 0;
+    if (is_service || (!is_id && !is_endpoint))
+        return CLI_OK;
+    if (is_id)
+        s.id = operand;
+    else if (!name.is_dns_name)
+        out->address = operand;
+    status = search_unique(cli, &s, NULL, operand);
+    if (status == CLI_OK && out->has_id)
+        (void)cli_fail(CLI_OK, "%s is the instance %s of %s", operand, out->id, out->service);
+    return status;
+}
+
+/* Handles the operands after a service. `port` is the third operand, or NULL. */
+static int search_in_service(struct cli *cli, const char *service, const char *operand, const char *port,
+                             struct instance_operand *out)
+{
+    struct instance_query s = {.match = out};
+    struct service_operand name;
+    bool is_endpoint = parse_endpoint(operand, &s.endpoint);
+    strcpy(out->service, service);
+    if (port != NULL) {
+        bool lacks_port = is_endpoint && s.endpoint.port[0] == '\0';
+        if (!lacks_port || !endpoint_is_port(port) || strlen(port) >= sizeof(s.endpoint.port))
+            return cli_usage(cli, "unexpected argument \"%s\"", port);
+        strcpy(s.endpoint.port, port);
+    } else if (!is_endpoint || instance_id_check(operand, NULL) == 0) {
+        return set_id(out, operand); /* The server reports an invalid ID. */
+    }
+    int status = service_operand_parse(cli, s.endpoint.address, &name);
+    if (status != CLI_OK)
+        return status;
+    if (name.label[0] != '\0' && label_equal(name.name, service))
+        return set_id(out, name.label);
+    out->address = operand;
+    return search_unique(cli, &s, service, operand);
+}
+
+int instance_search(struct cli *cli, char *const *operands, int n, struct instance_operand *out)
+{
+    *out = (struct instance_operand){.has_id = false};
+    if (n == 1)
+        return search_alone(cli, operands[0], out);
+    int status = service_operand_shorten(cli, operands[0]);
+    if (status != CLI_OK)
+        return status;
+    return search_in_service(cli, operands[0], operands[1], n > 2 ? operands[2] : NULL, out);
+}
+
+int instance_fail_missing(struct cli *cli, const struct instance_operand *instance)
+{
+    struct instance_operand last;
+    struct instance_query everything = {.match = &last};
+    if (instance->address != NULL)
+        return cli_fail(CLI_REFUSED, "no instance matches %s; run `rollcall ls SERVICE` to list the instances",
+                        instance->address);
+    (void)cli_usage(cli, "missing instance ID");
+    buf_init(&everything.candidates, 0);
+    if (service_is_registered(cli, instance->service) && search_service(cli, &everything, instance->service) == CLI_OK)
+        print_candidates(&everything);
+    buf_fini(&everything.candidates);
+    return CLI_USAGE;
+}
+
+int instance_find(struct cli *cli, char *const *operands, int n, struct instance_operand *out)
+{
+    int status = instance_search(cli, operands, n, out);
+    if (status == CLI_OK && !out->has_id)
+        return instance_fail_missing(cli, out);
+    return status;
+}

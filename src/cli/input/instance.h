@@ -1,0 +1,33 @@
+/* Finds the instance that a command's operands name. They have one of these forms:
+ *
+ *     SERVICE ID                                       needs no request, and the instance need not exist
+ *     SERVICE ADDRESS[:PORT], SERVICE ADDRESS PORT     an address and a port as `ls` or `pick` prints them
+ *     [SERVICE] ID.SERVICE.DOMAIN[:PORT]               the instance's DNS name
+ *     ID, ADDRESS[:PORT]                               searched for in all services that the client may read
+ *
+ * SERVICE may be a DNS name (service.h). A second operand that is a valid ID is never taken for a host name, so that a
+ * repeated command cannot hit another instance. Functions print any error and return an exit status. */
+#ifndef CLI_INPUT_INSTANCE_H
+#define CLI_INPUT_INSTANCE_H
+
+#include "cli/cli.h"
+#include "spec/address.h"
+
+#define INSTANCE_OPERANDS_MAX 3
+
+struct instance_operand {
+    char service[HOST_NAME_LEN_MAX + 1]; /* without a match, the first operand as a service name */
+    char id[HOST_NAME_LEN_MAX + 1];
+    bool has_id;         /* false if no instance matches */
+    const char *address; /* the operand that was searched for as an address, or NULL; borrowed */
+};
+
+/* Looks up 1 to INSTANCE_OPERANDS_MAX operands. If several instances match, lists them and returns CLI_USAGE. If none
+ * does, or the only operand is a service, returns CLI_OK with has_id false. */
+int instance_search(struct cli *cli, char *const *operands, int n, struct instance_operand *out);
+/* Says why instance_search has found no instance. For a service, lists its instances. */
+int instance_fail_missing(struct cli *cli, const struct instance_operand *instance);
+/* Like instance_search, but fails unless an instance matches. */
+int instance_find(struct cli *cli, char *const *operands, int n, struct instance_operand *out);
+
+#endif

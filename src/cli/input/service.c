@@ -1,0 +1,107 @@
+/* See service.h. */
+#include "cli/input/service.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "cli/server_info.h"
+#include "spec/spec.h"
+
+bool service_is_registered(const struct cli *cli, const char *name)
+{
+    struct reply instances;
+    cli_fetch_optional(cli, "LIST", name, &instances);
+    bool is_registered = instances.n > 0;
+    reply_fini(&instances);
+    return is_registered;
+}
+
+/* Removes ".DOMAIN" or ".DOMAIN." from the end of `name`. Returns false if it is not there. */
+static bool remove_domain(char *name, const char *domain)
+{
+    size_t domain_len = strlen(domain);
+    for (char *dot = strchr(name, '.'); dot != NULL; dot = strchr(dot + 1, '.')) {
+        if (strncasecmp(dot + 1, domain, domain_len) != 0)
+            continue;
+        const char *rest = dot + 1 + domain_len;
+        if (rest[0] == '\0' || strcmp(rest, ".") == 0) {
+            *dot = '\0';
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Like remove_domain, for any of the domains in the reply to INFO. */
+static bool remove_served_domain(char *name, const char *info)
+{
+    for (unsigned i = 0;; i++) {
+        char field[32], domain[HOST_NAME_LEN_MAX + 1];
+        snprintf(field, sizeof(field), "domain_%u", i);
+        server_info_field(info, field, domain, sizeof(domain));
+        if (domain[0] == '\0')
+            return false;
+        if (remove_domain(name, domain))
+            return true;
+    }
+}
+
+/* Splits a name without its domain, which is modified, into the service and the label. */
+static void split_relative(char *name, struct service_operand *out)
+{
+    char *dot = strchr(name, '.');
+    if (dot != NULL && label_is_reserved(name))
+        name = dot + 1;
+    const char *service = name;
+    const char *label = "";
+    dot = strrchr(name, '.');
+    if (dot != NULL) {
+        *dot = '\0';
+        service = dot + 1;
+        label = name;
+    }
+    bool is_srv_name = service[0] == '_' && label[0] == '_'; /* _SERVICE._tcp or _SERVICE._TAG (RFC 2782) */
+    if (is_srv_name) {
+        bool is_protocol = strcasecmp(service, "_tcp") == 0 || strcasecmp(service, "_udp") == 0;
+        label = is_protocol ? "" : service + 1;
+        service = name + 1;
+    }
+    strcpy(out->name, service);
+    strcpy(out->label, label);
+}
+
+int service_operand_parse(struct cli *cli, const char *text, struct service_operand *out)
+{
+    char relative[sizeof(out->name)];
+    struct reply info;
+    *out = (struct service_operand){.is_dns_name = false};
+    if (strlen(text) >= sizeof(relative))
+        return cli_usage(cli, "the name \"%.40s...\" is too long", text);
+    strcpy(out->name, text);
+    if (strchr(text, '.') == NULL)
+        return CLI_OK;
+    int status = cli_request(cli, (const char *const[]){"INFO", "dns"}, 2, REPLY_TEXT, &info);
+    if (status != CLI_OK)
+        return status;
+    strcpy(relative, text);
+    /* A service can have such a name if it is older than the domain. */
+    out->is_dns_name = remove_served_domain(relative, info.text) && !service_is_registered(cli, text);
+    reply_fini(&info);
+    if (out->is_dns_name)
+        split_relative(relative, out);
+    return CLI_OK;
+}
+
+int service_operand_shorten(struct cli *cli, char *text)
+{
+    struct service_operand service;
+    int status = service_operand_parse(cli, text, &service);
+    if (status != CLI_OK)
+        return status;
+    if (service.label[0] != '\0')
+        return cli_usage(cli, "%s names only a tag or an instance; for the whole service, use \"%s\"", text,
+                         service.name);
+    strcpy(text, service.name);
+    return CLI_OK;
+}

@@ -1,0 +1,193 @@
+"""The client accepts what it prints, and answers the habits of consul, docker, kubectl, systemctl and redis-cli."""
+
+import json
+import signal
+
+import pytest
+
+from http_client import http_request
+from listing import instance, listed
+from waiting import wait_until
+
+REFUSED, USAGE = 1, 2
+
+
+def run(s, line):
+    return s.cli(*line.split(), check=False)
+
+
+def fails(s, line, status, message):
+    done = run(s, line)
+    assert done.returncode == status and message in done.stderr, (line, done.stderr)
+
+
+def drained(s):
+    """Returns the instances that are draining, and ends their drain."""
+    found = [f"{service} {i['id']}" for service in ("web", "db") for i in listed(s, service) if i["draining"]]
+    for name in found:
+        s.call("DRAIN", *name.split(), "OFF")
+    return found
+
+
+@pytest.fixture
+def s(server):
+    """A server with two domains and one instance for each kind of address."""
+    s = server(options={"dns.domain": "service.local, lan", "registry.lease_default": "1h"})
+    for line in ("web 10.0.0.1 80 ID a TAG v2 PORT admin 9100 CHECK ttl=1h", "web 10.0.0.1 81 ID b",
+                 "web 2001:db8::1 80 ID c", "web 10.0.0.2,2001:db8::2 80 ID d ADDR office 192.0.2.2",
+                 "db 10.0.0.3 5432 ID a", "db api.service.local 5432 ID alias", "api 10.0.0.4 1 ID e"):
+        s.call("REGISTER", *(word.replace("=", " ") for word in line.split()))
+    s.call("REPORT", "web", "a", "PASSING")
+    return s
+
+
+def test_register_accepts_an_endpoint(server):
+    s = server()
+    for typed, address, port in [
+        ("10.0.0.5:8080", "10.0.0.5", 8080), ("[2001:db8::5]:80", "2001:db8::5", 80), (":81", "127.0.0.1", 81),
+        ("[2001:db8::5] 80", "2001:db8::5", 80), ("2001:db8::5:80 82", "2001:db8::5:80", 82),
+        ("10.0.0.5:80,[2001:db8::5]:80", "10.0.0.5,2001:db8::5", 80), ("10.0.0.5:83 83", "10.0.0.5", 83),
+        ("db.service.local:5432", "db.service.local", 5432), ("db.service.local.:65535", "db.service.local", 65535),
+    ]:
+        assert run(s, f"register --id a --ttl permanent web {typed}").stdout == "registered web a, permanent\n"
+        assert [(i["address"], i["port"]) for i in listed(s, "web")] == [(address, port)]
+    for typed in ("2001:db8::5", "[2001:db8::5]", "[2001:db8::5]x:80", "10.0.0.5:", "10.0.0.5:http", "10.0.0.5:123456",
+                  "10.0.0.5:80,[2001:db8::5]:81", "x" * 300 + ":80"):
+        fails(s, f"register web {typed}", USAGE, "missing port")
+    fails(s, "register web 10.0.0.5:80 81", USAGE, "already has a port")
+    fails(s, "register web 10.0.0.5.:80", REFUSED, "invalid address")
+    fails(s, "register web http://10.0.0.5:80/", USAGE, "expected ADDRESS:PORT")
+    fails(s, "register web.json", USAGE, "rollcall import web.json")
+
+
+def test_run_and_import_accept_an_endpoint(server):
+    s = server()
+    for option in ("--address", "--port"):
+        done = s.cli("run", "--service", "job", option, "[2001:db8::5]:80", "--wait-port", 0, "--", "sh", "-c",
+                     f"until {s.client} -s {s.unix_path} pick job; do sleep 0.02; done")
+        assert done.stdout == "[2001:db8::5]:80\n"
+    s.cli("import", "--address", "[2001:db8::5]:80", "--ttl", "permanent", "-",
+          stdin='{"service": {"name": "web", "port": 81}}')
+    assert s.cli("pick", "web").stdout == "[2001:db8::5]:81\n"
+
+
+def test_every_form_of_an_instance(s):
+    wait_until(lambda: any(i.get("resolved") for i in listed(s, "db")), what="the alias is resolved")
+    forms = {
+        "web a": ["web 10.0.0.1:80", "web 10.0.0.1 80", "web 10.0.0.1:9100", "10.0.0.1:80", "web.lan. a",
+                  "a.web.service.local", "A.WEB.LAN.:80", "web a.web.service.local."],
+        "web b": ["b", "web :81"],
+        "web c": ["web [2001:db8::1]:80", "web 2001:DB8:0::1", "[2001:db8::1]"],
+        "web d": ["web 10.0.0.2:80,[2001:db8::2]:80", "web 10.0.0.2,2001:db8::2 80", "10.0.0.2", "[2001:db8::2]:80",
+                  "web 192.0.2.2:80"],
+        "db alias": ["db api.service.local:5432", "db API.service.local.", "db 10.0.0.4:5432",
+                     "api.service.local:5432"],
+    }
+    for name, typed in forms.items():
+        for operands in typed:
+            assert (run(s, f"drain {operands}").returncode, drained(s)) == (0, [name]), operands
+
+
+def test_every_command_that_takes_an_instance(s):
+    for operands in ("web 10.0.0.1:80", "web 10.0.0.1 80", "10.0.0.1:80", "a.web.lan"):
+        assert run(s, f"renew {operands}").stdout.startswith("renewed")
+        assert run(s, f"explain {operands}").stdout.startswith("This is the instance a of web")
+        s.cli("report", *operands.split(), "warning", operands)
+        s.cli("set", "--weight", 7, *operands.split())
+        a = instance(s, "web", "a")
+        assert (a["checks"][0]["output"], a["override_weight"]) == (operands, 7)
+        assert json.loads(run(s, f"set --json --reset {operands}").stdout)["removed"]
+    assert run(s, "explain b").stdout.startswith("This is the instance b of web")
+    assert run(s, "deregister 10.0.0.1:81").stderr == "rollcall: 10.0.0.1:81 is the instance b of web\n"
+    assert run(s, "deregister web 10.0.0.1:80").stdout == "deregistered\n"
+    done = s.cli("deregister", "web", "10.0.0.1:80")
+    assert done.stdout == "no instance was registered at 10.0.0.1:80\n"
+    assert sorted(i["id"] for i in listed(s, "web")) == ["c", "d"]
+
+
+def test_ambiguous_or_unknown_instance_changes_nothing(s):
+    for line, candidates in [("drain web 10.0.0.1", ["web a", "web b"]), ("deregister a", ["db a", "web a"]),
+                             ("drain db", ["db a", "db alias"]), ("deregister api.lan", ["api e"])]:
+        done = run(s, line)
+        assert done.returncode == USAGE
+        assert sorted(row.strip().split("  ")[0] for row in done.stderr.splitlines()[1:]) == candidates
+    for line in ("drain web 10.0.0.1:82", "drain web 10.0.0.3", "drain 10.0.0.2,2001:db8::1", "drain web a.db.lan",
+                 "deregister --hold 1m web 10.0.0.9", "set --reset 10.0.0.9:80"):
+        fails(s, line, REFUSED, "no instance matches")
+    fails(s, "drain web 10.0.0.1:80 81", USAGE, 'unexpected argument "81"')
+    assert drained(s) == [] and len(listed(s, "web")) == 4 and len(listed(s, "api")) == 1
+    for port in range(1, 23):
+        s.call("REGISTER", "many", "10.0.0.9", port)
+    lines = run(s, "drain 10.0.0.9").stderr.splitlines()
+    assert "matches 22 instances" in lines[0] and len(lines) == 22 and lines[-1] == "  and 2 more"
+
+
+def test_every_command_that_takes_a_service_or_a_host(s):
+    def ids(operands):
+        return "".join(sorted(i["id"] for i in json.loads(run(s, f"ls --json {operands}").stdout)))
+
+    for name in ("web.service.local", "WEB.lan.", "all.web.lan", "_web._tcp.lan"):
+        assert ids(name) == "abcd"
+    assert [ids(name) for name in ("v2.web.lan", "_web._v2.lan", "c.web.lan.", "web.lance")] == ["a", "a", "c", ""]
+    assert [ids(host) for host in ("10.0.0.1", "10.0.0.1:80", "--host [2001:db8::1]:80")] == ["ab", "ab", "c"]
+    assert run(s, "pick v2.web.lan.").stdout == "10.0.0.1:80\n"
+    assert run(s, "pick b.web.lan.").stdout == "10.0.0.1:81\n"
+    for command in ("events {}", "export -f nginx --min-instances {0}=1 {0}", "set --answer all {}", "set --reset {}"):
+        assert run(s, command.format("api.lan.")).stdout == s.cli(*command.format("api").split()).stdout != ""
+    assert run(s, "silence api.lan 1m").stderr == "" and "\napi " in run(s, "silence").stdout
+    fails(s, "watch v2.web.lan", USAGE, 'for the whole service, use "web"')
+    s.cli("drain", "--host", "10.0.0.2:80,[2001:db8::2]:80")
+    assert "10.0.0.2" in run(s, "ls --overrides").stdout
+
+
+def test_name_that_ends_in_a_domain_is_refused_with_the_fix(server, tmp_path):
+    (tmp_path / "shop.json").write_text('{"service": {"name": "shop.lan", "address": "10.0.0.1", "port": 80}}')
+    s = server(options={"dns.domain": "service.local, lan", "registry.services_dir": str(tmp_path)})
+    s.wait_log("appends the domain lan; use")
+    for line in ("register shop.service.local 10.0.0.1:80", "register shop.LAN. 10.0.0.1:80",
+                 "run --service shop.lan --port 1 --wait-port 0 -- sleep 600", f"import {tmp_path}/shop.json"):
+        fails(s, line, REFUSED, 'use "shop"')
+    assert 'use "shop"' in s.redis_cli("REGISTER", "shop.lan", "10.0.0.1", 80, check=False)
+    status, _, text = http_request(s, "PUT", "/v1/agent/service/register", '{"Name": "shop.lan"}')
+    assert status == 400 and "appends the domain lan" in text
+    assert run(s, "ls").stderr == "no services\n"
+
+
+def test_other_names_are_accepted_as_in_consul(s):
+    for name in ("lan", "local", "service", "shop-lan"):
+        assert run(s, f"register {name} 10.0.0.7:80").stderr == ""
+        assert s.query_records(f"{name}.lan", "A") == ["10.0.0.7"]
+    for name in ("v2.web", "shop.plan", "shop.lan.eu", "10.0.0.1"):
+        assert "warning: " + name + " will not resolve" in s.cli("register", "--id", "x", name, "10.0.0.8:80").stderr
+        assert [i["id"] for i in json.loads(s.cli("ls", "--json", name).stdout)] == ["x"]
+    assert run(s, "ls").stdout.count("not in DNS") == 4
+
+
+def test_service_that_is_older_than_the_domain_stays_usable(server):
+    s = server(config="[dns]\ndomain = service.local\n")
+    s.call("REGISTER", "shop.lan", "10.0.0.1", 80, "ID", "a", "TTL", 0)
+    s.write("rollcalld.conf", "[dns]\ndomain = service.local, lan\n")
+    s.signal(signal.SIGHUP)
+    s.wait_log("event=reloaded")
+    fails(s, "register cart.lan 10.0.0.1:80", REFUSED, 'use "cart"')
+    s.call("REGISTER", "shop.lan", "10.0.0.1", 80, "ID", "a", "TTL", 0)
+    assert run(s, "deregister shop.lan a").stdout == "deregistered\n"
+
+
+def test_words_of_other_tools_name_ours(server):
+    s = server()
+    for line, meant in {
+        "unregister": "deregister", "unregster": "deregister", "rm": "deregister", "dereg": "deregister", "list": "ls",
+        "PS": "ls", "get": "ls", "members": "status cluster", "version": "--version", "undrain": "drain --off",
+        "unsilence": "silence SERVICE 0", "logs": "events", "REGISTER": "register", "help list": "ls",
+    }.items():
+        fails(s, line, USAGE, f'did you mean "{meant}"?')
+    for line, meant in {
+        "-v": "--version", "ls -o json": "--json", "ls --format=json": "--json", "--host a ls": "--server",
+        "run --name web": "--service", "run -port=80": "--port", "-server=a ls": "--server",
+        "register --label a=b": "--meta", "register -ttl 1m": "--ttl", "import --host a": "--address",
+    }.items():
+        fails(s, line, USAGE, f"did you mean {meant}?")
+    fails(s, "register --name web", USAGE, "--name; expected [--keep] [OPTIONS] SERVICE [ADDRESS] PORT")
+    fails(s, "status web", REFUSED, "rollcall ls SERVICE")
+    fails(s, "-s http://127.0.0.1:8500 ls", USAGE, "host:port")
