@@ -78,6 +78,12 @@ endif
 
 bashcompletiondir = $(datadir)/bash-completion/completions
 dist_bashcompletion_DATA = contrib/completions/rollcall
+# The same file serves zsh, which looks for it under another name.
+zshcompletiondir = $(datadir)/zsh/site-functions
+zshcompletion_DATA = _rollcall
+CLEANFILES += _rollcall
+_rollcall: $(srcdir)/contrib/completions/rollcall
+	$(AM_V_GEN)cat $(srcdir)/contrib/completions/rollcall >$@
 
 examplesdir = $(docdir)/examples
 dist_examples_DATA = \

@@ -29,9 +29,9 @@ packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbas
 packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
 packages_resolvers="bind9 dnsmasq-base systemd-resolved network-manager libnss-mdns avahi-daemon"
-# Third-party programs used by the tests. They are unpacked because installing them starts servers.
+# Third-party programs used by the tests. They are unpacked because installing most of them starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
-    postgresql patroni python3-etcd nats-server nftables"
+    postgresql patroni python3-etcd nats-server nftables zsh zsh-common"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
 # This conflicts with systemd-resolved, which has a program of the same name, so it is unpacked separately and later.

@@ -9,7 +9,8 @@ import subprocess
 
 from waiting import TIMEOUT_S
 
-PATHS = ("/usr/bin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/local/sbin", "/lib/systemd", "/usr/lib/systemd")
+PATHS = ("/usr/bin", "/usr/sbin", "/bin", "/sbin", "/usr/local/bin", "/usr/local/sbin", "/lib/systemd",
+         "/usr/lib/systemd")
 
 
 def find(name):
