@@ -668,7 +668,8 @@ static inline void batch_begin(struct answer_batch *b, struct answer_reader *r, 
     b->resp.lease_ms = 0;
     if (rq->now_ms > lag_ms)
         b->resp.lease_ms = rq->now_ms - lag_ms;
-    b->view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
+    /* A worker that sees the end of loading must also see the loaded names, or it would deny them. */
+    b->view = atomic_load_explicit(&r->db->view, memory_order_acquire);
     b->resp.version = answer_db_version(r->db);
     const struct snapshot *snap = current_snapshot(r);
     b->resp.snapshot = snap;

@@ -92,7 +92,7 @@ struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index)
 
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view)
 {
-    atomic_store_explicit(&db->view, view, memory_order_relaxed);
+    atomic_store_explicit(&db->view, view, memory_order_release);
 }
 
 int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n)

@@ -23,7 +23,7 @@ uint32_t id_filter_hash(const void *id, size_t len, uint64_t key)
 
 static uint32_t load_slot(const struct id_filter *f, uint32_t i)
 {
-    return atomic_load_explicit(&f->hashes[i], memory_order_relaxed);
+    return atomic_load_explicit(&f->hashes[i], memory_order_acquire);
 }
 
 /* Inserts a hash. The filter must have an empty slot or a tombstone. */

@@ -102,7 +102,7 @@ struct answer_db {
  *
  * A lookup reads several places in turn. It can miss a name that moves meanwhile from a place that it has yet to read
  * to one that it has read already. The addition precedes the removal, so the version has then changed, and the lookup
- * must be repeated. */
+ * must be repeated. Each load of the lookup must be an acquire, so that the second read of the version follows it. */
 static inline uint64_t answer_db_version(const struct answer_db *db)
 {
     return atomic_load_explicit(&db->version, memory_order_acquire);

@@ -115,7 +115,7 @@ const struct answer_node *table_guess(const struct table *t, uint64_t hash)
 
 bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
 {
-    return node_matches(n, loose, exact, len) && atomic_load_explicit(&n->tmpl, memory_order_relaxed) != NULL;
+    return node_matches(n, loose, exact, len) && node_template(n) != NULL;
 }
 
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
@@ -126,7 +126,7 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
     for (const struct answer_node *n = probe_next(&p); n != NULL; n = probe_next(&p)) {
         if (!node_matches(n, loose, exact, len))
             continue;
-        if (atomic_load_explicit(&n->tmpl, memory_order_relaxed) != NULL)
+        if (node_template(n) != NULL)
             return n;
         empty = n;
     }
