@@ -104,7 +104,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                      .options = &w->options,
                                      .time = &w->time,
                                      .tokens = w->tokens,
-                                     .version = "0.1.0",
+                                     .version = "1.0.0",
                                      .datacenter = "dc1",
                                      .node = "n1",
                                      .node_address = "10.1.1.1",

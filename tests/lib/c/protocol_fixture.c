@@ -242,7 +242,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .notify = w->notify,
                                         .options = &w->options,
                                         .time = &w->time,
-                                        .version = "0.1.0",
+                                        .version = "1.0.0",
                                         .collect = collect_registry,
                                         .daemon = w->registry,
                                         .tokens = w->tokens};

@@ -303,7 +303,7 @@ static void redis_client_commands_are_supported(void **state)
     expect("COMMAND INFO renew nosuch\n", "*2\r\n*6\r\n$5\r\nrenew\r\n:3\r\n*1\r\n+fast\r\n:0\r\n:0\r\n:0\r\n$-1\r\n");
     expect("COMMAND DOCS drain\n",
            "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$84\r\nremoves an instance from DNS responses; returns the "
-           "seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n$5\r\ngroup\r\n$7\r\ngeneric\r\n");
+           "seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n1.0.0\r\n$5\r\ngroup\r\n$7\r\ngeneric\r\n");
     expect_start("COMMAND COUNT\n", ":");
     expect_start("COMMAND\n", "*");
     expect_start("COMMAND LIST\n", "*");
@@ -314,7 +314,7 @@ static void redis_client_commands_are_supported(void **state)
 
 static void hello_chooses_the_protocol(void **state)
 {
-    expect("HELLO\n", "*16\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:2\r\n$"
+    expect("HELLO\n", "*16\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n1.0.0\r\n$5\r\nproto\r\n:2\r\n$"
                       "2\r\nid\r\n:1\r\n"
                       "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
                       "$17\r\nrollcall_protocol\r\n:1\r\n");
