@@ -35,6 +35,8 @@ int sqlite_path_error(const char *path, struct err *e)
 
 bool sqlite_is_corrupt(int code)
 {
+    if (code == SQLITE_IOERR_SHORT_READ) /* Since SQLite 3.45, if a truncated file ends within a long value. */
+        return true;
     return (code & PRIMARY_CODE) == SQLITE_CORRUPT || (code & PRIMARY_CODE) == SQLITE_NOTADB;
 }
 
@@ -69,6 +71,8 @@ int sqlite_error(sqlite3 *db, const char *path, struct err *e)
     const char *detail = sqlite3_errmsg(db);
     switch (extended_code & PRIMARY_CODE) {
     case SQLITE_IOERR:
+        if (sqlite_is_corrupt(extended_code))
+            return sqlite_damage_error(path, "it is truncated", e);
         return io_error(db, path, e);
     case SQLITE_NOTADB:
         return err_set(

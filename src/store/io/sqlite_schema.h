@@ -30,7 +30,7 @@ int sqlite_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **out);
 /* Returns true if the database at `path` has a WAL that is not empty. */
 bool sqlite_has_wal(const char *path);
 
-/* Returns true if an SQLite result code means that the file is damaged. */
+/* Returns true if an extended SQLite result code means that the file is damaged. */
 bool sqlite_is_corrupt(int code);
 /* Returns true if an errno value means that permissions or a read-only mount have prevented a write. */
 bool sqlite_is_write_denied(int os_errno);

@@ -385,6 +385,12 @@ static void cut_off(struct buf *bytes)
     bytes->len = PAGE + 1 + random_below(bytes->len - PAGE - 1);
 }
 
+/* The last page holds the end of a long value. */
+static void cut_last_page(struct buf *bytes)
+{
+    bytes->len -= 1 + random_below(PAGE - 1);
+}
+
 static void test_flipped_bits(void **state)
 {
     unsigned counts[N_OUTCOMES];
@@ -410,6 +416,8 @@ static void test_truncated_file(void **state)
 {
     unsigned counts[N_OUTCOMES];
     run(&closed, DATABASE, cut_off, judge_start, counts);
+    assert_int_equal(counts[UNREADABLE], 0);
+    run(&closed, DATABASE, cut_last_page, judge_start, counts);
     assert_int_equal(counts[UNREADABLE], 0);
 }
 
