@@ -359,12 +359,13 @@ static void envoy_priorities_are_not_quadratic(void **state)
 {
     struct http_fixture f;
     http_fixture_init(&f, NULL);
+    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     for (unsigned i = 20000; i > 0; i--)
         register_at(&f, i, 3 * i);
     http_advance(&f, 1);
-    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
+    clock_t registered = clock();
     assert_int_equal(http_fetch(&f, "POST /v3/discovery:endpoints", "{\"resource_names\":[\"web\"]}"), 200);
-    assert_true(clock() - start < CLOCKS_PER_SEC); /* Typically 20 ms; the limit catches quadratic behaviour. */
+    assert_true(clock() - registered < 8 * (registered - start)); /* A ratio holds under an emulator too. */
     assert_contains(&f, "\"port_value\":1}");
     assert_contains(
         &f, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0."
