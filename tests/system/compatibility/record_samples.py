@@ -1,0 +1,114 @@
+"""Records what the built programs store, for test_stored_formats.py. It needs root, and runs only if it is named on
+the command line. The samples go to a new directory, which is named after the version. Their tokens protect nothing."""
+
+import base64
+import json
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import etcd_server
+from lone_host import LoneHost
+from upstream import Upstream
+from waiting import wait_until
+
+SHARED = """[dns]
+ttl = 7s
+[region eu]
+subnets = 10.1.0.0/16
+[notify ops]
+type = webhook
+url = http://127.0.0.1:9/
+group_wait = 0
+"""
+
+
+@pytest.fixture(scope="module")
+def samples():
+    version = subprocess.check_output([os.environ["ROLLCALL"], "--version"], text=True).split()[1]
+    directory = Path(__file__).parent / version
+    directory.mkdir()  # The samples of a release are never replaced.
+    return directory
+
+
+@pytest.fixture(autouse=True)
+def host(tmp_path):
+    """The ports are fixed, because the samples contain them."""
+    host = LoneHost(str(tmp_path))
+    with host:
+        yield host
+    host.close()
+
+
+def fill(s, samples):
+    """Stores every kind of record."""
+    def rollcall(*args, **kw):
+        s.cli("--token-file", samples / "admin.token", *args, **kw)
+
+    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "--yes", "admin", "admin", "-o", samples / "admin.token")
+    for name in ("shop", "revoked"):
+        rollcall("token", "create", name, "write=web", "-o", samples / f"{name}.token")
+    rollcall("token", "revoke", "--yes", "revoked")
+    rollcall("config", "apply", "-", stdin=SHARED)
+    rollcall("register", "web", "10.0.0.1,2001:db8::1", 80, "--id=one", "--ttl=0", "--weight=3", "--tag=blue",
+             "--meta=greeting=grüß dich", "--named-port=dns=53/udp", "--region=eu", "--addr=us=203.0.113.7")
+    for number, name in enumerate(["overridden", "drained", "on-drained-host", "held"], 2):
+        rollcall("register", "web", f"10.0.0.{number}", 80, f"--id={name}", "--ttl=0")
+    rollcall("register", "api", "10.0.1.1", 443, "--id=leased", "--ttl=1h", "--priority=2", "--check=ttl 1h",
+             "--check=http://127.0.0.1:9/health interval=1h method=HEAD")
+    rollcall("register", "db", "db.example", 5432, "--id=named", "--ttl=0")
+    rollcall("set", "web", "overridden", "--weight=9")
+    rollcall("set", "web", "--answer=all")
+    rollcall("drain", "web", "drained")
+    rollcall("drain", "--host=10.0.0.4", "--reason=new disk")
+    rollcall("deregister", "web", "held", "--hold=1h")
+    rollcall("silence", "--note=planned", "api", "365d")
+    rollcall("register", "mail", "10.0.3.1", 25, "--id=failed", "--ttl=0", "--check=ttl 1h")
+    rollcall("report", "mail", "failed", "passing")
+    rollcall("report", "mail", "failed", "critical", "queue is stuck")
+    s.wait_log("event=notify_failed")
+    return rollcall
+
+
+def test_standalone(server, samples, host, tmp_path):
+    with Upstream(host="10.77.0.53", port=53):
+        (tmp_path / "resolv.conf").write_text("nameserver 10.77.0.53\n")
+        s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
+        fill(s, samples)("backup", samples / "backup.json")
+        wait_until(lambda: s.query_records(s.name("db")))
+        (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        s.signal(signal.SIGHUP)
+        wait_until(lambda: "switched" in Path(s.path("upstreams")).read_text())
+        s.stop()
+    (samples / "state").mkdir()
+    for name in ("registry.db", "closed", "shared-settings", "resolver-cache", "upstreams"):
+        shutil.copyfile(s.path(name), samples / "state" / name)
+    s.cli("token", "create", "from-file", "read=web", "--file", samples / "tokens")
+
+
+def test_cluster(cluster, samples, monkeypatch):
+    monkeypatch.setattr(etcd_server, "free_ports", lambda _: [1, 2, 3])  # The snapshot's name depends on the endpoint.
+    c = cluster(nodes=0)
+    node = c.add("a", dev=False, config="", registry="127.0.0.1:5380",
+                 options={"etcd.address": "127.0.0.1:5380", "forward.upstreams": "127.0.0.1:9"})
+    fill(node, samples)
+    node.stop()
+    pairs = json.loads(c.etcd.ctl("get", "--prefix", "/rollcall/", "--write-out=json"))["kvs"]
+    values = {base64.b64decode(p["key"]).decode(): base64.b64decode(p.get("value", "")).decode() for p in pairs}
+    (samples / "etcd.json").write_text(json.dumps(values, indent=1) + "\n")
+    [snapshot] = Path(node.directory).glob("snapshot-*.db")
+    shutil.copyfile(snapshot, samples / snapshot.name)
+
+
+def test_agent(server, start_agent, samples, tmp_path):
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    definition = tmp_path / "services.d/cache.json"
+    definition.write_text('{"service": {"name": "cache", "address": "127.0.0.2", "port": 6379}}\n')
+    (samples / "agent").mkdir()
+    s = server()
+    start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
+    wait_until(lambda: s.query_records(s.name("cache")))

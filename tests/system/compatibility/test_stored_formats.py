@@ -1,0 +1,153 @@
+"""Today's programs load what each release has stored; see docs/compatibility.md. record_samples.py made the samples,
+which are never changed."""
+
+import json
+import re
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+import redis
+
+import hosts
+import store_file
+from dns_client import DnsClient
+from listing import ids
+from lone_host import LoneHost
+from ports import free_ports
+from rollcall_server import Server
+from waiting import wait_until
+
+RELEASES = sorted(Path(__file__).parent.glob("[0-9]*"))
+NO_UPSTREAM = {"forward.upstreams": "127.0.0.1:9"}
+
+
+@pytest.fixture(params=RELEASES, ids=lambda path: path.name)
+def samples(request, tmp_path):
+    """A new copy, so that the files are writable, private and recently modified."""
+    copy = shutil.copytree(request.param, tmp_path / "samples", copy_function=shutil.copyfile)
+    for path in [copy, *copy.rglob("*")]:
+        path.chmod(0o700 if path.is_dir() else 0o600)
+    return copy
+
+
+def rollcall(s, samples, *args, token="admin", **kw):
+    return s.cli("--token-file", samples / f"{token}.token", *args, **kw)
+
+
+def start_with_state(server, samples):
+    return server(dev=False, config="", options={"server.state_dir": samples / "state", **NO_UPSTREAM})
+
+
+def assert_serves(s):
+    """The attributes, drains, overrides and shared settings are in effect."""
+    wait_until(lambda: sorted(s.query_records(s.name("web"))) == ["10.0.0.1", "10.0.0.2"])
+    lower, higher = sorted(int(record.split()[1]) for record in s.query_records(s.name("web"), "SRV"))
+    assert higher == 3 * lower
+    assert s.query_records(s.name("blue", "web"), "AAAA") == ["2001:db8::1"]
+    wait_until(lambda: s.query(s.name("one", "web"), "A").answer[0].ttl == 7)
+
+
+def assert_has_everything(s, samples):
+    assert_serves(s)
+    rollcall(s, samples, "backup", samples / "new.json")
+    old, new = (json.loads((samples / name).read_text()) for name in ("backup.json", "new.json"))
+    for instance in new["services"]:
+        instance.pop("node", None)  # Only a cluster has it.
+    assert new["services"] == old["services"]
+    assert new["settings"] == old["settings"]
+    for part in ("overrides", "tokens"):
+        assert [entry for entry in old[part] if entry not in new[part]] == []
+    rollcall(s, samples, "renew", "web", "one", token="shop")
+    assert rollcall(s, samples, "renew", "web", "one", token="revoked", check=False).returncode == 1
+
+
+def assert_has_alerts(s, samples):
+    assert "queue is stuck" in rollcall(s, samples, "events").stdout
+    assert "alert_state_unsupported" not in s.log()
+
+
+def test_sqlite_store_and_resolver_cache(server, samples):
+    (samples / "state/shared-settings").unlink()  # The settings must come from the store.
+    s = start_with_state(server, samples)
+    assert_has_everything(s, samples)
+    assert_has_alerts(s, samples)
+    assert s.query_records(s.name("db")) == ["203.0.113.7"]
+    assert "store_damaged" not in s.log()
+
+
+def test_state_that_outlasts_a_lost_store(server, samples):
+    (samples / "state/registry.db").unlink()
+    s = start_with_state(server, samples)
+    with pytest.raises(redis.AuthenticationError):
+        s.call("LIST")
+    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "--yes", "admin", "admin", "-o", samples / "admin.token")
+    wait_until(lambda: "ttl = 7s" in rollcall(s, samples, "config", "show").stdout)
+
+
+def test_saved_upstreams(server, samples, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    host = LoneHost(str(tmp_path))
+    try:
+        with host:
+            s = server(dev=False, config="", dns="127.0.0.1:53", options={"server.state_dir": samples / "state"},
+                       through=host.wrapper)
+            assert "10.77.0.53" in rollcall(s, samples, "status", "forward").stdout
+    finally:
+        host.close()
+
+
+def test_backup(server, samples):
+    s = server(options=NO_UPSTREAM)
+    s.cli("-s", f"unix:{s.unix_path}", "token", "create", "--yes", "first", "admin", "-o", samples / "first.token")
+    rollcall(s, samples, "restore", samples / "backup.json", token="first")
+    assert_has_everything(s, samples)
+
+
+def test_token_file(server, samples):
+    secret = (samples / "tokens").read_text().split()[1]
+    with server(options={"access.tokens": samples / "tokens"}).redis(password=secret) as client:
+        assert client.execute_command("LIST", "web") == []
+        with pytest.raises(redis.ResponseError):
+            client.execute_command("REGISTER", "web", "10.0.0.1", 80)
+
+
+def test_etcd(cluster, samples):
+    c = cluster(nodes=0)
+    values = json.loads((samples / "etcd.json").read_text())
+    silence = "/rollcall/state/all/silence/api"  # It lasts at most a year, so move its end.
+    values[silence] = re.sub(r"\d{16}", str(int(time.time() + 3600) * 1000000), values[silence])
+    for key, value in values.items():
+        c.etcd.ctl("put", key, value)
+    node = c.add("a", options=NO_UPSTREAM)
+    assert_has_everything(node, samples)
+    assert_has_alerts(node, samples)
+    assert "planned" in rollcall(node, samples, "silence").stdout
+
+
+def test_local_snapshot(samples):
+    [snapshot] = samples.glob("snapshot-a-*.db")
+    with store_file.edit(snapshot) as db:  # An old snapshot is not served.
+        db.execute("UPDATE server SET alive_ms = ?", (int(time.time() * 1000),))
+    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
+    node = Server(dev=False, config="", dns=dns, registry=registry,
+                  options={"server.state_dir": samples, "store.type": "etcd", "etcd.endpoints": "127.0.0.1:1",
+                           "etcd.node": "a", "etcd.address": registry, **NO_UPSTREAM})
+    node.dns = DnsClient(dns)
+    try:
+        node.launch()
+        node.wait_log("event=snapshot_loaded")
+        assert_serves(node)
+    finally:
+        node.stop()
+        node.clean()
+
+
+def test_agent_state(server, start_agent, samples, tmp_path):
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/cache.json").write_text("{ invalid")
+    s = server()
+    start_agent(s, env={"STATE_DIRECTORY": str(samples / "agent")})
+    wait_until(lambda: ids(s, "cache"))
