@@ -10,6 +10,7 @@ EXTRA_DIST += \
 	contrib/debian \
 	contrib/package \
 	contrib/packages.sh \
+	contrib/release \
 	contrib/stage.sh \
 	contrib/systemd/rollcall-agent.service.in \
 	contrib/systemd/rollcalld.service.in \
@@ -40,13 +41,20 @@ rollcall-cluster: $(cluster_parts) Makefile
 		$(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
 
 # These targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-cluster check-container
+.PHONY: check-packages check-cluster check-container check-arm64
 check-cluster:
 	$(srcdir)/tests/install/cluster
 check-packages:
 	$(srcdir)/tests/install/packages
 check-container:
 	$(srcdir)/tests/install/container
+check-arm64:
+	$(srcdir)/tests/install/arm64
+
+# Writes the source archive, the packages for the running Debian release and their checksums to release/.
+.PHONY: release
+release: dist
+	$(srcdir)/contrib/release $(distdir).tar.xz release
 
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system

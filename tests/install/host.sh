@@ -3,7 +3,7 @@
 #     SUITE     Debian release to test (default: trixie)
 #     MIRROR    Debian mirror (default: that of debootstrap)
 #     ROOT_TAR  archive of a minimal Debian system, used instead of debootstrap
-# shellcheck shell=sh disable=SC2154 # The sourcing script sets $top.
+# shellcheck shell=sh disable=SC2154 # The sourcing script sets $top and $root.
 . "$top/tests/install/steps.sh"
 . "$top/contrib/packages.sh"
 
@@ -42,4 +42,16 @@ bootstrap() {
     mkdir "$1"
     tar -C "$1" --numeric-owner -xf "$ROOT_TAR"
     echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/no-fsync"
+}
+
+# shellcheck disable=SC2034 # The sourcing scripts use it.
+install="apt-get install -qy --no-install-recommends"
+
+# Runs the shell commands $1 in the system at $root.
+in_root() { succeeds isolated "$top/tests/install/enter" "$root" sh -ec "$1"; }
+
+# Copies the source tree to /src in the system at $root.
+copy_sources() {
+    mkdir "$root/src"
+    tar -C "$top" --anchored --exclude=./.git --exclude=./build --exclude='./build-*' -c . | tar -C "$root/src" -x
 }

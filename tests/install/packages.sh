@@ -7,16 +7,13 @@
 . "$top/tests/install/host.sh"
 debs=${DEBS:-$work/debs}
 user=${BUILD_USER:-builder}
-install="apt-get install -qy --no-install-recommends"
-
-in_root() { succeeds isolated "$top/tests/install/enter" "$root" sh -ec "$1"; }
 
 if ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1; then
     heading "contrib/package as $user"
     root=$work/build
     bootstrap "$root"
-    mkdir -p "$root/src" "$debs"
-    tar -C "$top" --anchored --exclude=./.git --exclude=./build --exclude='./build-*' -c . | tar -C "$root/src" -x
+    mkdir -p "$debs"
+    copy_sources
     [ "$user" = root ] || in_root "apt-get update; $install sudo; useradd -m $user; chown -R $user /src
         echo '$user ALL=NOPASSWD: ALL' >/etc/sudoers.d/build"
     in_root "cd /src; DEB_BUILD_OPTIONS='${DEB_BUILD_OPTIONS:-}' runuser -u $user contrib/package /tmp/debs"
