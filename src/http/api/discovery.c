@@ -224,8 +224,6 @@ static struct service *next_assignment(struct http_call *call, struct json *j)
             return NULL;
         d->cluster = json_string_value(json_array_get(d->names, d->next_name));
         d->next_name++;
-        if (d->cluster == NULL)
-            continue;
         json_open(j, NULL, '{');
         json_text(j, "@type", ENDPOINT_TYPE);
         json_text(j, "cluster_name", d->cluster);
@@ -255,6 +253,14 @@ static struct service *next_pass(struct http_call *call, struct json *j)
     return next_assignment(call, j);
 }
 
+static bool has_only_strings(const json_t *array)
+{
+    for (size_t i = 0; i < json_array_size(array); i++)
+        if (!json_is_string(json_array_get(array, i)))
+            return false;
+    return true;
+}
+
 /* Returns true if two of the names, at most CLUSTERS_MAX, refer to the same readable service. Such a request is
  * rejected, because repeating a large service a thousand times would waste time. */
 static bool has_duplicates(const struct http_call *call, const json_t *names)
@@ -279,8 +285,7 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
     for (size_t i = 0; i < json_array_size(names); i++) {
         const char *name = json_string_value(json_array_get(names, i));
         const struct service *s = find_readable(call, name);
-        if (name != NULL)
-            version = hash_bytes(name, strlen(name), version);
+        version = hash_bytes(name, strlen(name), version);
         if (s != NULL)
             version = hash_mix(version ^ s->revision, HASH_C2 ^ s->is_protected);
     }
@@ -325,10 +330,15 @@ enum http_outcome api_endpoints(struct http_call *call)
     d->next_priority = NO_PRIORITY;
     if (json_array_size(d->names) == 0 || json_array_size(d->names) > CLUSTERS_MAX)
         return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
+    if (!has_only_strings(d->names))
+        return http_fail(call, 400, "resource_names must list strings");
     if (has_duplicates(call, d->names))
         return http_fail(call, 400, "resource_names lists a service twice");
     snprintf(d->version, sizeof(d->version), "%016" PRIx64, version_of(call, d->names));
-    const char *client_version = json_string_value(json_object_get(d->request, "version_info"));
+    const json_t *version_info = json_object_get(d->request, "version_info");
+    const char *client_version = json_string_value(version_info);
+    if (client_version == NULL && version_info != NULL && !json_is_null(version_info))
+        return http_fail(call, 400, "version_info must be a string");
     if (client_version != NULL && strcmp(client_version, d->version) == 0) {
         (void)!http_response_begin(call, 304, NULL);
         return HTTP_RESPONDED;
