@@ -9,8 +9,8 @@ packages_build="gcc libc6-dev make autoconf automake pkgconf libev-dev libldns-d
 packages_try="bind9-dnsutils redis-tools"
 # Unit tests and core system tests.
 packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3-dnspython python3-grpcio python3-redis
-    python3-aiosmtpd python3-consul curl bind9-dnsutils knot-dnsutils ldnsutils redis-tools netcat-openbsd
-    ca-certificates openssl mandoc procps iproute2 fstrm-bin"
+    python3-aiosmtpd python3-consul python3-jsonschema python3-yaml openapi-specification curl bind9-dnsutils
+    knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl mandoc procps iproute2 fstrm-bin"
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
 packages_test="python3-etcd3 valgrind systemd chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless musl-tools git $(command -v npm >/dev/null || echo nodejs npm)"

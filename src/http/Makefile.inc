@@ -8,7 +8,6 @@ libhttp_a_SOURCES += \
 	src/http/api/discovery.c \
 	src/http/api/events.c \
 	src/http/api/history.c \
-	src/http/api/openapi.c \
 	src/http/api/query.c \
 	src/http/api/routes.c \
 	src/http/api/services.c \
@@ -45,6 +44,12 @@ libhttp_a_SOURCES += \
 	src/http/list.h \
 	src/http/manual.c \
 	src/http/manual.h \
+	src/http/openapi/consul.c \
+	src/http/openapi/document.c \
+	src/http/openapi/native.c \
+	src/http/openapi/parameters.c \
+	src/http/openapi/schema.c \
+	src/http/openapi/schema.h \
 	src/http/origin.c \
 	src/http/origin.h \
 	src/http/page.c \

@@ -217,10 +217,12 @@ struct http_route {
     const char *pattern; /* for example "/v1/health/service/:service" */
     enum access_right right;
     enum http_outcome (*run)(struct http_call *call);
-    bool is_write;     /* the route modifies state even though it accepts GET */
-    bool can_wait;     /* supports blocking queries, with the parameters index, wait, consistent and stale */
-    const char *query; /* space-separated names of the query parameters, or NULL */
-    const char *help;  /* one-line summary for the man page and OpenAPI */
+    bool is_write;              /* the route modifies state even though it accepts GET */
+    bool can_wait;              /* supports blocking queries, with the parameters index, wait, consistent and stale */
+    const char *query;          /* space-separated names of the query parameters, or NULL */
+    const char *help;           /* one-line summary for the man page and OpenAPI */
+    const char *body, *returns; /* types of the JSON request and response (openapi/schema.h), or NULL */
+    const char *media;          /* space-separated media types of a response that is not JSON, or NULL */
     const struct http_selector *selectors; /* what ?filter can select, or NULL if the route has no filter */
 };
 

@@ -60,7 +60,8 @@ static enum http_outcome file(struct http_call *call)
 }
 
 const struct http_route http_page_routes[] = {
-    {HTTP_GET, "/", RIGHT_NONE, page, .help = "Serves the web interface."},
-    {HTTP_GET, "/page/:file", RIGHT_NONE, file, .help = "Serves the static files of the web interface."},
+    {HTTP_GET, "/", RIGHT_NONE, page, .media = "text/html", .help = "Serves the web interface."},
+    {HTTP_GET, "/page/:file", RIGHT_NONE, file, .media = "text/html text/css text/javascript image/svg+xml",
+     .help = "Serves the static files of the web interface."},
     {.pattern = NULL},
 };

@@ -7,6 +7,6 @@
 extern const struct http_route http_consul_routes[];  /* http/consul/routes.c */
 extern const struct http_route http_api_routes[];     /* http/api/routes.c */
 extern const struct http_route http_page_routes[];    /* page.c */
-extern const struct http_route http_openapi_routes[]; /* http/api/openapi.c */
+extern const struct http_route http_openapi_routes[]; /* http/openapi/document.c */
 
 #endif

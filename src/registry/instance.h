@@ -25,6 +25,7 @@ enum instance_state {
     /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
     STATE_LOST,
 };
+extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
 const char *instance_state_name(enum instance_state s); /* Returns a name such as "starting". */
 /* Returns whether instances in this state are normally included in DNS responses. */
 static inline bool instance_state_is_served(enum instance_state s)

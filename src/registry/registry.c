@@ -192,12 +192,13 @@ void registry_counts(const struct registry *r, struct registry_counts *out)
     *out = r->counts;
 }
 
+const char *const instance_state_names[] = {"none",     "starting",    "passing", "warning", "critical",
+                                            "draining", "maintenance", "held",    "lost",    NULL};
+
 const char *instance_state_name(enum instance_state s)
 {
-    static const char *const names[] = {"none",     "starting",    "passing", "warning", "critical",
-                                        "draining", "maintenance", "held",    "lost"};
-    must((size_t)s < sizeof(names) / sizeof(names[0]));
-    return names[s];
+    must(s <= STATE_LOST);
+    return instance_state_names[s];
 }
 
 const char *change_kind_name(enum change_kind k)

@@ -465,6 +465,7 @@ static const struct field service_rows[] = {
     {"kind", FIELD_TOLERATED, .fallback = "typical", .hint = NO_MESH},
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
+const struct field_table definition_service_fields = {"a service", service_rows, FIELD_COUNT(service_rows)};
 
 /* Records Consul's warning weight, by default 1, as metadata. It is omitted if both weights are 1. Without a passing
  * weight, it is recorded only if it is set and the mode is strict. */
@@ -485,8 +486,7 @@ static int add_warning_weight(struct decoder *d, struct definition *def)
 
 int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
-    static const struct field_table table = {"a service", service_rows, FIELD_COUNT(service_rows)};
-    int rc = fields_decode(d, p, &table, def);
+    int rc = fields_decode(d, p, &definition_service_fields, def);
     if (rc != 0)
         return rc;
     return add_warning_weight(d, def);

@@ -16,6 +16,9 @@
         key, FIELD_REJECTED, .fallback = "default", .hint = "only the " key " \"default\" is supported"                \
     }
 
+/* The fields of a service and of a check. They also generate the request schemas in http/openapi. */
+extern const struct field_table definition_service_fields, definition_check_fields;
+
 struct definition_check {
     const char *spec;                           /* in the syntax of spec/check_spec.h */
     const char *id, *name, *notes, *service_id; /* NULL if not set */

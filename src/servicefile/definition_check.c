@@ -229,6 +229,7 @@ static const struct field check_rows[] = {
     DEFINITION_SCOPE("namespace"),
     DEFINITION_SCOPE("partition"),
 };
+const struct field_table definition_check_fields = {"a check", check_rows, FIELD_COUNT(check_rows)};
 
 /* Returns whether the field has an effect on checks of this type. */
 static bool applies_to(const struct field *f, enum check_type type)
@@ -410,7 +411,6 @@ bool definition_skips_check(struct decoder *d, const struct json_pos *p)
 
 int definition_decode_check(struct decoder *d, const struct json_pos *p, struct definition_check *out)
 {
-    static const struct field_table table = {"a check", check_rows, FIELD_COUNT(check_rows)};
     struct check_fields c = {.target = NULL};
     /* A native spec can name a script, which HTTP clients must not be able to run. */
     if (d->is_lenient && !json_is_object(p->value))
@@ -421,7 +421,7 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
     if (!json_is_object(p->value))
         return decoder_error(d, p,
                              "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz\"");
-    int rc = fields_decode(d, p, &table, &c);
+    int rc = fields_decode(d, p, &definition_check_fields, &c);
     if (rc != 0)
         return rc;
     if (c.target == NULL)

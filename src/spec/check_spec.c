@@ -136,7 +136,7 @@ static const struct option_row {
     const char *expected;
     uint32_t min, max, fallback, consul_fallback; /* milliseconds for a duration */
     size_t offset, size;                /* Locates the check_spec member, of 8 or 32 bits. A string has none. */
-    const char *words[3];               /* the words for the values 1, 2 and 3 */
+    const char *words[4];               /* the words for the values 1, 2 and 3, and then NULL */
     bool (*is_valid)(const char *text); /* NULL if a string may contain any bytes */
     bool is_secret, is_repeatable;
 } option_rows[] = {
@@ -207,6 +207,15 @@ static const struct option_row *find_option(const char *word)
         if (strncmp(option_rows[i].key, word, len) == 0 && option_rows[i].key[len] == '\0')
             return &option_rows[i];
     return NULL;
+}
+
+bool check_option_values(const char *key, struct check_option_values *out)
+{
+    const struct option_row *row = find_option(key);
+    if (row == NULL)
+        return false;
+    *out = (struct check_option_values){.expected = row->expected, .words = row->words, .max = row->max};
+    return true;
 }
 
 bool check_type_has_option(enum check_type type, const char *key)

@@ -118,6 +118,15 @@ char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */
 bool check_type_has_option(enum check_type type, const char *key);
 
+/* The values that an option accepts. */
+struct check_option_values {
+    const char *expected;     /* a description, such as "a number from 1 to 100" */
+    const char *const *words; /* NULL-terminated; empty unless the value is one of some words */
+    uint32_t max;             /* for a number */
+};
+/* Returns false if `key` is not the name of an option. */
+bool check_option_values(const char *key, struct check_option_values *out) MUST_CHECK;
+
 /* Returns the name of a check type, such as "http" or "tcp". */
 const char *check_type_name(enum check_type type);
 
