@@ -80,6 +80,7 @@ page_files = \
 	src/http/page/icon.svg \
 	src/http/page/main.js \
 	src/http/page/net.js \
+	src/http/page/changes.js \
 	src/http/page/hosts.js \
 	src/http/page/status.js \
 	src/http/page/dom.js \

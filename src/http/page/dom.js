@@ -30,18 +30,33 @@ export function duration(ms) {
   return `${Math.floor(s / 86400)} d ${Math.floor((s % 86400) / 3600)} h`
 }
 
-// Shows a modal dialog. Resolves to the entered text ("" if there is no input field), or null if cancelled.
-export function show_dialog({title, text, yes, field}) {
+export const service_link = (name, props = {}, suffix = "") => h("a", {href: `#/${encodeURIComponent(name)}`, ...props}, name + suffix)
+
+function open_dialog({title, text, yes, fields = []}) {
   const dialog = $("dialog")
   setText($("dialog-title"), title)
   setText($("dialog-text"), text)
-  setText($("dialog-yes"), yes)
-  $("dialog-input").hidden = !field
-  $("dialog-input").value = ""
+  setText($("dialog-yes"), yes ?? "Close")
+  $("dialog-fields").replaceChildren(...fields.map(({label, ...props}) => h("label", {}, label, h("input", {autocomplete: "off", ...props}))))
   dialog.returnValue = ""
+  $("dialog-no").hidden = !yes
   $("dialog-no").onclick = () => dialog.close()
   dialog.showModal()
+  dialog.querySelector("input")?.select()
   return new Promise((resolve) => {
-    dialog.onclose = () => resolve(dialog.returnValue === "yes" ? $("dialog-input").value : null)
+    dialog.onclose = () => {
+      const entered = Object.fromEntries(new FormData(dialog.firstElementChild))
+      $("dialog-fields").replaceChildren() // a field may hold a token
+      resolve(dialog.returnValue === "yes" ? entered : null)
+    }
   })
+}
+
+let last_dialog = Promise.resolve()
+
+// Shows a modal dialog once the earlier ones are closed. Each of `fields` has a label and the attributes of an input.
+// Without `yes`, it only has a Close button. Resolves to the entered texts by field name, or null if cancelled.
+export function show_dialog(content) {
+  last_dialog = last_dialog.then(() => open_dialog(content))
+  return last_dialog
 }

@@ -1,8 +1,10 @@
-// Service detail view: instances, health check results, leases, and the drain and deregister actions.
+// Service detail view: instances, health check results, leases, and the actions on them.
 
 import {$, show_dialog, duration, h, number, plural, setText} from "./dom.js"
-import {get, request} from "./net.js"
+import {act, get} from "./net.js"
+import {draw_names} from "./query.js"
 import {health} from "./services.js"
+import {silence} from "./status.js"
 
 const SHOWN_MAX = 300 // maximum number of rows; the search field finds the others
 const EXPIRED_MAX = 20
@@ -18,31 +20,32 @@ let rows = new Map()
 
 const title = h("h2", {tabindex: "-1"})
 const summary = h("p", {class: "summary"})
+const silence_button = h("button", {type: "button", id: "silence", onclick: () => silence(name)}, "Silence alerts")
+const names = h("div", {class: "names"})
 const spillover = h("div", {class: "spillover"}) // regions that send part of their traffic to other regions
 const warnings = h("div", {class: "warnings"})
 const search = h("input", {type: "search", placeholder: "Search instances", "aria-label": "Search instances", autocomplete: "off", oninput: () => draw()})
 const list = h("ul", {class: "instances"})
 const expired = h("ul", {class: "expired"})
 const more = h("p", {class: "more"})
-section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), warnings, spillover, list, expired, more)
+section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search, silence_button),
+               names, warnings, spillover, list, expired, more)
 
 // ── actions ──
 
-async function send_action(instance, options, query) {
-  const path = `/v1/instances/${encodeURIComponent(name)}/${encodeURIComponent(instance.id)}${query}`
-  try {
-    await request(path, options)
-  } catch (error) {
-    await show_dialog({title: "Request failed", text: error.message, yes: "Close"})
-  }
+async function send_action(verb, instance, method, query = "") {
+  await act(`${verb} ${instance.id}`, name, method, `/v1/instances/${encodeURIComponent(name)}/${encodeURIComponent(instance.id)}${query}`)
   refresh()
 }
 
-const drain = (i) => send_action(i, {method: "PUT"}, `?drain=${i.draining ? "no" : "yes"}`)
+function drain(i) {
+  if (i.draining) send_action("undrain", i, "PUT", "?drain=no")
+  else send_action("drain", i, "PUT", "?drain=yes")
+}
 
 async function deregister(i) {
   const text = `${i.id} (${i.address}:${i.port}) will be removed from ${name} immediately. If its client is still running, it may register again.`
-  if ((await show_dialog({title: `Deregister ${i.id}?`, text, yes: "Deregister"})) !== null) send_action(i, {method: "DELETE"}, "")
+  if (await show_dialog({title: `Deregister ${i.id}?`, text, yes: "Deregister"})) send_action("deregister", i, "DELETE")
 }
 
 // ── rendering ──
@@ -155,6 +158,9 @@ function fill(row, i) {
 
 const order = {critical: 0, lost: 0, held: 0, warning: 1, starting: 2, draining: 3, maintenance: 3, passing: 4}
 
+// A service without instances is down if the server still knows of one. Otherwise the name may be a typing error.
+const absence_text = () => (service.expired.length > 0 ? "down" : service.explanation.join(" "))
+
 function draw() {
   if (!service) return
   const text = search.value.trim().toLowerCase()
@@ -172,7 +178,8 @@ function draw() {
   section.dataset.state = health(service)
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
-  setText(summary, service.registered === 0 ? service.explanation.join(" ") : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  setText(summary, service.registered === 0 ? absence_text() : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  draw_names(names, service)
   warnings.replaceChildren(...service.warnings.map((text) => h("p", {}, text)))
   spillover.replaceChildren(...service.regions.map(spillover_line).filter(Boolean))
   expired.replaceChildren(...service.expired.slice(-EXPIRED_MAX).reverse().map((i) => h("li", {}, i.text)))

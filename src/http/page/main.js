@@ -1,16 +1,15 @@
 // Entry point of the page. Loads all services once, then applies changes from the event stream.
 
-import {$, fold, h, number, plural, setText} from "./dom.js"
+import {$, fold, h, number, plural, service_link, setText} from "./dom.js"
 import {follow, request} from "./net.js"
 import {health, select, redraw, show} from "./services.js"
+import * as changes from "./changes.js"
 import * as hosts from "./hosts.js"
 import * as status from "./status.js"
 import * as instances from "./instances.js"
 import * as query from "./query.js"
 
-const CHANGES_MAX = 50
-const HISTORY_MAX = 1000 // changes kept, so that the page of a service can list its own
-const DEGRADED_MAX = 40
+const UNHEALTHY_MAX = 40
 const RETRY_MS = 1000
 const FORBIDDEN_RETRY_MS = 60000 // retry delay after HTTP 403, to avoid prompting for a token every second
 
@@ -19,25 +18,40 @@ let selected = null
 
 // ── overview ──
 
+// Uses the words of `rollcall ls`: "down" without instances, and otherwise the number in each state but "passing".
+function issues(s) {
+  if (s.registered === 0) return "down"
+  const states = Object.entries(s.states).filter(([state]) => state !== "passing").map(([state, n]) => `${number(n)} ${state}`)
+  return [`${number(s.served)} of ${number(s.registered)} served`, ...states].join(", ")
+}
+
+// As in the metrics, a service is down if it serves no instance.
+function headline(unhealthy) {
+  const down = unhealthy.filter((s) => s.served === 0).length
+  const degraded = unhealthy.length - down
+  if (services.size === 0) return "No services are registered"
+  if (unhealthy.length === 0) return "All services are healthy"
+  return [down > 0 && `${plural(down, "service")} down`, degraded > 0 && `${plural(degraded, "service")} degraded`].filter(Boolean).join(", ")
+}
+
 function draw_totals() {
   let registered = 0
   let served = 0
-  const degraded = []
+  const unhealthy = []
   for (const s of services.values()) {
     registered += s.registered
     served += s.served
-    if (s.served === 0 || s.served < s.registered || s.states.warning) degraded.push(s)
+    if (health(s) !== "passing") unhealthy.push(s)
   }
   setText($("totals"), `${plural(services.size, "service")}, ${number(served)} of ${plural(registered, "instance")} served`)
-  degraded.sort((a, b) => a.served / (a.registered || 1) - b.served / (b.registered || 1))
+  unhealthy.sort((a, b) => a.served / (a.registered || 1) - b.served / (b.registered || 1))
   $("overview").replaceChildren(
-    h("h2", {}, services.size === 0 ? "No services are registered" : degraded.length === 0 ? "All services are healthy" : `${plural(degraded.length, "service")} degraded`),
+    h("h2", {}, headline(unhealthy)),
     services.size === 0
       ? h("p", {}, "Register an instance: ", h("code", {}, "rollcall register web 10.0.0.5 8080"))
-      : h("ul", {class: "degraded"}, ...degraded.slice(0, DEGRADED_MAX).map((s) =>
-          h("li", {"data-state": health(s)}, h("a", {href: `#/${encodeURIComponent(s.name)}`}, s.name),
-            h("span", {}, s.registered === 0 ? "down" : `${number(s.served)} of ${number(s.registered)} served`)))))
-  document.title = degraded.length > 0 ? `(${degraded.length}) rollcall` : "rollcall"
+      : h("ul", {class: "unhealthy"}, ...unhealthy.slice(0, UNHEALTHY_MAX).map((s) =>
+          h("li", {"data-state": health(s)}, service_link(s.name), h("span", {}, issues(s))))))
+  document.title = unhealthy.length > 0 ? `(${unhealthy.length}) rollcall` : "rollcall"
 }
 
 // Changes that arrive in quick succession are rendered together.
@@ -49,19 +63,17 @@ function draw_soon(changed) {
   drawing = true
   setTimeout(() => {
     drawing = false
-    if (list_changed || $("degraded-only").checked) show(services)
+    if (list_changed || $("unhealthy-only").checked) show(services)
     else redraw()
     list_changed = false
     draw_totals()
-    draw_changes()
+    changes.draw()
   }, 50)
 }
 
 // ── changes ──
 
-const clock = (us) => new Date(us / 1000).toLocaleTimeString("en-GB")
 const is_selected = (c) => selected !== null && "service" in c && fold(c.service) === fold(selected)
-const changes = [] // oldest first
 let newest = 0 // revision of the newest change that is shown
 
 // Updates the instance counts of a service from an event.
@@ -75,40 +87,11 @@ function update_counts(c) {
   draw_soon(!s || c.registered === 0)
 }
 
-function change_text(c) {
-  if (c.kind === "state") return `${c.old} → ${c.new}`
-  if (c.kind === "tags") return c.check_tags.length > 0 ? `tagged ${c.check_tags.join(", ")}` : "untagged"
-  return c.new === "none" ? c.kind : `${c.kind}, ${c.new}`
-}
-
-// Only an override has a kind such as "override_set" or "host_drained", and no state.
-const is_override = (c) => !("new" in c)
-
-function override_row(c) {
-  const values = ["weight", "priority", "answer"].filter((name) => name in c).map((name) => `${name} ${c[name]}`)
-  const text = [c.kind.replace("_", " "), ...values, c.reason, c.token && `by ${c.token}`].filter(Boolean).join(", ")
-  const target = "host" in c ? h("code", {}, c.host) : h("a", {href: `#/${encodeURIComponent(c.service)}`}, c.service)
-  return h("li", {"data-state": c.kind === "host_drained" ? "maintenance" : "gone"},
-    h("time", {}, clock(c.time_us)), target, h("code", {}, c.id ?? ""), h("span", {}, text))
-}
-
-function change_row(c) {
-  if (is_override(c)) return override_row(c)
-  return h("li", {"data-state": c.new === "none" ? "gone" : c.new},
-    h("time", {}, clock(c.time_us)), h("a", {href: `#/${encodeURIComponent(c.service)}`}, c.service), h("code", {}, c.id),
-    h("span", {}, change_text(c)))
-}
-
-function draw_changes() {
-  const shown = changes.filter((c) => !selected || is_selected(c)).slice(-CHANGES_MAX).reverse()
-  $("changes").replaceChildren(...shown.map(change_row))
-}
-
 function on_change(c, is_new) {
   if (c.revision <= newest) return
   newest = c.revision
-  if (is_new && !is_override(c)) update_counts(c)
-  if (changes.push(c) > HISTORY_MAX) changes.shift()
+  if (is_new && !changes.is_override(c)) update_counts(c)
+  changes.add(c, is_new)
   draw_soon(false)
   if (is_new && ["critical", "lost"].includes(c.new)) setText($("announce"), `${c.id} of ${c.service} is ${c.new}`)
   if (is_new && is_selected(c)) instances.refresh()
@@ -119,8 +102,10 @@ function on_protection(c) {
   if (is_selected(c)) instances.refresh()
 }
 
+// Shows the services and their failures without waiting for the event stream. Returns the revision to follow from.
 async function load() {
-  const response = await request("/v1/services")
+  const [response, server] = await Promise.all([request("/v1/services"), status.refresh(), changes.load_alerts()])
+  query.set_domain(server.domains[0] ?? "")
   const found = await response.json()
   services.clear()
   for (const s of found) services.set(fold(s.name), s)
@@ -142,10 +127,8 @@ async function run() {
     const stop = new AbortController()
     let wait_ms = RETRY_MS
     try {
-      const server = await status.refresh()
-      query.set_domain(server.domains[0] ?? "")
       const revision = await load()
-      await follow(revision, HISTORY_MAX, stop.signal, (type, data) => {
+      await follow(revision, changes.CHANGES_KEPT, stop.signal, (type, data) => {
         if (type === "reset") stop.abort()
         else if (type === "change" || type === "override") on_change(data, data.revision > revision)
         else if (type === "protection") on_protection(data)
@@ -167,7 +150,7 @@ function route() {
   $("hosts").hidden = !is_hosts
   hosts.refresh()
   status.select(selected)
-  draw_changes()
+  changes.select(selected)
   select(selected)
   instances.open(selected)
   query.prefill(selected)

@@ -6,31 +6,51 @@ let pending_prompt = null
 
 const token = () => sessionStorage.getItem("token")
 
-function headers() {
-  return token() ? {Authorization: `Bearer ${token()}`} : {}
-}
+// Explanations of the 403 responses that another token can remedy.
+const UNKNOWN_TOKEN = "ACL not found"
+const REFUSALS = new Map([[UNKNOWN_TOKEN, "The server does not know this token."], ["Permission denied", "Permission denied."]])
 
-// Concurrent rejected requests share a single prompt.
-async function prompt_for_token() {
-  pending_prompt ??= show_dialog({title: "Token", yes: "Use token", field: true,
-                  text: "Enter an access token that permits this operation. The token is stored until this tab is closed."})
+// Concurrent rejected requests share a single prompt. Resolves to undefined if it is cancelled.
+async function prompt_for_token(text) {
+  pending_prompt ??= show_dialog({title: "Token", text, yes: "Use token",
+    fields: [{name: "token", type: "password", label: "Access token (stored until this tab is closed)", required: true}]})
   const entered = await pending_prompt
   pending_prompt = null
-  if (entered) sessionStorage.setItem("token", entered)
-  else sessionStorage.removeItem("token") // an invalid token would also block anonymous access
-  return Boolean(entered)
+  return entered?.token
 }
 
-export async function request(path, options = {}) {
-  const used = token()
-  const response = await fetch(path, {...options, headers: headers()})
-  if (response.status === 403 && (token() !== used || (await prompt_for_token()))) return request(path, options)
-  if (!response.ok) {
-    const error = new Error((await response.text()) || `status ${response.status}`)
-    error.status = response.status
-    throw error
+// Sends a request with the options of fetch. `need` tells the user which token it requires. A token that is entered
+// replaces the stored one only if the server accepts it, so a typing error does not lock the user out.
+export async function request(path, {need = "Enter a token that may read this.", ...options} = {}) {
+  let stored = token()
+  let used = stored
+  for (;;) {
+    const response = await fetch(path, {...options, headers: used ? {Authorization: `Bearer ${used}`} : {}})
+    if (response.status !== 403 && used !== stored) sessionStorage.setItem("token", used)
+    if (response.ok) return response
+    const message = (await response.text()) || `status ${response.status}`
+    const error = Object.assign(new Error(message), {status: response.status})
+    if (!REFUSALS.has(message)) throw error
+    if (message === UNKNOWN_TOKEN && used === token()) sessionStorage.removeItem("token") // it would block anonymous access
+    const has_other_token = token() !== null && token() !== stored // another request has prompted meanwhile
+    stored = token()
+    used = has_other_token ? stored : await prompt_for_token(`${REFUSALS.get(message)} ${need}`)
+    if (!used) throw error
   }
-  return response
+}
+
+// Sends a write that needs the right to `service`, and resolves to its result. After a failure, shows a dialog with the
+// title "Cannot `what`" and resolves to null.
+export async function act(what, service, method, path) {
+  const need = `To ${what}, you need a token with the right write=${service}.`
+  try {
+    return await (await request(path, {method, need})).json()
+  } catch (error) {
+    let text = error.status ? error.message : "There is no response from the server. Check whether the change was made."
+    if (REFUSALS.has(text)) text = `${REFUSALS.get(text)} ${need}`
+    await show_dialog({title: `Cannot ${what}`, text})
+    return null
+  }
 }
 
 export const get = async (path) => (await request(path)).json()
@@ -56,10 +76,11 @@ async function list_instances() {
   const groups = JSON.parse(is_partial ? `${text.slice(0, text.lastIndexOf(',{"targets"'))}]` : text)
   return {is_partial, instances: groups.map(({targets: [target], labels: l}) => ({
     service: l.service, id: l.__meta_rollcall_id, state: l.__meta_rollcall_state, address: target.replace(/^\[|\]?:\d+$/g, ""),
-    key: `${target} ${l.__meta_rollcall_id} ${l.__meta_rollcall_tags ?? ""}`.toLowerCase()}))}
+    source: l.__meta_rollcall_source ?? "",
+    key: [target, l.__meta_rollcall_id, l.__meta_rollcall_tags, l.__meta_rollcall_source].join(" ").toLowerCase()}))}
 }
 
-// Finds instances by ID, address or tag.
+// Finds instances by ID, address, tag or source.
 export async function find_instances(search) {
   if (performance.now() >= listing_until) listing = list_instances()
   const {instances, is_partial} = await listing

@@ -1,9 +1,11 @@
-// DNS query form. Shows the response in dig format, with the server's explanation.
+// DNS query form. Shows the response in dig format, with the server's explanation. Also lists the DNS
+// names of a service.
 
-import {$, h} from "./dom.js"
+import {$, fold, h} from "./dom.js"
 import {get} from "./net.js"
 
 const EXCLUDED_MAX = 8
+const NAMES_MAX = 12
 
 const box = $("answer")
 let domain = null // not known yet
@@ -52,6 +54,39 @@ $("query").addEventListener("submit", (event) => {
   run()
 })
 $("query").addEventListener("keydown", (event) => event.key === "Escape" && close())
+
+// Returns the DNS names of a service without the domain, each with a record type and a description. See rollcalld(8).
+function names_of({name, instances}) {
+  if (name.includes(".")) return [] // such a service is not served in DNS
+  const ports = new Set(instances.flatMap((i) => i.ports.map((p) => `_${p.name}._${p.protocol}`)))
+  const tags = new Set(instances.flatMap((i) => i.tags.map(fold)).filter((tag) => /^[\w-]+(\.[\w-]+)*$/.test(tag)))
+  const taken = new Set(["all", "peers", ...instances.map((i) => fold(i.id))]) // these take precedence over a tag
+  const is_ipv6 = instances.length > 0 && instances.every((i) => /^[^,]*:[^,]*$/.test(i.address))
+  const type = is_ipv6 ? "AAAA" : "A"
+  return [[name, type, "The healthy instances"],
+          [`all.${name}`, type, "Every healthy address, including standby instances"],
+          [`peers.${name}`, type, "Every registered instance, healthy or not"],
+          ...[...ports].sort().map((port) => [`${port}.${name}`, "SRV", "A named port of the healthy instances"]),
+          ...[...tags].sort().map((tag) => [`${taken.has(tag) ? "all." : ""}${tag}.${name}`, type, `The healthy instances with the tag ${tag}`])]
+}
+
+function name_button([name, type, title]) {
+  function onclick() {
+    $("name").value = `${name}.${domain}`
+    $("type").value = type
+    run()
+  }
+  return h("button", {type: "button", title, onclick}, name)
+}
+
+// Fills `list` with a button for each DNS name of the service, which queries that name.
+export function draw_names(list, service) {
+  const names = names_of(service).slice(0, NAMES_MAX)
+  list.hidden = names.length === 0
+  if (list.dataset.names === String(names)) return // redrawing would lose the keyboard focus
+  list.dataset.names = String(names)
+  list.replaceChildren("DNS names", ...names.map(name_button))
+}
 
 export function set_domain(d) {
   const was_unknown = domain === null

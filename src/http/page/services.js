@@ -10,7 +10,7 @@ const box = $("services")
 const space = box.firstElementChild
 let all = [] // names and counts, sorted
 let shown = []
-let matches = new Set() // services with an instance whose ID, address or tag matches the search
+let matches = new Set() // services with an instance whose ID, address, tag or source matches the search
 let selected = null
 const rows = new Map()
 
@@ -21,8 +21,8 @@ export function health(s) {
   return s.states.warning ? "warning" : "passing"
 }
 
-const labels = {critical: "no instances served", partial: "some instances not served",
-  warning: "some instances have warnings", passing: "all instances healthy"}
+const labels = {critical: "down: no instances served", partial: "degraded: some instances not served",
+  warning: "degraded: some instances have warnings", passing: "all instances healthy"}
 
 function fill(row, s, i) {
   const state = health(s)
@@ -75,7 +75,7 @@ export function redraw() {
 
 function filter() {
   const text = fold($("find").value.trim())
-  const only = $("degraded-only").checked
+  const only = $("unhealthy-only").checked
   shown = all.filter((s) => (!text || s.key.includes(text) || matches.has(s.name)) && (!only || !["passing"].includes(health(s))))
   space.style.height = `${shown.length * ROW}px`
   setText($("found"), shown.length === all.length ? "" : `${plural(shown.length, "service")} of ${number(all.length)}`)
@@ -137,7 +137,7 @@ $("find").addEventListener("keydown", (event) => {
   if (event.key === "Enter") open(0)
   if (event.key === "ArrowDown") box.focus()
 })
-$("degraded-only").addEventListener("change", filter)
+$("unhealthy-only").addEventListener("change", filter)
 document.addEventListener("keydown", (event) => {
   if (event.key === "/" && !event.target.matches("input, select, textarea")) {
     event.preventDefault()

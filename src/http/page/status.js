@@ -1,21 +1,48 @@
-// Server state that produces no events and is therefore polled: readiness, cluster nodes and silences.
+// Server state that produces no events and is therefore polled: readiness, cluster nodes and silences. Also sets
+// and ends silences.
 
-import {$, duration, fold, h, plural, setText} from "./dom.js"
-import {get} from "./net.js"
+import {$, duration, fold, h, plural, setText, show_dialog} from "./dom.js"
+import {act, get} from "./net.js"
 
 const POLL_MS = 3000
 
 let server = null
 let selected = null
+let silence_rows = new Map() // by service; a new row would lose the keyboard focus
 
 function covers(pattern, service) {
   const source = fold(pattern).replace(/[^\w*?-]/g, "\\$&").replaceAll("?", ".").replace(/\*+/g, ".*")
   return new RegExp(`^${source}$`).test(fold(service))
 }
 
-function silence_line({service, remaining_ms, note}) {
-  const left = duration(remaining_ms)
-  return h("li", {}, `Alerts for ${service} are silenced for ${left}${note ? `: ${note}` : "."}`)
+async function send_silence(what, service, parameters) {
+  await act(what, service, "PUT", `/v1/silences/${encodeURIComponent(service)}?${new URLSearchParams(parameters)}`)
+  poll()
+}
+
+export async function silence(service) {
+  const entered = await show_dialog({
+    title: `Silence ${service}?`, yes: "Silence",
+    text: "No alerts are sent for this service during that time. DNS responses do not change.",
+    fields: [{name: "duration", label: "Duration, such as 30m, 2h or 7d", value: "1h", required: true},
+             {name: "note", label: "Note (optional)"}]})
+  if (entered) send_silence(`silence ${service}`, service, entered)
+}
+
+function silence_row({service, remaining_ms, note}) {
+  const end = () => send_silence(`end the silence of ${service}`, service, {duration: 0})
+  const row = silence_rows.get(service) ??
+    h("li", {}, h("span"), h("button", {type: "button", "aria-label": `End silence of ${service}`, onclick: end}, "End silence"))
+  setText(row.firstChild, `Alerts for ${service} are silenced for ${duration(remaining_ms)}${note ? `: ${note}` : "."}`)
+  return row
+}
+
+function draw_silences() {
+  const shown = server.silences.filter((s) => !selected || covers(s.service, selected))
+  const next = new Map(shown.map((s) => [s.service, silence_row(s)]))
+  for (const [service, row] of silence_rows) if (!next.has(service)) row.remove()
+  for (const row of next.values()) if (!row.parentNode) $("silences").append(row)
+  silence_rows = next
 }
 
 const NODE_STATES = {live: "passing", leaving: "warning"}
@@ -33,7 +60,7 @@ function draw() {
       h("li", {class: "state", "data-state": NODE_STATES[state] ?? "critical"}, `${name} ${state}`))),
     ...nodes.filter(({differs_from}) => differs_from).map(({name, differs_from, differences}) =>
       h("p", {}, `Node ${name} differs from node ${differs_from} in ${differences.join(", ")}.`)))
-  $("silences").replaceChildren(...server.silences.filter((s) => !selected || covers(s.service, selected)).map(silence_line))
+  draw_silences()
 }
 
 export async function refresh() {
@@ -47,5 +74,6 @@ export function select(name) {
   draw()
 }
 
-// The header already reports connection errors.
-setInterval(() => !document.hidden && $("link").dataset.state === "passing" && refresh().catch(() => {}), POLL_MS)
+const poll = () => refresh().catch(() => {}) // The header already reports connection errors.
+
+setInterval(() => !document.hidden && $("link").dataset.state === "passing" && poll(), POLL_MS)

@@ -87,6 +87,11 @@ class Browser:
         self._devtools("Emulation.setEmulatedMedia",
                        features=[{"name": "prefers-color-scheme", "value": "dark" if is_dark else "light"}])
 
+    def block(self, *patterns):
+        """Makes the requests fail whose URL matches a pattern. Each call replaces the patterns."""
+        self._devtools("Network.enable")
+        self._devtools("Network.setBlockedURLs", urls=patterns)
+
     def open(self, url):
         self._call("POST", "/url", {"url": url})
 

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 import browser
+from fake_engine import FakeEngine
 from http_client import http_request
 from waiting import TIMEOUT_S, sometimes
 
@@ -47,6 +48,104 @@ def states(b):
     """Returns {id: state} for the displayed instances."""
     return b.run("return Object.fromEntries([...document.querySelectorAll('.instances li')].map(e => [e.dataset.id, "
                  "e.dataset.state]))")
+
+
+def changes(b):
+    """Returns the rows of the list of changes, without their times."""
+    return [" ".join(text.split()[1:]) for text in b.texts("#changes li")]
+
+
+def answer(b, title, **fields):
+    """Waits for a dialog, replaces the text of its fields and presses Enter. Returns its message."""
+    b.wait(lambda: b.texts("#dialog-title") == [title])
+    message, = b.texts("#dialog-text")
+    b.run("for (const e of document.querySelectorAll('#dialog input')) e.value = arguments[0][e.name] ?? ''", fields)
+    b.type("#dialog input" if fields else "#dialog-yes", "\n")
+    return message
+
+
+def test_down_services_are_not_called_degraded(page):
+    b = page.page
+    for line in ("web 10.0.0.5 80 ID a", "web 10.0.0.6 80 ID b", "mail 10.0.0.7 25 TTL 1s"):
+        page.call("REGISTER", *line.split())
+    b.wait(lambda: b.texts("#overview h2") == ["1 service down"])
+    page.call("DRAIN", "web", "a")
+    page.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h")
+    page.call("REPORT", "db", "a", "CRITICAL")
+    b.wait(lambda: sorted(b.texts("#overview li")) == ["db\n0 of 1 served, 1 critical", "mail\ndown",
+                                                       "web\n1 of 2 served, 1 draining"])
+    assert b.texts("#overview h2") == ["2 services down, 1 service degraded"]
+    for line in page.cli("ls").stdout.splitlines()[1:]:
+        name, _, _, issues = line.split(maxsplit=3)
+        assert any(text.startswith(name) and text.endswith(issues) for text in b.texts("#overview li"))
+    b.click("#overview [href='#/mail']")
+    b.wait(lambda: b.texts(".summary") == ["down"])
+
+
+def test_changes_merge_steps_and_put_failures_first(page):
+    b = page.page
+    for one in "abc":
+        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "CHECK", "ttl 1h")
+    for one in "abc":
+        page.call("REPORT", "web", one, "PASSING")
+    registered = [f"web {one} registered, passing" for one in "cba"]
+    b.wait(lambda: changes(b) == registered)
+    for line in ("REPORT web a CRITICAL <full>", "REPORT web b CRITICAL slow", "REPORT web b PASSING", "DRAIN web c",
+                 "DEREGISTER web c"):
+        page.call(*line.split())
+    expected = ["web a critical ttl 1h: <full>", "web b critical, recovered after N s ttl 1h: slow",
+                "web c drained, deregistered", *registered]
+    b.wait(lambda: [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected)
+
+
+def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
+    """Later changes have also pushed the failure out of the stream's history."""
+    s, b = server(options={"registry.history": 16}), chromium
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "CRITICAL", "refused")
+    for port in range(1, 60):
+        s.call("REGISTER", "db", "10.0.0.6", port)
+    b.block("*/v1/events*")
+    try:
+        b.open(f"http://{s.http}/")
+        b.wait(lambda: changes(b) == ["web a critical ttl 1h: refused"] and b.texts("#link") == ["no connection"])
+    finally:
+        b.block()
+    b.wait(lambda: len(changes(b)) > 1)
+    assert changes(b)[0] == "web a critical ttl 1h: refused"
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "b", "CRITICAL", "slow")
+    b.wait(lambda: changes(b)[:3] == ["web b critical ttl 1h: slow", "web a critical ttl 1h: refused",
+                                      "web b registered"])
+
+
+def test_every_listed_name_resolves(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1.2", "TAG", "peers", "TAG", "a", "TAG", "k=v",
+              "PORT", "stats", "8125/udp")
+    b.open(f"http://{page.http}/#/web")
+    names = ["web", "all.web", "peers.web", "_stats._udp.web", "all.a.web", "all.peers.web", "v1.2.web"]
+    b.wait(lambda: b.texts(".names button") == names)
+    for i, name in enumerate(names):
+        b.click(f".names button:nth-child({i + 1})")
+        b.wait(lambda: f"SECTION:\n{name}.service.local." in "".join(b.texts("#answer > pre")))
+        assert b.texts(".rcode b") == ["NOERROR"]
+
+
+def test_agents_and_their_containers_are_shown(page, start_agent):
+    b = page.page
+    page.call("REGISTER", "db", "10.0.0.5", 5432, "SOURCE", "file db.json on paper")
+    with FakeEngine(page.path("engine.sock")) as engine:
+        engine.run("shop-1", {"rollcall.service": "web"})
+        agent = start_agent(page, "--engine", engine.path, "--address", "127.0.0.1")
+        b.click("[href='#hosts']")
+        b.wait(lambda: b.texts("#agent-list a") == ["web (container shop-1)"])
+        host, = b.texts("#agent-list code")
+        b.type("#find", "shop-1")
+        b.wait(lambda: b.texts("#services span") == ["web"])
+        b.click("#agent-list a")
+        b.wait(lambda: b.texts(".source") == [f"container shop-1 on {host}"])
+        agent.stop()
 
 
 def test_service_of_a_drained_host_stays_listed(page):
@@ -105,7 +204,7 @@ def test_instance_appears_turns_red_and_leaves(page):
     assert red > 1.5 * green and red > 1.5 * blue
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1s", "CHECK", "ttl 1h")
     b.wait(lambda: states(b) == {} and rows(b) == ["web\ndown"], what="the lease expires")
-    assert b.texts("#changes li")[0].split("\n")[1:] == ["web", "web-1", "expired"]
+    b.wait(lambda: changes(b)[0] == "web web-1 expired")
     b.open("about:blank")
     b.open(f"http://{page.http}/#/web")
     b.wait(lambda: rows(b) == ["web\ndown"] and "web-1 is excluded, expired" in str(b.texts(".expired li")))
@@ -128,7 +227,7 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.wait(lambda: b.texts(".share") == ["weight 1, not served", "weight 99, 99 % of traffic",
                                          "weight 1, 1 % of traffic", "weight 1, priority 1, standby"])
     assert "rack=r1" in b.texts(".meta") and "<i>shop</i>" in b.texts(".source")
-    assert [text.split(": ")[1] for text in b.texts("#silences li")] == ["<upgrade>"]
+    assert [text.split(": ")[1] for text in b.texts("#silences span")] == ["<upgrade>"]
     b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
     page.cli("set", "web", "b", "--weight", "99")
     b.wait(lambda: "weight 99, overridden, 50 % of traffic" in b.texts(".share"))
@@ -153,9 +252,9 @@ def test_search_and_hosts(page):
         b.type("#find", text)
         b.wait(lambda: b.texts("#services span") == found)
     b.click("[href='#hosts']")
-    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.10\nweb\ndb (starting)", "fd00::9\nportless"])
+    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.10\nweb\ndb (starting)\nDrain", "fd00::9\nportless\nDrain"])
     page.cli("drain", "--host", "10.0.0.9", "--reason", "new disk")
-    b.wait(lambda: b.texts("#host-list li")[0] == "10.0.0.9\ndrained: new disk")
+    b.wait(lambda: b.texts("#host-list li")[0] == "10.0.0.9\ndrained: new disk\nUndrain")
 
 
 def test_cluster_state(cluster, chromium):
@@ -219,43 +318,91 @@ def test_query_box_matches_dig_and_explains_the_response(page):
     assert [line.split() for line in shown if "SRV\t0" in line] == [dug]
 
 
-def test_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_path):
+@pytest.fixture
+def guarded(server, chromium, tmp_path):
+    """A server with access control and the service web. Its page is open, and the reader's token has been entered."""
     tokens = tmp_path / "tokens"
-    tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
-    tokens.chmod(0o600)
-    s = server(options={"access.tokens": tokens, "access.anonymous": "read=*"})
-    s.call("AUTH", "3f0e7a6c-51f3-4a0e")
-    b = chromium
-    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1")
-    b.open(f"http://{s.http}/#/web")
-    b.wait(lambda: states(b) == {"web-1": "passing"})
-    b.click("[aria-label='Drain web-1']")
-    b.wait(lambda: b.texts("#dialog-title") == ["Token"])
-    b.type("#dialog-input", "3f0e7a6c-51f3-4a0e\n")
-    b.wait(lambda: states(b) == {"web-1": "draining"})
-    b.click("[aria-label='Deregister web-1']")
-    b.wait(lambda: b.texts("#dialog-title") == ["Deregister web-1?"])
-    b.click("#dialog-yes")
-    b.wait(lambda: states(b) == {})
-    assert s.call("LIST") == []
-
-
-def test_canceled_token_prompt_stays_closed(server, chromium, tmp_path):
-    tokens = tmp_path / "tokens"
-    tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
+    tokens.write_text("operators operator-secret write=*\nteam team-secret read=* write=web\n"
+                      "reader reader-secret read=*\n")
     tokens.chmod(0o600)
     s = server(options={"access.tokens": tokens})
-    b = chromium
+    s.call("AUTH", "operator-secret")
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1")
+    s.page = chromium
+    chromium.open("about:blank")
+    chromium.open(f"http://{s.http}/#/web")
+    answer(chromium, "Token", token="reader-secret")
+    chromium.wait(lambda: states(chromium) == {"web-1": "passing"} and chromium.texts("#link") == ["live"])
+    yield s
+    chromium.run("sessionStorage.clear()")
+    chromium.open("about:blank")
+
+
+def test_operator_drains_and_deregisters_with_a_token(guarded):
+    b = guarded.page
+    b.click("[aria-label='Drain web-1']")
+    answer(b, "Token", token="operator-secret")
+    b.wait(lambda: states(b) == {"web-1": "draining"})
+    b.click("[aria-label='Deregister web-1']")
+    answer(b, "Deregister web-1?")
+    b.wait(lambda: states(b) == {})
+    assert guarded.call("LIST") == []
+
+
+def test_operator_silences_a_service(guarded):
+    b = guarded.page
+    b.click("#silence")
+    answer(b, "Silence web?", duration="soon")
+    assert answer(b, "Token", token="team-secret") == \
+        "Permission denied. To silence web, you need a token with the right write=web."
+    assert answer(b, "Cannot silence web").startswith('invalid duration "soon"')
+    b.click("#silence")
+    answer(b, "Silence web?", duration="2h", note="<a> & b+c")
+    b.wait(lambda: re.fullmatch(r"Alerts for web are silenced for [12] h \d+ min: <a> & b\+c",
+                                "".join(b.texts("#silences span"))))
+    assert len(guarded.call("SILENCE")) == 1
+    b.click("[aria-label='End silence of web']")
+    b.wait(lambda: b.texts("#silences li") == [])
+    assert guarded.call("SILENCE") == []
+
+
+def test_operator_drains_a_host(guarded):
+    b = guarded.page
+    need = "To drain 10.0.0.5, you need a token with the right write=*."
+
+    def drain():
+        b.wait(lambda: b.texts("#host-list button") == ["Drain"])
+        b.click("[aria-label='Drain 10.0.0.5']")
+        answer(b, "Drain 10.0.0.5?", reason="disk & fan")
+
+    b.click("[href='#hosts']")
+    drain()
+    answer(b, "Token", token="mistyped")
+    b.wait(lambda: b.texts("#dialog-text") == [f"The server does not know this token. {need}"])
+    answer(b, "Token", token="team-secret")
+    b.wait(lambda: b.texts("#dialog-text") == [f"Permission denied. {need}"])
+    b.click("#dialog-no")
+    assert answer(b, "Cannot drain 10.0.0.5") == f"Permission denied. {need}"
+    assert b.run("return sessionStorage.token") == "reader-secret" and guarded.call("OVERRIDE") == []
+    drain()
+    answer(b, "Token", token="operator-secret")
+    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.5\ndrained: disk & fan\nweb (maintenance)\nUndrain"])
+    assert b.texts("#host-notice")[0].startswith("10.0.0.5 is drained.")
+    assert guarded.query(guarded.name("web"), "A").answer == []
+    b.click("[aria-label='Undrain 10.0.0.5']")
+    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.5\nweb\nDrain"])
+    assert guarded.call("OVERRIDE") == []
+
+
+def test_canceled_token_prompt_stays_closed(guarded):
+    b = guarded.page
+    b.run("sessionStorage.token = 'revoked'")
     b.open("about:blank")
-    b.open(f"http://{s.http}/")
+    b.open(f"http://{guarded.http}/")
     b.wait(lambda: b.texts("#dialog-title") == ["Token"])
-    b.type("#dialog-input", "a-wrong-one\n")
-    b.wait(lambda: b.run("return document.querySelector('#dialog').open && "
-                         "document.querySelector('#dialog-input').value === ''"))
     b.click("#dialog-no")
     b.wait(lambda: b.texts("#link") == ["Permission denied"] or b.texts("#link") == ["ACL not found"])
-    assert b.texts("#dialog-title") == []
-    b.run("sessionStorage.clear()")
+    assert b.texts("#dialog-title") == [] and b.run("return sessionStorage.length") == 0
 
 
 def rows_per_frame(b):
@@ -317,6 +464,8 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
     for i, status in enumerate(["PASSING", "WARNING", "CRITICAL"]):
         page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "TAG", "blue", "CHECK", "ttl 1h")
         page.call("REPORT", "web", f"web-{i}", status, "what it said")
+    page.call("REGISTER", "db", "10.0.0.9", 80, "ID", "a-qblyb9kf", "SOURCE", "container db on app1")
+    page.call("SILENCE", "web", "1h")
     b.set_theme(is_dark)
     b.resize(width, 800)
     try:
@@ -343,7 +492,8 @@ def test_readme_screenshot(page, tmp_path):
         for i in range(1, 5 if name == "user_service" else 4):
             one = f"{name.replace('_', '-')}-{i}"
             page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "TTL", f"{i * 25}s", "TAG", f"v{i % 2 + 1}",
-                      "CHECK", "ttl 1h", "WEIGHT", 10 if i == 1 else 45, "META", "rack", f"r{i}")
+                      "CHECK", "ttl 1h", "WEIGHT", 10 if i == 1 else 45, "META", "rack", f"r{i}",
+                      "SOURCE", f"container shop-{i} on app{i}")
             page.call("REPORT", name, one, "PASSING", "200 OK, 2 ms")
     page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.12.3:8080: Connection refused")
     page.call("REPORT", "user_service", "user-service-2", "WARNING", "pool is at 91 %")
@@ -353,11 +503,11 @@ def test_readme_screenshot(page, tmp_path):
     b.open(f"http://{page.http}/#/user_service")
     b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") ==
            "user_service.service.local")
-    b.click("#query button")
-    b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
+    b.click(".names button:nth-child(2)")
+    b.wait(lambda: b.texts(".rcode b") == ["NOERROR"] and "Connection refused" in changes(b)[0])
     b.run("document.activeElement.blur()")
     picture = os.environ.get("ROLLCALL_PICTURE", str(tmp_path / "page.png"))
-    b.resize(1280, 900)
+    b.resize(1280, 980)
     b.screenshot(picture)
     b.resize(1280, 800)
     assert os.path.getsize(picture) > 20_000

@@ -1,0 +1,168 @@
+// The list of recent changes. Failures come first.
+//
+// They are read from the alert history, which gives their reasons, outlasts a restart of the server, and does not lose
+// them to a burst of registrations. All other rows come from the event stream.
+
+import {$, duration, fold, h, service_link} from "./dom.js"
+import {get} from "./net.js"
+
+export const CHANGES_KEPT = 1000 // more than are shown, so that the page of a service can list its own
+const ALERTS_KEPT = 200
+const ROWS_MAX = 50
+const FIRST_MAX = 20 // failures that precede newer changes
+const PAST_FIRST_US = 86400e6 // a resolved failure or an expiry stays among them for a day
+const REPLACE_MERGE_US = 2e6 // some clients add checks to a registration with further requests
+const RELOAD_PAUSE_MS = 500
+
+const changes = [] // oldest first
+let alerts = [] // of instances, oldest first
+let selected = null
+
+const is_shown = (c) => selected === null || ("service" in c && fold(c.service) === fold(selected))
+const instance_key = (c) => fold(`${c.service}/${c.id}`)
+const event_key = (c) => `${instance_key(c)}/${c.time_us}` // the same for a change and the alert that it causes
+
+// Only an override has a kind such as "override_set" or "host_drained", and no state.
+export const is_override = (c) => !("new" in c)
+const is_registration = (c) => c.kind === "registered" || c.kind === "replaced"
+
+// ── changes ──
+
+// Returns true if `next` is a further step of the registration or deregistration that `first` has begun.
+function continues(first, next) {
+  if (next.kind === "deregistered") return first.kind === "state" && first.new === "draining"
+  if (!is_registration(first)) return false
+  if (next.kind === "replaced") return next.time_us - first.time_us < REPLACE_MERGE_US
+  return next.old === "starting" && next.new !== "none"
+}
+
+function merge_steps(steps) {
+  const merged = []
+  const latest = new Map() // by instance
+  for (const step of steps) {
+    const first = latest.get(instance_key(step))
+    if (first && continues(first, step)) {
+      const kind = step.kind === "deregistered" ? "drained, deregistered" : first.kind
+      Object.assign(first, step, {kind})
+    } else {
+      merged.push({...step})
+      latest.set(instance_key(step), merged.at(-1))
+    }
+  }
+  return merged
+}
+
+function change_text(c) {
+  const tags = c.check_tags?.length > 0 && `tagged ${c.check_tags.join(", ")}`
+  if (c.kind === "state") return `${c.old} → ${c.new}`
+  if (c.kind === "tags") return tags || "untagged"
+  return [c.kind, c.new !== "none" && c.new, tags].filter(Boolean).join(", ")
+}
+
+function override_row(c) {
+  const values = ["weight", "priority", "answer"].filter((name) => name in c).map((name) => `${name} ${c[name]}`)
+  const text = [c.kind.replace("_", " "), ...values, c.reason, c.token && `by ${c.token}`].filter(Boolean).join(", ")
+  return {...c, state: c.kind === "host_drained" ? "maintenance" : "none", text}
+}
+
+// ── failures ──
+
+const OUTCOMES = {passing: "recovered", removed: "removed"} // the events that resolve a failure
+
+// Returns a row for each failure. One that has been resolved also tells how and when.
+function failure_rows() {
+  const rows = []
+  const open = new Map() // by instance
+  for (const a of alerts.filter(is_shown)) {
+    const previous = open.get(instance_key(a))
+    const outcome = OUTCOMES[a.event]
+    open.delete(instance_key(a))
+    if (previous) Object.assign(previous, {state: "warning", ended: a})
+    if (previous && outcome) previous.text += `, ${outcome} after ${duration((a.time_us - previous.time_us) / 1000)}`
+    if (outcome) continue
+    rows.push({...a, state: "critical", text: a.event, detail: a.reason})
+    open.set(instance_key(a), rows.at(-1))
+  }
+  return rows
+}
+
+// Returns the failures that go first: the open ones, and then the resolved ones, each starting with the newest.
+function first_rows(failures) {
+  const is_lasting = (f) => !f.ended && f.event !== "expired"
+  const is_recent = (f) => (f.ended ?? f).time_us > Date.now() * 1000 - PAST_FIRST_US
+  const current = failures.filter((f) => is_lasting(f) || is_recent(f)).reverse()
+  return [...current.filter((f) => !f.ended), ...current.filter((f) => f.ended)].slice(0, FIRST_MAX)
+}
+
+// ── rendering ──
+
+function time_text(us) {
+  const time = new Date(us / 1000)
+  if (time.toDateString() === new Date().toDateString()) return time.toLocaleTimeString("en-GB")
+  return time.toLocaleDateString("en-GB", {day: "numeric", month: "short"})
+}
+
+function element(row) {
+  return h("li", {"data-state": row.state},
+    h("time", {title: new Date(row.time_us / 1000).toLocaleString("en-GB")}, time_text(row.time_us)),
+    "host" in row ? h("code", {}, row.host) : service_link(row.service), h("code", {}, row.id ?? ""),
+    h("span", {}, row.text, row.detail ? h("small", {}, ` ${row.detail}`) : null))
+}
+
+export function draw() {
+  const failures = failure_rows()
+  const first = first_rows(failures)
+  const covered = new Set(failures.flatMap((f) => [f, f.ended]).filter(Boolean).map(event_key))
+  const own = changes.filter(is_shown)
+  const others = [...failures.filter((f) => !first.includes(f)), ...own.filter(is_override).map(override_row)]
+  for (const c of merge_steps(own.filter((c) => !is_override(c)))) {
+    if (!covered.has(event_key(c))) others.push({...c, state: c.new, text: change_text(c)})
+    else if (is_registration(c)) others.push({...c, state: "starting", text: c.kind}) // a failure tells the rest
+  }
+  others.sort((a, b) => b.time_us - a.time_us || b.revision - a.revision)
+  const elements = [...first, ...others].slice(0, ROWS_MAX).map(element)
+  if (first.length > 0) elements[first.length]?.classList.add("after-failures")
+  $("changes").replaceChildren(...elements)
+}
+
+// ── loading ──
+
+export async function load_alerts() {
+  const requested = selected
+  const service = requested === null ? "" : `&service=${encodeURIComponent(requested)}`
+  // The page header and the service view already report errors.
+  const events = await get(`/v1/history?count=${ALERTS_KEPT}${service}`).catch(() => null)
+  if (events === null || requested !== selected) return
+  alerts = events.filter((a) => a.service && a.id)
+  draw()
+}
+
+let is_reloading = false
+let is_stale = false
+
+// Reloads the alerts at once, and after a pause if there have been further calls.
+async function reload_alerts() {
+  is_stale = true
+  if (is_reloading) return
+  is_reloading = true
+  while (is_stale) {
+    is_stale = false
+    await load_alerts()
+    await new Promise((resolve) => setTimeout(resolve, RELOAD_PAUSE_MS))
+  }
+  is_reloading = false
+}
+
+// Records an event of the stream; the caller redraws. `is_new` is false for one from before the page was loaded.
+export function add(c, is_new) {
+  if (changes.push(c) > CHANGES_KEPT) changes.shift()
+  if (is_new && is_shown(c)) reload_alerts()
+}
+
+// Limits the list to a service, or shows all services if `name` is null.
+export function select(name) {
+  const has_changed = name !== selected
+  selected = name
+  draw()
+  if (has_changed) load_alerts()
+}
