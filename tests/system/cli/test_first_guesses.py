@@ -9,7 +9,7 @@ from http_client import http_request
 from listing import instance, listed
 from waiting import wait_until
 
-REFUSED, USAGE = 1, 2
+REFUSED, USAGE, UNREACHABLE = 1, 2, 3
 
 
 def run(s, line):
@@ -114,7 +114,8 @@ def test_ambiguous_or_unknown_instance_changes_nothing(s):
     for line in ("drain web 10.0.0.1:82", "drain web 10.0.0.3", "drain 10.0.0.2,2001:db8::1", "drain web a.db.lan",
                  "deregister --hold 1m web 10.0.0.9", "set --reset 10.0.0.9:80"):
         fails(s, line, REFUSED, "no instance matches")
-    fails(s, "drain web 10.0.0.1:80 81", USAGE, 'unexpected argument "81"')
+    for operands in ("10.0.0.1:80 81", "10.0.0.1 80x", "10.0.0.1 000080"):
+        fails(s, f"drain web {operands}", USAGE, "unexpected argument")
     assert drained(s) == [] and len(listed(s, "web")) == 4 and len(listed(s, "api")) == 1
     for port in range(1, 23):
         s.call("REGISTER", "many", "10.0.0.9", port)
@@ -135,6 +136,7 @@ def test_every_command_that_takes_a_service_or_a_host(s):
     for command in ("events {}", "export -f nginx --min-instances {0}=1 {0}", "set --answer all {}", "set --reset {}"):
         assert run(s, command.format("api.lan.")).stdout == s.cli(*command.format("api").split()).stdout != ""
     assert run(s, "silence api.lan 1m").stderr == "" and "\napi " in run(s, "silence").stdout
+    fails(s, "-s /nonexistent ls web.lan", UNREACHABLE, "cannot reach")
     fails(s, "watch v2.web.lan", USAGE, 'for the whole service, use "web"')
     s.cli("drain", "--host", "10.0.0.2:80,[2001:db8::2]:80")
     assert "10.0.0.2" in run(s, "ls --overrides").stdout
