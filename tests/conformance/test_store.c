@@ -127,6 +127,16 @@ static void await_completions(struct fixture *f)
     assert_int_equal(f->vtable->poll(f->store, done, 7), 0);
 }
 
+/* Waits for the first wake-up. A store thread publishes a completion first, so a poll can precede the wake-up. */
+static void await_wake(struct fixture *f)
+{
+    for (unsigned polls = 0; polls < POLLS_MAX; polls++) {
+        if (__atomic_load_n(&f->wakes, __ATOMIC_RELAXED) > 0)
+            return;
+        usleep(1000);
+    }
+}
+
 /* ── stored records ── */
 
 struct contents {
@@ -199,6 +209,7 @@ static void operations_complete_in_order(void **state)
     for (unsigned n = 0; n < MANY; n++)
         put(f, n, STATE_PASSING);
     await_completions(f);
+    await_wake(f);
     assert_true(__atomic_load_n(&f->wakes, __ATOMIC_RELAXED) > 0);
     put(f, 1, STATE_PASSING);
     put(f, 1, STATE_PASSING);
