@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/size.h"
+#include "base/text/ascii.h"
 #include "spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
@@ -242,15 +243,10 @@ int access_rights_check(const char *rights, bool *is_admin, struct err *e)
 
 bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1])
 {
-    static const char digits[] = "0123456789abcdef";
     unsigned char digest[SHA256_DIGEST_LENGTH];
     if (SHA256((const unsigned char *)secret, strlen(secret), digest) == NULL)
         return false;
-    for (size_t i = 0; i < sizeof(digest); i++) {
-        out[2 * i] = digits[digest[i] >> 4];
-        out[2 * i + 1] = digits[digest[i] & 0xf];
-    }
-    out[TOKEN_HASH_LEN] = '\0';
+    ascii_to_hex(digest, sizeof(digest), out);
     return true;
 }
 

@@ -320,13 +320,6 @@ void source_begin_listing(struct source *s)
         g->is_stale = true;
 }
 
-void source_keep(struct source *s, const char *key)
-{
-    struct source_group *g = find_group(s, key);
-    if (g != NULL)
-        g->is_stale = false;
-}
-
 void source_end_listing(struct source *s)
 {
     MAP_FOR_EACH_SAFE (struct source_group, g, &s->groups, node)

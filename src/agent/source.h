@@ -65,9 +65,7 @@ const char *source_host_address(const struct source *s);
 
 /* Starts a complete listing, which may take many iterations of the event loop, and may be abandoned or restarted. */
 void source_begin_listing(struct source *s);
-/* Counts `key` as listed, and leaves its instances as they are. Ignores an unknown key. */
-void source_keep(struct source *s, const char *key);
-/* Removes the keys that were neither put nor kept since source_begin_listing. Once every source has ended a listing,
+/* Removes the keys that were not put since source_begin_listing. Once every source has ended a listing,
  * the agent deregisters what an earlier agent on this host has left behind. A source whose subject does not exist, such
  * as an engine without a socket, therefore ends an empty listing at startup. */
 void source_end_listing(struct source *s);

@@ -101,9 +101,7 @@ const char *ini_value(const struct ini_section *s, const char *key)
 
 const char *ini_label(const struct ini_section *s, const char *key)
 {
-    int i = row_index(s->section, key);
-    must(i >= 0);
-    return s->settings[i].origin.label;
+    return ini_setting(s, key)->origin.label;
 }
 
 const char *ini_origin_text(struct ini_origin origin, char out[ERR_TEXT_MAX])

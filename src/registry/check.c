@@ -10,6 +10,7 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/utf8.h"
 
 /* Outlasts a pause of 3 s, with time for another connection attempt. Two timeouts of 2 s exceed it despite rounding. */
@@ -164,16 +165,11 @@ int check_output_copy(const char *text, char **out)
     return 0;
 }
 
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
 {
     if (output == NULL)
         return NULL;
-    bool is_response = starts_with(output, "HTTP ") || starts_with(output, "gRPC status ");
+    bool is_response = ascii_has_prefix(output, "HTTP ") || ascii_has_prefix(output, "gRPC status ");
     if (!is_response)
         return output;
     snprintf(out, CHECK_OUTPUT_MAX, "%s", output);
@@ -203,7 +199,7 @@ bool check_is_reachable_again(const char *previous_output, const char *output)
 {
     if (previous_output == NULL || output == NULL)
         return false;
-    bool has_connected = starts_with(output, CHECK_OUTPUT_TIMEOUT);
+    bool has_connected = ascii_has_prefix(output, CHECK_OUTPUT_TIMEOUT);
     return has_connected && strcmp(previous_output, CHECK_OUTPUT_NO_CONNECTION) == 0;
 }
 

@@ -3,19 +3,15 @@
 
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "spec/spec.h"
-
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 /* Returns the token name in a local or remote author, or NULL for any other text. */
 static const char *token_of(const char *author)
 {
-    if (starts_with(author, AUTHOR_LOCAL))
+    if (ascii_has_prefix(author, AUTHOR_LOCAL))
         return author + strlen(AUTHOR_LOCAL);
-    if (starts_with(author, AUTHOR_REMOTE))
+    if (ascii_has_prefix(author, AUTHOR_REMOTE))
         return author + strlen(AUTHOR_REMOTE);
     return NULL;
 }
@@ -35,7 +31,7 @@ enum probe_reach author_reach(const char *author)
 {
     if (strcmp(author, AUTHOR_ADMIN) == 0)
         return REACH_SERVERS;
-    if (starts_with(author, AUTHOR_LOCAL))
+    if (ascii_has_prefix(author, AUTHOR_LOCAL))
         return REACH_LOOPBACK;
     return REACH_NETWORK;
 }

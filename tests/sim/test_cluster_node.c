@@ -14,6 +14,7 @@
 #include "answer/db/db.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "cluster/store/relay.h"
 #include "registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
@@ -753,7 +754,7 @@ static const char *empty_relay_response(void)
     struct buf encoded = {0};
     relay_encode(&(struct relay_response){.epoch = lone_node_parse_revision(&node, "0.0")}, &encoded);
     must(!encoded.failed && 2 * encoded.len < sizeof(hex));
-    relay_to_hex(encoded.data, encoded.len, hex);
+    ascii_to_hex(encoded.data, encoded.len, hex);
     buf_fini(&encoded);
     return hex;
 }

@@ -16,11 +16,6 @@
 #define KEY_SHOWN_MAX  64U
 #define WARNINGS_MAX   8 /* about the labels of one container */
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 bool container_port_parse(const char *text, struct container_port *out)
 {
     if (!ascii_is_digit(*text))
@@ -154,7 +149,7 @@ static const struct label_row *find_row(const char *name)
     for (const struct label_row *row = label_rows; row < label_rows + N_ROWS; row++) {
         if (strcmp(name, row->name) == 0)
             return row;
-        if (is_prefix_row(row) && has_prefix(name, row->name))
+        if (is_prefix_row(row) && ascii_has_prefix(name, row->name))
             return row;
     }
     return NULL;
@@ -249,7 +244,7 @@ static int read_own(json_t *labels, const json_t *inherited, struct labels *out,
     const char *key;
     const json_t *value;
     json_object_foreach (labels, key, value) {
-        if (!has_prefix(key, PREFIX))
+        if (!ascii_has_prefix(key, PREFIX))
             continue;
         if (!is_own(labels, inherited, key)) {
             if (n_warnings++ < WARNINGS_MAX)
@@ -308,7 +303,7 @@ bool labels_are_relevant(json_t *labels, bool uses_compose)
     const char *key;
     const json_t *value;
     json_object_foreach (labels, key, value)
-        if (has_prefix(key, PREFIX))
+        if (ascii_has_prefix(key, PREFIX))
             return true;
     return uses_compose && json_object_get(labels, COMPOSE_PREFIX "service") != NULL;
 }
@@ -319,7 +314,7 @@ json_t *labels_of_image(const json_t *image)
     const char *key;
     json_t *value;
     json_object_foreach (object_child(image, "Config", "Labels"), key, value) {
-        if (!has_prefix(key, PREFIX) && !has_prefix(key, COMPOSE_PREFIX))
+        if (!ascii_has_prefix(key, PREFIX) && !ascii_has_prefix(key, COMPOSE_PREFIX))
             continue;
         if (json_object_set(relevant, key, value) != 0) {
             json_decref(relevant);

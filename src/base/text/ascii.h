@@ -1,8 +1,10 @@
-/* Character classes that do not depend on the locale and accept any char, unlike those of <ctype.h>. */
+/* Character classes, prefixes and hexadecimal digits. Unlike those of <ctype.h>, the classes do not depend on the
+ * locale and accept any char. */
 #ifndef BASE_TEXT_ASCII_H
 #define BASE_TEXT_ASCII_H
 
 #include <stdbool.h>
+#include <string.h>
 
 static inline bool ascii_is_digit(int c) /* 0-9 */
 {
@@ -17,6 +19,12 @@ static inline bool ascii_is_letter(int c) /* a-z or A-Z */
 static inline bool ascii_is_alnum(int c) /* 0-9, a-z or A-Z */
 {
     return ascii_is_digit(c) || ascii_is_letter(c);
+}
+
+/* Returns whether `text` starts with `prefix`. The comparison is case-sensitive. */
+static inline bool ascii_has_prefix(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 /* Returns the value of a hexadecimal digit, or -1 for any other character. */
@@ -41,6 +49,18 @@ static inline int ascii_hex_byte(const char *text)
     if (low < 0)
         return -1;
     return high * 16 + low;
+}
+
+/* Writes `len` bytes as lowercase hexadecimal digits and a NUL. `out` must hold 2 * len + 1 bytes. */
+static inline void ascii_to_hex(const void *data, size_t len, char *out)
+{
+    static const char digits[] = "0123456789abcdef";
+    const unsigned char *bytes = data;
+    for (size_t i = 0; i < len; i++) {
+        out[2 * i] = digits[bytes[i] >> 4];
+        out[2 * i + 1] = digits[bytes[i] & 0xf];
+    }
+    out[2 * len] = '\0';
 }
 
 #endif

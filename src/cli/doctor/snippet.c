@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/embed.h"
+#include "base/text/ascii.h"
 
 #define DOMAIN  "service.local"
 #define ADDRESS "127.0.0.1"
@@ -34,11 +35,6 @@ void snippet_names(struct buf *out)
         buf_printf(out, "%s%.*s", f == snippet_files ? "" : ", ", (int)strcspn(f->name, "."), f->name);
 }
 
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 /* Appends the server's address in place of the placeholder that ends at `at`. If a port follows there (":53", "@53",
  * "#53" or " port 53"), consumes it and appends the server's port in the same notation. Returns the rest of the
  * input. */
@@ -47,7 +43,7 @@ static const char *fill_address(const char *at, const struct snippet_server *ser
     static const char *const separators[] = {":", "@", "#", " port "};
     for (size_t i = 0; i < sizeof(separators) / sizeof(separators[0]); i++) {
         const char *separator = separators[i];
-        if (!starts_with(at, separator))
+        if (!ascii_has_prefix(at, separator))
             continue;
         const char *port = at + strlen(separator);
         size_t port_len = strspn(port, "0123456789");
@@ -66,11 +62,11 @@ static const char *fill_address(const char *at, const struct snippet_server *ser
 /* Returns the text between two servers in a setting that takes a list, or NULL for any other setting. */
 static const char *list_separator(const char *setting)
 {
-    if (starts_with(setting, "forwarders {"))
+    if (ascii_has_prefix(setting, "forwarders {"))
         return "; ";
-    if (starts_with(setting, "forward ."))
+    if (ascii_has_prefix(setting, "forward ."))
         return " ";
-    if (starts_with(setting, "servers="))
+    if (ascii_has_prefix(setting, "servers="))
         return ",";
     return NULL;
 }
@@ -119,15 +115,15 @@ void snippet_fill(const char *text, const struct snippet_values *v, struct buf *
 {
     size_t line_start = out->len; /* the offset of the current line in the output */
     while (*text != '\0') {
-        if (starts_with(text, SEARCH) && v->search[0] != '\0') {
+        if (ascii_has_prefix(text, SEARCH) && v->search[0] != '\0') {
             text = fill_search(text, v->search, out);
-        } else if (starts_with(text, DOMAIN)) {
+        } else if (ascii_has_prefix(text, DOMAIN)) {
             buf_puts(out, v->domain);
             text += strlen(DOMAIN);
-        } else if (starts_with(text, CONFIG)) {
+        } else if (ascii_has_prefix(text, CONFIG)) {
             buf_puts(out, v->config);
             text += strlen(CONFIG);
-        } else if (starts_with(text, ADDRESS)) {
+        } else if (ascii_has_prefix(text, ADDRESS)) {
             text = fill_servers(text + strlen(ADDRESS), line_start, v, out);
         } else {
             char c = *text++;
@@ -144,7 +140,7 @@ static const char *consume_header(char **text, const char *prefix)
     char *at = *text + strspn(*text, "#/ ");
     char *end = strchr(at, '\n');
     bool is_comment = at != *text;
-    if (!is_comment || end == NULL || !starts_with(at, prefix))
+    if (!is_comment || end == NULL || !ascii_has_prefix(at, prefix))
         return NULL;
     *end = '\0';
     *text = end + 1;

@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "registry/setting/value.h"
 
 /* State shared by the events of one etcd revision. A resync knows only the revision and the position. */
@@ -321,11 +322,6 @@ static void event_for_reached(struct cluster_store *s, const char *name)
         node_restart_grace(n);
 }
 
-static bool has_prefix(const char *name, const char *prefix)
-{
-    return strncmp(name, prefix, strlen(prefix)) == 0;
-}
-
 /* Copies the key without the cluster prefix to `out` as a string. A key is unusable if it is too long, contains a NUL
  * or starts with "instances//". Below instances/ or settings/, where the audit counts all keys, an unusable key is
  * named by its directory and a hash. Any other gets the name "". */
@@ -340,11 +336,11 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
     if (len < KEY_MAX && memchr(name, '\0', len) == NULL) {
         memcpy(out, name, len);
         out[len] = '\0';
-        if (!has_prefix(out, KEY_INSTANCES "/"))
+        if (!ascii_has_prefix(out, KEY_INSTANCES "/"))
             return;
     }
     for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++)
-        if (len >= strlen(counted[i]) && has_prefix(name, counted[i]))
+        if (len >= strlen(counted[i]) && ascii_has_prefix(name, counted[i]))
             (void)snprintf(out, KEY_MAX, "%s%016" PRIx64, counted[i], hash_bytes(name, len, s->ctx->options.seed));
 }
 
@@ -352,9 +348,9 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
  * "settings/KIND/KEY". Returns NULL for any other name. */
 static const char *path_of(const char *name)
 {
-    if (has_prefix(name, KEY_INSTANCES))
+    if (ascii_has_prefix(name, KEY_INSTANCES))
         return name + strlen(KEY_INSTANCES);
-    if (has_prefix(name, KEY_SETTINGS "/"))
+    if (ascii_has_prefix(name, KEY_SETTINGS "/"))
         return name + strlen(KEY_SETTINGS);
     return NULL;
 }
@@ -380,21 +376,21 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
     const char *path = path_of(name);
     if (path != NULL)
         return event_for_path(s, path, kv, is_delete, txn);
-    if (has_prefix(name, KEY_NODES))
+    if (ascii_has_prefix(name, KEY_NODES))
         return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
-    if (has_prefix(name, KEY_HOLDERS))
+    if (ascii_has_prefix(name, KEY_HOLDERS))
         return event_for_copy(s, name + strlen(KEY_HOLDERS), kv, is_delete);
-    if (has_prefix(name, KEY_STATE KV_REACHED)) {
+    if (ascii_has_prefix(name, KEY_STATE KV_REACHED)) {
         event_for_reached(s, name + strlen(KEY_STATE KV_REACHED));
         return 0;
     }
-    if (has_prefix(name, KEY_STATE))
+    if (ascii_has_prefix(name, KEY_STATE))
         return cluster_kv_event(s, name + strlen(KEY_STATE), kv, is_delete);
     if (strcmp(name, KEY_LEADER) == 0)
         return event_for_leader(s, kv, is_delete);
     if (strcmp(name, KEY_LAST) == 0)
         event_for_last(s, kv, is_delete);
-    else if (has_prefix(name, KEY_BARRIERS))
+    else if (ascii_has_prefix(name, KEY_BARRIERS))
         barriers_event(&s->barriers, name + strlen(KEY_BARRIERS), kv, is_delete);
     return 0;
 }

@@ -8,6 +8,8 @@
 
 #include <stdlib.h>
 
+#include "base/text/ascii.h"
+
 #define SEARCH_MS   2000                      /* Interval between the attempts to find a peer. */
 #define RESPONSE_MS (RELAY_WAIT_MS + CALL_MS) /* A peer that takes longer to respond is given up. */
 
@@ -53,7 +55,7 @@ static void send_request(struct cluster_store *s)
         q = new_request(&s->relay, PEER_RANGE);
         q.value = (uint64_t)replica->resync_revision;
         if (replica->resync_revision != 0) {
-            relay_to_hex(replica->next, replica->next_len, first_key);
+            ascii_to_hex(replica->next, replica->next_len, first_key);
             q.id = first_key;
         }
     } else {

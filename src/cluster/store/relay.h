@@ -55,9 +55,8 @@ void relay_encode(const struct relay_response *r, struct buf *out);
 /* Parses an untrusted response. Returns 0, ERR_MORE if it is incomplete, ERR_FORMAT or ERR_NOMEM. After a success, the
  * caller frees out->events, which point into `data`. */
 int relay_decode(const uint8_t *data, size_t len, struct relay_response *out) MUST_CHECK;
-/* Writes `len` bytes as 2 x `len` hexadecimal digits and a NUL, because a message cannot contain every byte. */
-void relay_to_hex(const void *data, size_t len, char *out);
-/* Appends the bytes that `hex` stands for. Sets out->failed if it is invalid. */
+/* Appends the bytes that `hex` stands for. Sets out->failed if it is invalid. Keys and responses travel as the text of
+ * ascii_to_hex, because a message cannot contain every byte. */
 void relay_from_hex(const char *hex, struct buf *out);
 
 #endif

@@ -99,17 +99,6 @@ int relay_decode(const uint8_t *data, size_t len, struct relay_response *out)
     return 0;
 }
 
-void relay_to_hex(const void *data, size_t len, char *out)
-{
-    static const char digits[] = "0123456789abcdef";
-    const uint8_t *bytes = data;
-    for (size_t i = 0; i < len; i++) {
-        out[2 * i] = digits[bytes[i] >> 4];
-        out[2 * i + 1] = digits[bytes[i] & 0xf];
-    }
-    out[2 * len] = '\0';
-}
-
 void relay_from_hex(const char *hex, struct buf *out)
 {
     for (const char *at = hex; *at != '\0'; at += 2) {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 
 #define RESPONSE_BYTES (256 * 1024) /* A response ends with the transaction or key that reaches this size. */
 #define EVENT_BYTES    64           /* Counted for each event in addition to its key and value. */
@@ -61,7 +62,7 @@ static void send_parts(struct relay_client *c, const struct buf *response)
         return;
     struct proxy_request q = {.kind = PEER_RELAYED, .service = "", .id = hex, .serial = c->serial};
     for (size_t at = 0; at < response->len; at += RELAY_CHUNK) {
-        relay_to_hex(response->data + at, MIN(response->len - at, RELAY_CHUNK), hex);
+        ascii_to_hex(response->data + at, MIN(response->len - at, RELAY_CHUNK), hex);
         q.value = at;
         message_send(c->store->membership, c->node, q);
     }

@@ -18,6 +18,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/text/ascii.h"
 
 enum entry_kind {
     ENTRY_SERVICE, /* the text is a ServiceID */
@@ -45,19 +46,14 @@ struct http_ids {
 
 /* ── metadata ── */
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 bool http_meta_is_reserved(const char *key)
 {
-    return has_prefix(key, META_CONSUL);
+    return ascii_has_prefix(key, META_CONSUL);
 }
 
 const char *consul_node_meta_name(const char *key)
 {
-    if (!has_prefix(key, META_NODE_META))
+    if (!ascii_has_prefix(key, META_NODE_META))
         return NULL;
     return key + strlen(META_NODE_META);
 }
@@ -69,7 +65,7 @@ static bool kind_of(const struct meta *m, uint8_t *kind)
         *kind = ENTRY_SERVICE;
     else if (strcmp(m->key, META_NODE) == 0)
         *kind = ENTRY_NODE;
-    else if (has_prefix(m->key, META_CHECK))
+    else if (ascii_has_prefix(m->key, META_CHECK))
         *kind = ENTRY_CHECK;
     else
         return false;
@@ -463,7 +459,7 @@ struct instance *http_ids_check(const struct http_call *call, const char *node, 
     struct id_search s = {.call = call, .node = node, .check_id = check_id};
     consider_all(&s, ENTRY_CHECK, check_id);
     char service_id[HTTP_ID_MAX];
-    if (has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
+    if (ascii_has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
         strcpy(service_id, check_id + strlen("service:"));
         consider_all(&s, ENTRY_SERVICE, service_id);
         /* The part after the last colon may be the number of the check, not a part of the ServiceID. */

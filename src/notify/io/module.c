@@ -6,6 +6,7 @@
 #include "config.h" /* _GNU_SOURCE */
 
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "notify/io/module.h"
 
 #include <stdio.h>
@@ -39,14 +40,9 @@ static struct store *current_store(const struct alerting *n)
     return core_deps(n->deps.core)->store;
 }
 
-static bool has_prefix(const char *key, const char *prefix)
-{
-    return strncmp(key, prefix, strlen(prefix)) == 0;
-}
-
 static bool is_alert_state(const char *key)
 {
-    return has_prefix(key, HISTORY_KEY) || has_prefix(key, NOTIFY_STATE_KEY);
+    return ascii_has_prefix(key, HISTORY_KEY) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
 }
 
 static bool is_clustered(const struct alerting *n)
@@ -162,9 +158,9 @@ static int load_announcement(struct alerting *n, const char *node, const char *v
 
 int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
 {
-    if (has_prefix(key, NOTIFY_SILENCE_KEY))
+    if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
         load_silence(n, key, value, len);
-    else if (has_prefix(key, SENDERS_KEY) && is_clustered(n))
+    else if (ascii_has_prefix(key, SENDERS_KEY) && is_clustered(n))
         return load_announcement(n, key + strlen(SENDERS_KEY), value, len);
     return 0;
 }
@@ -220,7 +216,7 @@ static void apply_state(struct alerting *n, const struct kv *all, struct restore
     n->has_unknown_state = false;
     for (size_t i = 0; i < count; i++) {
         const struct kv_entry *entry = sorted[i];
-        if (has_prefix(entry->key, NOTIFY_SILENCE_KEY))
+        if (ascii_has_prefix(entry->key, NOTIFY_SILENCE_KEY))
             load_silence(n, entry->key, entry->data, entry->len);
         else if (is_alert_state(entry->key))
             load_alert_state(n, entry, scope);

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "net/curl_loop.h"
 #include "net/dial.h"
 #include "notify/io/transfer.h"
@@ -28,11 +29,6 @@
 #define SECURE_PORT       ":465" /* SMTP with implicit TLS (RFC 8314 section 7.3) */
 #define RETRY_AFTER_MAX_S 600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
 #define BODY_MAX          65536  /* maximum bytes read of an HTTP response body */
-
-static bool starts_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
 
 /* ── results ── */
 
@@ -51,7 +47,7 @@ static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1]
 /* Returns true if the mail server has replied that it requires authentication (RFC 4954 section 6). */
 static bool needs_login(const struct transfer *t)
 {
-    return starts_with(t->error_reply, "530");
+    return ascii_has_prefix(t->error_reply, "530");
 }
 
 /* Returns a suggested fix for a failed transfer, or "". */
@@ -112,7 +108,7 @@ static void end_failed(struct transfer *t, CURLcode code)
     const struct config_notify *c = t->delivery->owner->config;
     char host[CONFIG_HOST_MAX + 1];
     host_of(c, host);
-    bool is_about_mail = starts_with(t->last_command, "RCPT") || starts_with(t->last_command, "DATA");
+    bool is_about_mail = ascii_has_prefix(t->last_command, "RCPT") || ascii_has_prefix(t->last_command, "DATA");
     bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
     int result = is_permanent ? ERR_BADARG : ERR_IO;
     size_t n_rejected = (size_t)__builtin_popcount(t->rejected);
@@ -318,15 +314,15 @@ static bool is_loopback(const char *host)
     (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
     if (inet_pton(AF_INET, name, address) == 1)
         return address[0] == IN_LOOPBACKNET;
-    return strcmp(name, "localhost") == 0 || starts_with(host, "[::1]");
+    return strcmp(name, "localhost") == 0 || ascii_has_prefix(host, "[::1]");
 }
 
 /* The scheme of the `server` option decides whether the connection starts with TLS. Without one, the port decides. */
 static bool uses_implicit_tls(const char *server, const char *host)
 {
-    if (server == NULL || starts_with(server, "smtp://"))
+    if (server == NULL || ascii_has_prefix(server, "smtp://"))
         return false;
-    if (starts_with(server, "smtps://"))
+    if (ascii_has_prefix(server, "smtps://"))
         return true;
     const char *port = strrchr(host, ':');
     return port != NULL && strcmp(port, SECURE_PORT) == 0;
@@ -380,8 +376,7 @@ static bool add_signature(struct transfer *t, const char *secret)
     char header[64 + 2 * EVP_MAX_MD_SIZE] = "X-Rollcall-Signature: sha256=";
     if (HMAC(EVP_sha256(), secret, (int)strlen(secret), body->data, body->len, sum, &n) == NULL)
         return false;
-    for (unsigned i = 0; i < n; i++)
-        (void)snprintf(header + strlen(header), 3, "%02x", sum[i]);
+    ascii_to_hex(sum, n, header + strlen(header));
     return add_header(t, header);
 }
 

@@ -219,7 +219,7 @@ static void a_listing_removes_and_moves_only_its_own_instances(void **state)
     source_end_listing(f->source);
     assert_false(manifest(f)->is_complete);
     source_begin_listing(f->source);
-    source_keep(f->source, "moved");
+    assert_int_equal(put(f->source, "moved", "10.0.0.2", NULL, plain), 0);
     source_end_listing(f->source);
     assert_false(inventory_has_changed(f->inventory));
     source_end_listing(other);

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <stdlib.h>
 
+#include "base/text/ascii.h"
 #include "cluster/store/relay.h"
 
 static void encode_sample(struct buf *out)
@@ -28,7 +29,7 @@ static void a_response_survives_encoding(void **state)
     struct relay_response r;
     char hex[512];
     encode_sample(&sent);
-    relay_to_hex(sent.data, sent.len, hex);
+    ascii_to_hex(sent.data, sent.len, hex);
     relay_from_hex(hex, &received);
     assert_int_equal(relay_decode(received.data, received.len, &r), 0);
     assert_true(r.epoch == UINT64_MAX && r.header.cluster == 3 && r.header.revision == 9);
