@@ -23,6 +23,7 @@ libcluster_a_SOURCES = \
 	src/cluster/membership/liveness.c \
 	src/cluster/membership/membership.h \
 	src/cluster/membership/messages.c \
+	src/cluster/membership/messages.h \
 	src/cluster/membership/nodes.c \
 	src/cluster/membership/private.h \
 	src/cluster/membership/session.c \

@@ -20,6 +20,7 @@
 #include "base/minmax.h"
 #include "core/core.h"
 #include "registry/registry.h"
+#include "cluster/membership/messages.h"
 
 #define RUNNING_MAX     512  /* Concurrent confirmations of one owner. */
 #define PEER_PROBES_MAX 1024 /* Concurrent probes on behalf of other nodes. */

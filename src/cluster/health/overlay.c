@@ -14,6 +14,7 @@
 #include "core/core.h"
 #include "registry/cluster/host.h"
 #include "registry/registry.h"
+#include "cluster/membership/messages.h"
 
 #define SCAN_MS        250
 #define REFRESH_MS     2000

@@ -6,6 +6,7 @@
 #include "cluster/membership/private.h"
 
 #include "base/minmax.h"
+#include "cluster/membership/messages.h"
 
 #define WATCHERS    2    /* Responsive successors that each node pings. */
 #define INTERVAL_MS 500  /* Between the starts of two pings of one node. */

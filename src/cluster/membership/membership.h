@@ -81,17 +81,19 @@ bool node_has_session(const struct node *n);
 bool node_is_working_peer(const struct node *n); /* It is another node, has a session and responds. */
 /* Returns true if it is this node, has a session, owns instances, or has left recently and is not forgotten. */
 bool node_is_listed(const struct node *n);
-enum node_fact { NODE_FORGET_MARK, NODE_DIGEST }; /* What the key-value state says about a node. */
-/* Applies a new value, where a `len` of 0 removes it. Returns 0, or ERR_NOMEM unless it is a removal. */
-int node_fact_event(struct node *n, enum node_fact which, const char *value, size_t len) MUST_CHECK;
+/* Applies the node's new mark from the key-value state. A `len` of 0 removes it. */
+void node_set_forget_mark(struct node *n, const char *value, size_t len);
+/* Applies the node's new digest likewise. Returns 0, or ERR_NOMEM unless it is a removal. */
+int node_set_digest(struct node *n, const char *value, size_t len) MUST_CHECK;
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 /* Treats the node as having a key with this address and token, until its next event. Returns 0 or ERR_NOMEM. */
 int node_assume_key(struct node *n, const char *address, const char *token) MUST_CHECK;
 bool node_key_is_valid(const struct etcd_kv *kv);
-/* Adds `change`, which is 1 or -1, to the number of instances that the node owns. */
-void node_count_instance(struct node *n, int change);
+/* These count the instances that the node owns. */
+void node_gain_instance(struct node *n);
+void node_lose_instance(struct node *n);
 /* Sets the IP address of the node's host, unless one is already known. */
 void node_assume_host(struct node *n, const char *host);
 
@@ -182,21 +184,5 @@ bool heartbeat_begin(struct membership *m);
 void heartbeat_receive(struct membership *m, const struct proxy_request *q);
 /* Returns true if no node replies to pings, or if that has ended so recently that checks may still show its effects. */
 bool heartbeat_is_isolated(const struct membership *m);
-
-/* ── messages ── */
-
-#define MESSAGE_WITNESSES 2 /* Peers that are asked in parallel, so that one of them may be dead or cut off. */
-
-/* Sends a health message. Does nothing if `to` is this node or its address is unknown. */
-void message_send(struct membership *m, const struct node *to, struct proxy_request q);
-/* Returns true for a working peer that has not failed this node's latest ping, if it had one. */
-bool node_is_witness(const struct node *n);
-/* Sends a message to up to MESSAGE_WITNESSES random witnesses, and returns their number. */
-unsigned message_send_to_witnesses(struct membership *m, struct proxy_request q);
-/* Returns the number of health messages that have been sent and have neither been acknowledged nor failed. */
-size_t messages_unanswered(const struct membership *m);
-/* Returns true if this node is known not to be isolated, now or recently. Only then may `remove=` delete an instance.
- * Pings peers if necessary, so that a later call can succeed. */
-bool membership_confirm_contact(struct membership *m);
 
 #endif

@@ -1,6 +1,8 @@
 /* Sends health messages to the other nodes, and detects from their replies whether this node is isolated. */
 #include "cluster/membership/private.h"
 
+#include "cluster/membership/messages.h"
+
 #define REPLY_MS   1000 /* Must equal the timeout of proxied requests, which share the connection's queue. */
 #define CONTACT_MS 3000 /* A reply proves for this long that the node is not isolated. */
 

@@ -158,7 +158,7 @@ static bool mark_applies(const struct node *n)
     return !node_has_session(n) || strcmp(n->forget_mark, n->token) == 0;
 }
 
-static int set_digest(struct node *n, const char *value, size_t len)
+int node_set_digest(struct node *n, const char *value, size_t len)
 {
     char *digest = NULL;
     if (len > 0) {
@@ -171,18 +171,20 @@ static int set_digest(struct node *n, const char *value, size_t len)
     return 0;
 }
 
-int node_fact_event(struct node *n, enum node_fact which, const char *value, size_t len)
+void node_set_forget_mark(struct node *n, const char *value, size_t len)
 {
-    if (which == NODE_DIGEST)
-        return set_digest(n, value, len);
     (void)snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, value);
     n->is_forgotten = mark_applies(n);
-    return 0;
 }
 
-void node_count_instance(struct node *n, int change)
+void node_gain_instance(struct node *n)
 {
-    n->n_instances += (uint64_t)change;
+    n->n_instances++;
+}
+
+void node_lose_instance(struct node *n)
+{
+    n->n_instances--;
 }
 
 /* ── node keys ── */

@@ -90,7 +90,7 @@ static void detach(struct cluster_store *s, struct key *k)
 {
     list_remove(&k->link);
     if (k->owner != NULL)
-        node_count_instance(k->owner->node, -1);
+        node_lose_instance(k->owner->node);
     if (k->is_lost)
         s->keys.n_lost--;
 }
@@ -105,7 +105,7 @@ void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, ui
         list_push(&s->keys.unowned, &k->link);
     } else {
         list_push(&owner->keys, &k->link);
-        node_count_instance(owner->node, 1);
+        node_gain_instance(owner->node);
         if (was_orphaned && owner != k->owner)
             owner->adopted_ms = s->ctx->now_ms;
     }

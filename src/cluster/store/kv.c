@@ -9,6 +9,7 @@
  * the values. If another node has become the leader, unsaved leader-only values are dropped, because that node has
  * continued from the stored state. */
 #include "cluster/store/private.h"
+#include "base/text/ascii.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -193,23 +194,41 @@ void cluster_kv_begin(struct cluster_store *s)
 
 /* ── replication ── */
 
-/* Passes a value about a node to the membership, and ignores other keys. Returns 0 or ERR_NOMEM. */
-static int report_node_fact(struct cluster_store *s, const char *key, const char *value, size_t len)
+/* Returns NAME if the key is `directory` followed by a node's NAME, and otherwise NULL. */
+static const char *node_name_in(const char *directory, const char *key)
 {
-    static const char *const directories[] = {[NODE_FORGET_MARK] = KV_FORGOTTEN, [NODE_DIGEST] = KV_DIGEST};
-    for (enum node_fact which = NODE_FORGET_MARK; which <= NODE_DIGEST; which++) {
-        size_t prefix_len = strlen(directories[which]);
-        if (strncmp(key, directories[which], prefix_len) != 0 || !node_name_is_valid(key + prefix_len))
-            continue;
-        struct node *n = node_find(s->membership, key + prefix_len);
-        if (n == NULL && which == NODE_DIGEST)
-            return 0; /* Adding the node would list it as failed. If it joins, event_for_node finds the digest. */
-        if (n == NULL)
-            n = node_find_or_add(s->membership, key + prefix_len);
-        if (n == NULL)
-            return ERR_NOMEM;
-        return node_fact_event(n, which, value, len);
-    }
+    if (!ascii_has_prefix(key, directory))
+        return NULL;
+    const char *name = key + strlen(directory);
+    return node_name_is_valid(name) ? name : NULL;
+}
+
+static int report_forget_mark(struct cluster_store *s, const char *name, const char *value, size_t len)
+{
+    struct node *n = node_find_or_add(s->membership, name);
+    if (n == NULL)
+        return ERR_NOMEM;
+    node_set_forget_mark(n, value, len);
+    return 0;
+}
+
+static int report_digest(struct cluster_store *s, const char *name, const char *value, size_t len)
+{
+    struct node *n = node_find(s->membership, name);
+    if (n == NULL)
+        return 0; /* Adding the node would list it as failed. If it joins, event_for_node finds the digest. */
+    return node_set_digest(n, value, len);
+}
+
+/* Passes a value about a node to the membership, and ignores other keys. Returns 0 or ERR_NOMEM. */
+static int report_to_membership(struct cluster_store *s, const char *key, const char *value, size_t len)
+{
+    const char *name = node_name_in(KV_FORGOTTEN, key);
+    if (name != NULL)
+        return report_forget_mark(s, name, value, len);
+    name = node_name_in(KV_DIGEST, key);
+    if (name != NULL)
+        return report_digest(s, name, value, len);
     return 0;
 }
 
@@ -218,7 +237,7 @@ static int report_node_fact(struct cluster_store *s, const char *key, const char
 static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
 {
     const struct cluster_deps *deps = &s->ctx->deps;
-    int rc = report_node_fact(s, key, value, len);
+    int rc = report_to_membership(s, key, value, len);
     if (rc != 0)
         return rc;
     if (deps->kv_changed == NULL || cluster_kv_is_queued(s, key))
@@ -233,7 +252,7 @@ int cluster_kv_recall_digest(struct cluster_store *s, struct node *n)
     const struct kv_entry *entry = kv_find(&s->kv.stored, key);
     if (entry == NULL || n->digest != NULL)
         return 0;
-    return node_fact_event(n, NODE_DIGEST, entry->data, entry->len);
+    return node_set_digest(n, entry->data, entry->len);
 }
 
 static void remove_value(struct cluster_store *s, struct kv_entry *entry)

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/text/ascii.h"
+#include "cluster/membership/messages.h"
 
 #define SEARCH_MS   2000                      /* Interval between the attempts to find a peer. */
 #define RESPONSE_MS (RELAY_WAIT_MS + CALL_MS) /* A peer that takes longer to respond is given up. */

@@ -8,6 +8,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "cluster/membership/messages.h"
 
 #define RESPONSE_BYTES (256 * 1024) /* A response ends with the transaction or key that reaches this size. */
 #define EVENT_BYTES    64           /* Counted for each event in addition to its key and value. */

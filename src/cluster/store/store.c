@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "cluster/membership/messages.h"
 
 /* ── lifecycle ── */
 
