@@ -162,7 +162,7 @@ size_t local_stated_index(const struct local_instance *i, size_t k)
 struct spec_parts {
     const struct agent_host *host;
     const char *address; /* NULL keeps the address */
-    char id[INSTANCE_ID_MAX + 1], port[sizeof("65535")], source[SOURCE_MAX + 1];
+    char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
     const char **checks;
     size_t n_checks;
     struct meta *meta;
@@ -300,10 +300,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
 
 static void edit_probed(struct spec_input *in, const void *parts)
 {
-    const struct spec_parts *p = parts;
-    set_target(in, p);
-    if (strcmp(p->port, "0") != 0)
-        in->port = p->port;
+    set_target(in, parts);
     in->author = AUTHOR_ADMIN; /* The checks may probe loopback. */
 }
 
@@ -322,7 +319,6 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
     if (p.n_checks == 0)
         return 0;
     snprintf(p.id, sizeof(p.id), "%016" PRIx64, manifest_key(i->stated.service, d->id));
-    *decimal_put(p.port, i->stated.check_port) = '\0';
     return spec_edit(d, edit_probed, &p, out, e);
 }
 

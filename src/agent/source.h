@@ -39,9 +39,7 @@ struct source_instance {
     const char *output; /* explains `health`; may be NULL */
     bool is_draining;   /* The instance is registered but not served. */
 
-    /* Replace the spec's address and port in its checks, unless they are NULL and 0. The address is an IP address. */
-    const char *check_address;
-    uint16_t check_port;
+    const char *check_address; /* an IP address that replaces the spec's in its checks, or NULL */
     /* The checks are untrusted, and connect only to the instance's address or `check_address`. source_put rejects
      * scripts, ttl checks, redirects and checks that name another host. The source restricts the ports if it must. */
     bool is_confined;

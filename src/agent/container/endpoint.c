@@ -117,15 +117,27 @@ static bool is_named(const struct labels *l, struct container_port port)
     return false;
 }
 
+/* Each penalty outweighs all smaller ones together, and any port number. */
+enum port_penalty {
+    PORT_UDP = 1 << 16,
+    PORT_ON_LOOPBACK = 1 << 17,
+    PORT_UNPUBLISHED = 1 << 18,
+    PORT_NAMED = 1 << 19,
+};
+
 /* The candidate with the lowest rank becomes the main port. */
 static uint32_t port_rank(const json_t *owner, const struct labels *l, struct container_port port)
 {
-    bool is_published = json_array_size(bindings_of(owner, port)) > 0;
-    uint32_t rank = is_named(l, port);
-    rank = 2 * rank + !is_published;
-    rank = 2 * rank + is_only_on_loopback(owner, port);
-    rank = 2 * rank + port.is_udp;
-    return rank << 16 | port.number;
+    uint32_t rank = port.number;
+    if (is_named(l, port))
+        rank += PORT_NAMED;
+    if (json_array_size(bindings_of(owner, port)) == 0)
+        rank += PORT_UNPUBLISHED;
+    if (is_only_on_loopback(owner, port))
+        rank += PORT_ON_LOOPBACK;
+    if (port.is_udp)
+        rank += PORT_UDP;
+    return rank;
 }
 
 /* Lowers *best_rank and updates *best if a key of `candidates` is a better main port. */
@@ -186,6 +198,25 @@ static bool is_first_network(const json_t *owner, const char *name)
     return strcmp(name, mode) == 0;
 }
 
+/* Each penalty outweighs all smaller ones together. */
+enum network_penalty {
+    NETWORK_NOT_FIRST = 1,
+    NETWORK_INGRESS = 2, /* It carries only Swarm's routing mesh. */
+    NETWORK_WITHOUT_AGENT = 4,
+};
+
+static unsigned network_rank(const json_t *owner, const char *name, const struct agent_location *agent)
+{
+    unsigned rank = 0;
+    if (json_object_get(agent->networks, name) == NULL)
+        rank += NETWORK_WITHOUT_AGENT;
+    if (strcmp(name, "ingress") == 0)
+        rank += NETWORK_INGRESS;
+    if (!is_first_network(owner, name))
+        rank += NETWORK_NOT_FIRST;
+    return rank;
+}
+
 /* Returns the name of the best network on which the container has an address, or NULL. `wanted` may be NULL. */
 static const char *choose_network(const json_t *owner, const char *wanted, const struct agent_location *agent)
 {
@@ -196,9 +227,7 @@ static const char *choose_network(const json_t *owner, const char *wanted, const
     json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
         if (!has_address(network) || (wanted != NULL && !network_has_name(name, wanted, owner)))
             continue;
-        unsigned rank = json_object_get(agent->networks, name) == NULL;
-        rank = 2 * rank + (strcmp(name, "ingress") == 0); /* It carries only Swarm's routing mesh. */
-        rank = 2 * rank + !is_first_network(owner, name);
+        unsigned rank = network_rank(owner, name, agent);
         bool wins_tie = best != NULL && rank == best_rank && strcmp(name, best) < 0;
         if (rank < best_rank || wins_tie) {
             best = name;

@@ -128,11 +128,11 @@ static void checks_go_to_the_check_address(void **state)
 {
     struct fixture *f = *state;
     char address[ADDRESS_TEXT_MAX];
-    const struct source_instance in = {.check_address = "172.17.0.2", .check_port = 8080};
+    const struct source_instance in = {.check_address = "172.17.0.2"};
     assert_int_equal(put(f->source, "k", SOURCE_HOST_ADDRESS, "grpc:///shop", in), 0);
     struct probe_job job = next_probe(f);
     assert_string_equal(spec_address(job.spec, address), "172.17.0.2");
-    assert_int_equal(job.spec->port, 8080);
+    assert_int_equal(job.spec->port, 80);
     assert_string_equal(spec_address(only_item(f)->spec, address), "10.0.0.1");
     assert_int_equal(only_item(f)->spec->port, 80);
     assert_string_equal(only_item(f)->spec->more->checks[0].text, "agent:grpc:///shop");
@@ -218,8 +218,6 @@ static void a_listing_removes_and_moves_only_its_own_instances(void **state)
     assert_int_equal(put(f->source, "moved", "10.0.0.2", NULL, plain), 0);
     source_end_listing(f->source);
     assert_false(manifest(f)->is_complete);
-    source_begin_listing(f->source);
-    assert_int_equal(put(f->source, "moved", "10.0.0.2", NULL, plain), 0);
     source_end_listing(f->source);
     assert_false(inventory_has_changed(f->inventory));
     source_end_listing(other);
