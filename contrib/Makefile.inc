@@ -30,6 +30,7 @@ cluster_parts = \
 	$(srcdir)/contrib/cluster/etcd.sh \
 	$(srcdir)/contrib/cluster/services.sh \
 	$(srcdir)/contrib/cluster/resolver.sh \
+	$(srcdir)/contrib/cluster/standalone.sh \
 	$(srcdir)/contrib/cluster/init.sh \
 	$(srcdir)/contrib/cluster/hosts.sh \
 	$(srcdir)/contrib/cluster/main.sh

@@ -233,6 +233,11 @@ ask() {
         rollcall -s "$1" --tls-ca "$credentials/ca.pem" --token-file "$credentials/$2.token" "${@:3}"
 }
 
+ask_socket() { # SOCKET PASSWORD_FILE ARGUMENT...
+    env -u ROLLCALL_TLS_CA -u ROLLCALL_PASSWORD_FILE ROLLCALL_CONFIG=/dev/null \
+        rollcall -s "unix:$1" --token-file "$2" "${@:3}"
+}
+
 as_admin() { ask "$(endpoints '' $registry_port "${servers[@]}")" admin "$@"; }
 as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
 

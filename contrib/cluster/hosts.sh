@@ -72,13 +72,22 @@ begin_on_server() {
     load_servers_from_etcd
 }
 
+print_hosts_as_json() {
+    jq -c -n -R '[inputs | split(" ") | map(if . == "-" then null else . end)
+        | {name: .[0], role: .[1], address: .[2], state: .[3]}]'
+}
+
 command_list() {
     local hosts
     check_operands 0 0
     is_dry_run=yes # It needs no lock.
     begin_on_server
     hosts=$(list_hosts)
-    xargs printf '%-20s %-7s %-16s %s\n' NAME ROLE ADDRESS STATE <<<"$hosts"
+    if [ -n "$is_json" ]; then
+        print_hosts_as_json <<<"$hosts"
+    else
+        xargs printf '%-20s %-7s %-16s %s\n' NAME ROLE ADDRESS STATE <<<"$hosts"
+    fi
 }
 
 # ── invite ──
@@ -147,6 +156,7 @@ need_programs() { # ROLE
     [ "$1" != host ] || return 0
     need rollcalld rollcall-server
     need openssl openssl
+    need jq jq
     [ "$1" = server ] || return 0
     need etcd etcd-server
     need etcdctl etcd-client
@@ -172,9 +182,9 @@ adopt_invitation() {
 
 confirm_standalone_is_unused() {
     local services
-    if is_standalone && [ ! -e "$node_config" ]; then
+    if is_standalone; then
         read_standalone
-        services=$(services_in_backup . | paste -s -d ' ')
+        services=$(services_in_backup true | paste -s -d ' ')
         [ -z "$services" ] || confirm "This host's server has instances of: $services
 Only those in service files will move to the cluster. Save the others with rollcall backup."
     fi
@@ -215,6 +225,7 @@ join_as_server() {
 # The last steps of `init` and `join`.
 finish_joining() {
     step "write $client_config, and start the agent" start_agent
+    [ ! -e "$file_instances" ] || step "hand the service files to the agent" drop_file_instances
     step "start the timer that follows changes of the servers" start_refresh_timer
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" configure_resolver
 }
@@ -403,11 +414,11 @@ remove_known_host() { # after find_host
 
 # Prints SERVICE ID for each instance that the host's token has registered under a lease.
 list_leases() { # NAME
-    local services service
-    services=$(as_admin ls | awk '$1 == "SERVICE" { on = 1; next } NF == 0 { on = 0 } on { print $1 }')
-    for service in $services; do
-        matching_instances as_admin "$service" '"lease_ms":[1-9].*"author":"[a-z]*:host-'"$1"'\(\.node\)\?"'
-    done
+    local names services
+    names=$(as_admin ls --json | jq -r '.[].name')
+    mapfile -t services < <(grep . <<<"$names")
+    list_instances as_admin "${services[@]}" | jq -r --arg token "host-$1" '
+        select(.lease_ms > 0 and (.author // "" | test(":\($token)(\\.node)?$"))) | "\(.service) \(.id)"'
 }
 
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
@@ -480,6 +491,7 @@ leave_etcd() {
 # The node's files have the cluster's instances, token hashes and settings.
 remove_node() {
     local directory
+    resume_standalone
     [ -e "$node_config" ] || [ -e "$state/applied/node" ] || return 0
     directory=$(server_state_dir)
     systemctl stop rollcalld

@@ -1,63 +1,21 @@
 # init and restore: the commands that start a cluster of one server.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
-standalone_backup=$state/standalone.json # exists until the node has all of its instances
-file_instances=$state/standalone-files   # SERVICE ID of each instance that came from a service file
-
-# The operator's options and client.conf apply, because the standalone server may need a token.
-ask_standalone() { rollcall "${client_options[@]}" "$@"; }
-
-is_standalone() { is_active rollcalld && [ ! -e "$state/applied/node" ]; }
-
-# Writes the standalone server's backup to $tmp/backup.json. The file is missing if there is nothing to save.
-read_standalone() {
-    local output status=0
-    rm -f "$tmp/backup.json"
-    output=$(ask_standalone backup "$tmp/backup.json" 2>&1) || status=$?
-    if [ $status -ne 0 ] && [ $status -ne 4 ]; then
-        fail "cannot read the registrations of the running server; name an admin token with --token-file: $output"
-    fi
-}
-
-# Prints the services in $tmp/backup.json that have an instance whose line matches the pattern.
-services_in_backup() {
-    [ ! -e "$tmp/backup.json" ] || sed -n "/$1/"'s/^ *{"name": "\([^"]*\)", "id".*/\1/p' "$tmp/backup.json" | sort -u
-}
+partial_copy=$state/partial-copy # exists while etcd has a copy of the standalone server that no node uses yet
 
 check_shared_rights() {
-    if grep -qsE '^ "settings": .*\\nanonymous = ([^\\]* )?(write=|admin)' "$tmp/backup.json"; then
+    local settings
+    settings=$(jq -r '.settings // ""' "$tmp/backup.json")
+    if grep -qE '^anonymous = (.* )?(write=|admin)' <<<"$settings"; then
         fail "the shared [access] anonymous would let anyone on the network write; remove that right, and use tokens"
     fi
 }
 
 confirm_leases() {
     local leased
-    leased=$(services_in_backup '"lease": "' | paste -s -d ' ')
+    leased=$(services_in_backup .lease | paste -s -d ' ')
     [ -z "$leased" ] || confirm "Clients hold leases for: $leased
 A cluster requires a token and TLS. Clients without them can no longer renew, and their instances will expire."
-}
-
-# Prints SERVICE ID for the instances whose JSON matches the pattern.
-matching_instances() { # CLIENT SERVICE PATTERN
-    "$1" ls --json "$2" | sed 's/{"id":"[^"]*","address"/\n&/g' |
-        sed -n "/$3/"'s/^{"id":"\([^"]*\)".*/'"$2"' \1/p'
-}
-
-save_standalone() {
-    read_standalone
-    [ ! -e "$tmp/backup.json" ] || put "$standalone_backup" 600 <"$tmp/backup.json"
-}
-
-note_file_instances() {
-    local service
-    [ "$(ask_standalone status services | status_field service_file_instances)" != 0 ] || return 0
-    for service in $(services_in_backup .); do
-        matching_instances ask_standalone "$service" '"file":"'
-    done >"$file_instances"
-}
-
-restore_standalone() { # CLIENT
-    [ ! -e "$standalone_backup" ] || quietly "$1" restore "$standalone_backup"
 }
 
 # A token file is local, so the other nodes accept its tokens only if the store has them too.
@@ -84,19 +42,26 @@ store_local_tokens() {
 fill_store() {
     grant_own_tokens
     store_local_tokens
-    if is_standalone && [ ! -e "$node_config" ]; then
-        note_file_instances
-        save_standalone
+    if is_standalone; then
+        copy_standalone
     fi
-    restore_standalone as_private_admin
     share_local_settings
+}
+
+# The copy of an earlier attempt may have overrides or tokens that were removed since.
+copy_to_etcd() {
+    if [ -e "$partial_copy" ] && is_standalone; then
+        quietly etcd_at "$address" del --prefix ''
+    fi
+    put "$partial_copy" 644 <<<"$name"
+    with_private_node fill_store
 }
 
 # Prints the local values of the options that all nodes should share. A notifier that names a program or a CA file can
 # only be local.
 print_sharable_settings() {
-    as_private_admin config show --json | tr '{' '\n' |
-        sed -n '/"source":"shared"/d; s/^"section":"\([^"]*\)","key":"\([^"]*\)".*/\1 \2/p' >"$tmp/sharable"
+    as_private_admin config show --json |
+        jq -r '.. | objects | select(.key and .source != "shared") | "\(.section) \(.key)"' >"$tmp/sharable"
     rollcalld --show-config -c "$main_config" | awk '
         FILENAME != "-" { gsub(/[][]/, ""); is_sharable[$0] = 1; next }
         { sub(/(^|[ \t]+)#.*/, "") }
@@ -119,32 +84,10 @@ share_local_settings() {
     say "  Now shared, and changed with rollcall config apply: $(grep '^\[' "$tmp/local.conf" | xargs)"
 }
 
-# The second backup has what was registered while the store was filled.
 switch_to_node() {
-    if is_standalone && [ ! -e "$node_config" ]; then
-        save_standalone
-    fi
+    configure_node
+    rm -f "$partial_copy" "$pause_password"
     start_node
-    restore_standalone as_admin
-    rm -f "$standalone_backup"
-}
-
-agent_has() { # SERVICE
-    [ -n "$(matching_instances as_admin "$1" '"source":"file ')" ] || fail "it is not registered"
-}
-
-# The copies of the service files' instances are permanent, and keep DNS complete until the agent has taken over.
-drop_file_instances() {
-    local service id copies
-    [ -e "$file_instances" ] || return 0
-    while read -r service id; do
-        retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
-        copies=$(matching_instances as_admin "$service" '"source":null')
-        if grep -qxF "$service $id" <<<"$copies"; then
-            quietly as_admin deregister "$service" "$id"
-        fi
-    done <"$file_instances"
-    rm "$file_instances"
 }
 
 create_credentials() {
@@ -189,7 +132,8 @@ command_init() {
     check_etcd_unused
     check_settings
     check_resolver_options
-    if is_standalone && [ ! -e "$node_config" ]; then
+    [ -n "$is_dry_run" ] || resume_standalone
+    if is_standalone; then
         read_standalone
         check_shared_rights
         confirm_leases
@@ -200,11 +144,10 @@ command_init() {
     step "create the CA and this host's certificates in $state" create_credentials
     step "start etcd" found_etcd
     if [ ! -e "$node_config" ]; then
-        step "create this host's tokens, and copy the registrations and settings to etcd" with_private_node fill_store
+        step "create this host's tokens, and copy the registrations and settings to etcd" copy_to_etcd
     fi
     step "run rollcalld as a node, with $node_config" switch_to_node
     finish_joining
-    step "hand the service files to the agent" drop_file_instances
     conclude "The cluster is running. Keep a copy of $ca_key in a safe place."
 }
 

@@ -190,9 +190,7 @@ grant_tokens() { # CLIENT ROLE NAME
 }
 
 # Prints the names of the valid tokens.
-list_tokens() {
-    as_admin token list --json | tr '{' '\n' | sed -n '/"revoked":true/d; s/^"name":"\([^"]*\)".*/\1/p'
-}
+list_tokens() { as_admin token list --json | jq -r '.[] | select(.revoked | not) | .name'; }
 
 revoke_tokens() { # NAME
     local tokens token

@@ -25,6 +25,7 @@ cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run 
 options:
   -n, --dry-run                 print the steps without changing anything
   -y, --yes                     do not ask for confirmation
+      --json                    list: print JSON
       --write SERVICES          invite, replace: the services that the host may register, such as 'web,api-*'
       --read SERVICES           invite, replace: further services that the host may list and watch
       --with-ca-key             invite, replace, renew: give the server a copy of the CA key
@@ -55,12 +56,12 @@ declare -A options_of=(
     [ca]='--force'
     [restore]=' '
     [refresh]='--resolver --verify'
-    [list]=' '
+    [list]='--json'
     [etcdctl]=' '
 )
 
 command='' operands=() given_options=() client_options=() verified_names=()
-is_dry_run='' is_confirmed='' is_forced='' with_ca_key='' with_resolver=''
+is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_resolver=''
 invited='' invited_role='' write_scope='' read_scope=''
 target='' target_address=- # the host that the command is about
 
@@ -128,6 +129,7 @@ read_arguments() {
         -n | --dry-run) is_dry_run=yes ;;
         -y | --yes) is_confirmed=yes ;;
         --force) is_forced=yes given_options+=("$1") ;;
+        --json) is_json=yes given_options+=("$1") ;;
         --resolver) with_resolver=yes given_options+=("$1") ;;
         --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
         --server | --node | --host | --write | --read | --days | --verify | --token-file)

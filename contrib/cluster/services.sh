@@ -4,6 +4,7 @@
 
 main_config=$etc/rollcalld.conf
 node_config=$etc/conf.d/cluster.conf
+pause_config=$etc/conf.d/zz-cluster-init.conf # see pause_standalone
 client_config=$etc/client.conf.d/cluster.conf
 agent_drop_in=rollcall-agent.service.d/cluster.conf
 refresh_unit=rollcall-cluster-refresh
@@ -12,11 +13,11 @@ replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
 
 # ── the operator's settings ──
 
-# setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's file.
+# setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's files.
 setting() {
     local files=(/dev/null) file
     for file in "$main_config" "$etc"/conf.d/*.conf; do
-        if [ -e "$file" ] && [ "$file" != "$node_config" ]; then
+        if [ -e "$file" ] && [ "$file" != "$node_config" ] && [ "$file" != "$pause_config" ]; then
             files+=("$file")
         fi
     done
@@ -128,11 +129,16 @@ node_is_ready() {
 
 wait_for_node() { retry 60 "use this host's node; see journalctl -u rollcalld" node_is_ready; }
 
-# A running node hands its sockets to a new process, which loses no query. A change of the store needs a restart.
+# The running rollcalld hands its sockets to a new process, which loses no query.
+replace_process() {
+    install -m 644 /dev/null $replace_request
+    systemctl reload rollcalld
+}
+
+# A change of the store needs a restart.
 restart_node() {
     if [ -e "$state/applied/node" ] && is_active rollcalld; then
-        install -m 644 /dev/null $replace_request
-        systemctl reload rollcalld
+        replace_process
         # Each list of endpoints has its own snapshot. The node may be renaming a new one just now.
         find "$(server_state_dir)" -ignore_readdir_race -maxdepth 1 -name "snapshot-$name-*" -mtime +30 -delete
     else
@@ -180,10 +186,7 @@ with_private_node() {
     rm -rf "$directory"
 }
 
-as_private_admin() {
-    env -u ROLLCALL_TLS_CA -u ROLLCALL_PASSWORD_FILE ROLLCALL_CONFIG=/dev/null \
-        rollcall -s "unix:$run/private/socket" --token-file "$run/private/password" "$@"
-}
+as_private_admin() { ask_socket "$run/private/socket" "$run/private/password" "$@"; }
 
 grant_own_tokens() {
     grant_tokens as_private_admin server "$name"

@@ -1,0 +1,199 @@
+# Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/setup.md.
+# shellcheck shell=bash disable=SC2034,SC2154,SC2016 # The parts share variables, and jq has its own.
+
+file_instances=$state/standalone-files # SERVICE ID of each instance that came from a service file
+pause_password=$state/pause.password   # exists while the server may be paused
+pause_socket=/run/rollcall/paused.sock
+is_paused=''
+
+is_standalone() { is_active rollcalld && [ ! -e "$state/applied/node" ] && [ ! -e "$node_config" ]; }
+
+ask_paused() { ask_socket $pause_socket "$pause_password" "$@"; }
+
+# The operator's options and client.conf apply, because the standalone server may need a token.
+ask_standalone() {
+    if [ -n "$is_paused" ]; then
+        ask_paused "$@"
+    else
+        rollcall "${client_options[@]}" "$@"
+    fi
+}
+
+# ── pausing ──
+
+try_pause() { replace_process && ask_paused status server; }
+try_resume() { replace_process && ! ask_paused status server; }
+
+# Replaces the server's process with one that answers DNS queries but has no clients, and so acknowledges no change that
+# the copy would lack. The file is removed at once, so that any restart ends the pause.
+pause_standalone() {
+    on_failure=resume_standalone
+    openssl rand -hex 16 | put "$pause_password" 640 rollcall
+    put "$pause_config" 644 <<END
+$generated
+# If this file remains, init was interrupted. Repeat it, or run: rollcall cluster leave
+[registry]
+listen = unix:$pause_socket
+password_file = $pause_password
+
+[http]
+listen =
+tls_listen =
+END
+    retry 30 "pause rollcalld; see journalctl -u rollcalld" try_pause
+    rm "$pause_config"
+    is_paused=yes
+}
+
+resume_standalone() {
+    rm -f "$pause_config"
+    if [ -e "$pause_password" ] && is_standalone; then
+        retry 30 "let rollcalld accept clients again; run systemctl restart rollcalld" try_resume
+    fi
+    rm -f "$pause_password"
+}
+
+# ── reading ──
+
+# Writes the standalone server's backup to $tmp/backup.json. It is an empty object if there is nothing to save.
+read_standalone() {
+    local output status=0
+    rm -f "$tmp/backup.json"
+    output=$(ask_standalone backup "$tmp/backup.json" 2>&1) || status=$?
+    if [ $status -eq 4 ]; then
+        echo '{}' >"$tmp/backup.json"
+    elif [ $status -ne 0 ]; then
+        fail "cannot read the registrations of the running server; name an admin token with --token-file: $output"
+    fi
+}
+
+# Prints the services in $tmp/backup.json that have an instance for which the jq expression is true.
+services_in_backup() { jq -r "[.services[]? | select($1) | .name] | unique[]" "$tmp/backup.json"; }
+
+# list_instances CLIENT SERVICE...: prints a JSON object for each instance, with the additional member `service`.
+list_instances() {
+    local service
+    for service in "${@:2}"; do
+        printf '"%s"\n' "$service"
+        "$1" ls --json "$service" || return
+    done | jq -c -n 'inputs as $service | input[] | .service = $service'
+}
+
+# Prints SERVICE ID POSITION STATUS NOTE for each reported check that has a result, from the output of list_instances.
+print_reports() {
+    jq -r '. as $instance | .checks | to_entries[]
+        | select(.value.check | test("^(ttl|agent:)"))
+        | select(.value.status | IN("passing", "warning", "critical"))
+        | [$instance.service, $instance.id, .key + 1, .value.status, .value.output // ""] | @tsv'
+}
+
+# Sends the lines of print_reports from standard input.
+send_reports() { # CLIENT
+    local service id position status note
+    while IFS=$'\t' read -r service id position status note; do
+        quietly "$1" report --check "$position" -- "$service" "$id" "$status" "$note"
+    done
+}
+
+# ── copying ──
+
+# Makes the instances in etcd those of $tmp/backup.json, and renews their leases.
+copy_instances() {
+    local service id
+    jq '{services: (.services // [])}' "$tmp/backup.json" >"$tmp/wanted.json"
+    as_private_admin export --min-instances 0 >"$tmp/copied.json" || return
+    # An import changes everything else, but does not end a drain.
+    jq -r '.services[] | [.name, .id, .draining] | @tsv' "$tmp/wanted.json" | sort >"$tmp/wanted"
+    jq -r '.services[] | [.name, .id, .draining] | @tsv' "$tmp/copied.json" | sort >"$tmp/copied"
+    comm -13 "$tmp/wanted" "$tmp/copied" | while read -r service id _; do
+        as_private_admin deregister -- "$service" "$id" || exit
+    done || return
+    [ ! -s "$tmp/wanted" ] || as_private_admin import "$tmp/wanted.json"
+}
+
+# A backup lacks the results of checks. The node repeats its probes, but cannot repeat a client's report.
+copy_reports() {
+    local services
+    mapfile -t services < <(services_in_backup '.checks // [] | any(test("^(ttl|agent:)"))')
+    list_instances ask_standalone "${services[@]}" | print_reports | sort >"$tmp/wanted"
+    list_instances as_private_admin "${services[@]}" | print_reports | sort >"$tmp/copied"
+    comm -23 "$tmp/wanted" "$tmp/copied" | send_reports as_private_admin
+}
+
+copy_silences() {
+    local service left_ms note
+    ask_standalone silence --json | jq -r '.[] | [.service, .remaining_ms + 1, .note] | @tsv' |
+        while IFS=$'\t' read -r service left_ms note; do
+            quietly as_private_admin silence --note "$note" -- "$service" "${left_ms}ms"
+        done
+}
+
+# Copies the overrides, host drains, tokens and shared settings.
+copy_settings() {
+    grep -q '"backup"' "$tmp/backup.json" || return 0
+    jq '.services = []' "$tmp/backup.json" >"$tmp/settings.json"
+    quietly as_private_admin restore "$tmp/settings.json"
+}
+
+note_file_instances() {
+    local services
+    [ "$(ask_standalone status services | status_field service_file_instances)" != 0 ] || return 0
+    mapfile -t services < <(services_in_backup '.lease == null and .author == null')
+    list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >"$file_instances"
+}
+
+# The first pass keeps the pause short. It may fail, for example for a lease that only the shared settings allow.
+copy_standalone() {
+    note_file_instances
+    (copy_instances && copy_reports) &>/dev/null || :
+    pause_standalone
+    read_standalone
+    copy_settings
+    copy_silences
+    quietly copy_instances
+    copy_reports
+}
+
+# ── service files ──
+
+agent_has() { # SERVICE
+    as_admin ls --json "$1" | jq -e 'any(.source // "" | startswith("file "))' || fail "it is not registered"
+}
+
+# Gives the agent's instance, which has another ID, the drain, the overrides and the reports of the copy.
+pass_on() { # SERVICE ID, with the instance's JSON as the third argument
+    local heir options
+    heir=$(as_admin ls --json "$1" | jq -r --argjson copy "$3" 'map(select(.source // "" | startswith("file "))
+        | select(.address == $copy.address and .port == $copy.port))[0].id // empty')
+    if [ -z "$heir" ]; then
+        say "warning: the agent has no instance of $1 at the address of $2; any drain or override of that has ended"
+        return
+    fi
+    if jq -e .draining <<<"$3" >/dev/null; then
+        quietly as_admin drain -- "$1" "$heir"
+    fi
+    options=$(as_admin ls --json --overrides | jq -r --arg service "$1" --arg id "$2" '
+        def folded: ascii_downcase | gsub("_"; "-");
+        .[] | select(.service == ($service | folded) and .id == ($id | folded))
+        | (.weight | numbers | "--weight=\(.)"), (.priority | numbers | "--priority=\(.)")')
+    if [ -n "$options" ]; then
+        # shellcheck disable=SC2086 # The options contain no spaces.
+        quietly as_admin set $options -- "$1" "$heir"
+        quietly as_admin set --reset -- "$1" "$2"
+    fi
+    jq --arg heir "$heir" '.id = $heir' <<<"$3" | print_reports | send_reports as_admin
+}
+
+# The copies of the service files' instances are permanent, and keep DNS complete until the agent has taken over.
+drop_file_instances() {
+    local service id copy
+    while read -r service id; do
+        retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
+        copy=$(list_instances as_admin "$service" | jq -c --arg id "$id" 'select(.id == $id and .source == null)')
+        if [ -n "$copy" ]; then
+            pass_on "$service" "$id" "$copy"
+            quietly as_admin deregister -- "$service" "$id"
+        fi
+    done <"$file_instances"
+    rm "$file_instances"
+}
