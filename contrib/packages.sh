@@ -22,8 +22,8 @@ packages_clang="clang libclang-rt-dev mold"
 packages_go="golang-go golang-etcd-server-dev"
 # make distcheck
 packages_dist="xz-utils"
-# contrib/package. netbase creates /etc/hosts, which a minimal system lacks and a unit test needs.
-packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbase"
+# contrib/package. Unit tests need /etc/hosts from netbase and the CA bundle, which a minimal system lacks.
+packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbase ca-certificates"
 
 # etcd is unpacked rather than installed, because installing it starts a server.
 packages_etcd="etcd-server etcd-client"
