@@ -75,7 +75,7 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         return CLI_OK;
     if (address != NULL && strchr(address, '/') != NULL)
         return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080", address);
-    return cli_usage(cli, "missing port");
+    return cli_usage(cli, "missing port: expected a number, as in 10.0.0.5:8080 or [2001:db8::5]:8080");
 }
 
 void registration_warn_if_hidden(const struct registration *r)

@@ -20,7 +20,9 @@ static int print_result(const struct cli *cli, const struct instance_operand *in
     else if (instance->has_id)
         printf("instance %s of service %s was not registered\n", instance->id, instance->service);
     else
-        printf("no instance was registered at %s\n", instance->address);
+        printf("no matching instance was registered at %s\n", instance->address);
+    if (!is_removed && !cli->is_json)
+        fputs("rollcall: run `rollcall ls SERVICE` to list the instances\n", stderr);
     return CLI_OK;
 }
 

@@ -58,6 +58,8 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;
+    if (request->host_buffer.port[0] != '\0')
+        (void)cli_fail(CLI_OK, "warning: --host ignores the port, and applies to every instance on %s", request->host);
     if (request->is_off && request->should_wait)
         return cli_usage(cli, "--off and --wait cannot be combined");
     bool drains_host = request->host != NULL && !request->is_off;

@@ -159,15 +159,12 @@ static int search_unique(struct cli *cli, struct instance_query *s, const char *
 
 /* ── the forms of the operands ── */
 
-/* Returns true if `text` is a valid address, a port after a colon, or both. */
+/* Returns true if `text` is a valid address, with or without a port. A port alone, as in "$UNSET:80", would match the
+ * instance of any host. */
 static bool parse_endpoint(const char *text, struct endpoint_operand *out)
 {
     struct address address;
-    if (!endpoint_parse(text, out))
-        return false;
-    if (out->address[0] == '\0')
-        return out->port[0] != '\0';
-    return address_parse(out->address, &address, NULL) == 0;
+    return endpoint_parse(text, out) && address_parse(out->address, &address, NULL) == 0;
 }
 
 static int set_id(struct instance_operand *out, const char *id)

@@ -41,6 +41,7 @@ static const struct synonyms command_synonyms[] = {
     {"import --dry-run", {"validate"}},
     {"backup", {"snapshot", "save", "dump"}},
     {"systemctl reload rollcalld", {"reload"}},
+    {"systemctl restart rollcalld", {"restart"}},
     {"token", {"acl", "auth", "login"}},
     {"forget", {"force-leave"}},
     {"cluster init", {"init"}},

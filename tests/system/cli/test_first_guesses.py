@@ -57,6 +57,7 @@ def test_register_accepts_an_endpoint(server):
     fails(s, "register web 10.0.0.5:80 81", USAGE, "already has a port")
     fails(s, "register web 10.0.0.5.:80", REFUSED, "invalid address")
     fails(s, "register web http://10.0.0.5:80/", USAGE, "expected ADDRESS:PORT")
+    fails(s, "register 10.0.0.5 80", USAGE, "missing service name")
     fails(s, "register web.json", USAGE, "rollcall import web.json")
 
 
@@ -76,7 +77,7 @@ def test_every_form_of_an_instance(s):
     forms = {
         "web a": ["web 10.0.0.1:80", "web 10.0.0.1 80", "web 10.0.0.1:9100", "10.0.0.1:80", "web.lan. a",
                   "a.web.service.local", "A.WEB.LAN.:80", "web a.web.service.local."],
-        "web b": ["b", "web :81"],
+        "web b": ["b"],
         "web c": ["web [2001:db8::1]:80", "web 2001:DB8:0::1", "[2001:db8::1]"],
         "web d": ["web 10.0.0.2:80,[2001:db8::2]:80", "web 10.0.0.2,2001:db8::2 80", "10.0.0.2", "[2001:db8::2]:80",
                   "web 192.0.2.2:80"],
@@ -101,7 +102,7 @@ def test_every_command_that_takes_an_instance(s):
     assert run(s, "deregister 10.0.0.1:81").stderr == "rollcall: 10.0.0.1:81 is the instance b of web\n"
     assert run(s, "deregister web 10.0.0.1:80").stdout == "deregistered\n"
     done = s.cli("deregister", "web", "10.0.0.1:80")
-    assert done.stdout == "no instance was registered at 10.0.0.1:80\n"
+    assert done.stdout == "no matching instance was registered at 10.0.0.1:80\n" and "rollcall ls" in done.stderr
     assert sorted(i["id"] for i in listed(s, "web")) == ["c", "d"]
 
 
@@ -116,6 +117,8 @@ def test_ambiguous_or_unknown_instance_changes_nothing(s):
         fails(s, line, REFUSED, "no instance matches")
     for operands in ("10.0.0.1:80 81", "10.0.0.1 80x", "10.0.0.1 000080"):
         fails(s, f"drain web {operands}", USAGE, "unexpected argument")
+    for line in ("drain web :81", "deregister web :81", "deregister :81"):  # as from "$UNSET:81"
+        assert run(s, line).returncode != 0
     assert drained(s) == [] and len(listed(s, "web")) == 4 and len(listed(s, "api")) == 1
     for port in range(1, 23):
         s.call("REGISTER", "many", "10.0.0.9", port)
@@ -138,7 +141,7 @@ def test_every_command_that_takes_a_service_or_a_host(s):
     assert run(s, "silence api.lan 1m").stderr == "" and "\napi " in run(s, "silence").stdout
     fails(s, "-s /nonexistent ls web.lan", UNREACHABLE, "cannot reach")
     fails(s, "watch v2.web.lan", USAGE, 'for the whole service, use "web"')
-    s.cli("drain", "--host", "10.0.0.2:80,[2001:db8::2]:80")
+    assert "every instance on 10.0.0.2" in s.cli("drain", "--host", "10.0.0.2:80,[2001:db8::2]:80").stderr
     assert "10.0.0.2" in run(s, "ls --overrides").stdout
 
 
@@ -182,6 +185,7 @@ def test_words_of_other_tools_name_ours(server):
         "unregister": "deregister", "unregster": "deregister", "rm": "deregister", "dereg": "deregister", "list": "ls",
         "PS": "ls", "get": "ls", "members": "status cluster", "version": "--version", "undrain": "drain --off",
         "unsilence": "silence SERVICE 0", "logs": "events", "REGISTER": "register", "help list": "ls",
+        "restart": "systemctl restart rollcalld",
     }.items():
         fails(s, line, USAGE, f'did you mean "{meant}"?')
     for line, meant in {
@@ -191,5 +195,6 @@ def test_words_of_other_tools_name_ours(server):
     }.items():
         fails(s, line, USAGE, f"did you mean {meant}?")
     fails(s, "register --name web", USAGE, "--name; expected [--keep] [OPTIONS] SERVICE [ADDRESS] PORT")
+    fails(s, "status cluster", REFUSED, "this server is standalone")
     fails(s, "status web", REFUSED, "rollcall ls SERVICE")
     fails(s, "-s http://127.0.0.1:8500 ls", USAGE, "host:port")
