@@ -64,10 +64,10 @@ const struct api_type api_consul_types[] = {
         {"Name", "string", "The name of the service."},
         {"Check", "optional CheckDefinition", NULL},
         {"Checks", "optional array of CheckDefinition", NULL})},
-    {"PortMap", "Maps a name to a port, such as 8080 or \"53/udp\".", .alias = "map of uint16 or string"},
+    {"PortMap", "Maps a name to a port, such as 8080 or \"53/udp\".", .alias = "map of positive16 or string"},
     {"PortDefinition", .members = API_MEMBERS(
         {"Name", "string", NULL},
-        {"Port", "uint16", NULL})},
+        {"Port", "positive16", NULL})},
     {"TaggedAddressDefinition", .members = API_MEMBERS(
         {"Address", "optional string", NULL},
         {"Port", "optional uint16", NULL})},

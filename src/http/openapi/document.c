@@ -1,4 +1,5 @@
 /* GET /v1/openapi.json: generates the OpenAPI description from the route tables and the types that they name. */
+#include <ctype.h>
 #include <stdio.h>
 
 #include "http/http.h"
@@ -139,9 +140,24 @@ static void write_responses(struct json *j, const struct http_route *r)
     json_close(j, '}');
 }
 
+/* Client generators name their methods after this. GET /v1/services/:service becomes "get_v1_services_service". */
+static void write_operation_id(struct json *j, const char *method, const char *pattern)
+{
+    char id[PATH_SIZE];
+    size_t len = (size_t)snprintf(id, sizeof(id), "%s", method);
+    for (const char *at = pattern; *at != '\0' && len < sizeof(id) - 1; at++)
+        if (isalnum((unsigned char)*at))
+            id[len++] = *at;
+        else if (isalnum((unsigned char)at[1]))
+            id[len++] = '_';
+    id[len] = '\0';
+    json_text(j, "operationId", id);
+}
+
 static void write_operation(struct json *j, const char *method, const struct http_route *r)
 {
     json_open(j, method, '{');
+    write_operation_id(j, method, r->pattern);
     json_text(j, "summary", r->help);
     if (r->is_write && strcmp(method, "get") == 0)
         json_bool(j, "deprecated", true);
@@ -222,6 +238,11 @@ static void write_head(struct json *j, const char *version)
     json_text(j, "version", version);
     json_text(j, "description", description);
     json_close(j, '}');
+    json_open(j, "servers", '[');
+    json_open(j, NULL, '{');
+    json_text(j, "url", "/");
+    json_close(j, '}');
+    json_close(j, ']');
     json_open(j, "security", '[');
     json_open(j, NULL, '{');
     json_open(j, "token", '[');

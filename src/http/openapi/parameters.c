@@ -61,7 +61,7 @@ static const struct parameter {
     {"type", "/", "optional string", "The record type (default: A)."},
     {"wait", "/", "optional string", "The maximum time to wait, such as 30s (default: 5m; at most 10m)."},
     {"wan", "/", "optional flag", "Has no effect."},
-    {"weight", "/", "optional uint16", "The new weight, at least 1."},
+    {"weight", "/", "optional positive16", "The new weight, at least 1."},
 };
 
 static const struct parameter *find_parameter(const struct http_route *r, const char *name)

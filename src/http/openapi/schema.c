@@ -137,6 +137,8 @@ static void add_simple_type(struct json *j, const char *type)
         json_uint(j, "minimum", 0);
     } else if (strcmp(type, "uint16") == 0) {
         add_range(j, 0, UINT16_MAX);
+    } else if (strcmp(type, "positive16") == 0) {
+        add_range(j, 1, UINT16_MAX);
     } else if (strcmp(type, "flag") == 0) {
         add_enum(j, (const char *[]){"", NULL});
     } else if (strcmp(type, "null") == 0) { /* OpenAPI 3.0 has no such type. */

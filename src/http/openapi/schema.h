@@ -4,6 +4,7 @@
  *
  *     string, boolean, null, int64, uint16
  *     integer                                     an int64 that is not negative
+ *     positive16                                  a uint16 that is not 0
  *     flag                                        a query parameter without a value
  *     one of yes no                               a string that is one of the remaining words
  *     Instance                                    the struct api_type with this name

@@ -51,6 +51,8 @@ def test_document_is_valid(api):
     text = http_request(api.server, "GET", "/v1/openapi.json?pretty")[2]
     assert json.loads(text, object_pairs_hook=without_duplicates) == api.document
     jsonschema.Draft4Validator(yaml.safe_load(OPENAPI_SCHEMA.read_text())).validate(api.document)
+    ids = [operation["operationId"] for path in api.document["paths"].values() for operation in path.values()]
+    assert len(set(ids)) == len(ids) and "get_v1_services_service" in ids
     for node in walk(api.document):
         api.resolve(node)
         assert "nullable" not in node or "type" in node, node
