@@ -10,7 +10,7 @@ export const CHANGES_KEPT = 1000 // more than are shown, so that the page of a s
 const ALERTS_KEPT = 200
 const ROWS_MAX = 50
 const FIRST_MAX = 20 // failures that precede newer changes
-const PAST_FIRST_US = 86400e6 // a resolved failure or an expiry stays among them for a day
+const PAST_FIRST_US = 86400e6 // a resolved failure, an expiry or a crash stays among them for a day
 const REPLACE_MERGE_US = 2e6 // some clients add checks to a registration with further requests
 const RELOAD_PAUSE_MS = 500
 
@@ -30,7 +30,7 @@ const is_registration = (c) => c.kind === "registered" || c.kind === "replaced"
 
 // Returns true if `next` is a further step of the registration or deregistration that `first` has begun.
 function continues(first, next) {
-  if (next.kind === "deregistered") return first.kind === "state" && first.new === "draining"
+  if (next.kind === "deregistered" || next.kind === "crashed") return first.kind === "state" && first.new === "draining"
   if (!is_registration(first)) return false
   if (next.kind === "replaced") return next.time_us - first.time_us < REPLACE_MERGE_US
   return next.old === "starting" && next.new !== "none"
@@ -54,6 +54,7 @@ function merge_steps(steps) {
 
 function change_text(c) {
   const tags = c.check_tags?.length > 0 && `tagged ${c.check_tags.join(", ")}`
+  if (c.kind === "state" && c.old === c.new) return `still ${c.new}`
   if (c.kind === "state") return `${c.old} → ${c.new}`
   if (c.kind === "tags") return tags || "untagged"
   return [c.kind, c.new !== "none" && c.new, tags].filter(Boolean).join(", ")
@@ -88,7 +89,7 @@ function failure_rows() {
 
 // Returns the failures that go first: the open ones, and then the resolved ones, each starting with the newest.
 function first_rows(failures) {
-  const is_lasting = (f) => !f.ended && f.event !== "expired"
+  const is_lasting = (f) => !f.ended && !["expired", "crashed"].includes(f.event)
   const is_recent = (f) => (f.ended ?? f).time_us > Date.now() * 1000 - PAST_FIRST_US
   const current = failures.filter((f) => is_lasting(f) || is_recent(f)).reverse()
   return [...current.filter((f) => !f.ended), ...current.filter((f) => f.ended)].slice(0, FIRST_MAX)

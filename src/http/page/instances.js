@@ -129,16 +129,17 @@ function share_text(i) {
   const percent = `${Number((100 * i.share).toPrecision(3))} % of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
   return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, "override_weight" in i && "overridden",
           "host_drain" in i && `host drained${i.host_drain ? ` (${i.host_drain})` : ""}`,
-          i.share ? percent : i.served ? "standby" : "not served"].filter(Boolean).join(", ")
+          i.share ? percent : i.served ? "standby" : "not served", i.unresolved].filter(Boolean).join(", ")
 }
 
 function fill(row, i) {
   const before = JSON.stringify([row.instance?.tags, row.instance?.checks.map((c) => [c.check, c.status, c.output])])
   const now = JSON.stringify([i.tags, i.checks.map((c) => [c.check, c.status, c.output])])
   row.instance = i
-  row.element.dataset.state = i.state
+  const is_unresolved = i.resolved?.length === 0
+  row.element.dataset.state = is_unresolved ? "critical" : i.state
   row.element.dataset.id = i.id
-  setText(row.state, i.state)
+  setText(row.state, is_unresolved ? "unresolved" : i.state)
   setText(row.id, i.id)
   setText(row.address, i.address.split(",").map((a) => `${a.includes(":") ? `[${a}]` : a}:${i.port}`).join(", "))
   setText(row.share, share_text(i))
@@ -202,7 +203,7 @@ export async function refresh() {
       const explained = await get(`/v1/explain/${encodeURIComponent(requested)}`)
       if (requested !== name) continue
       service = {...found, explanation: explained.explanation, warnings: explained.warnings,
-                 expired: explained.instances.filter((i) => ["expired", "removed"].includes(i.state))}
+                 expired: explained.instances.filter((i) => ["expired", "crashed", "removed"].includes(i.state))}
       assign_shares(service.instances)
       fetched_at = performance.now()
       draw()

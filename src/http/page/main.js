@@ -11,6 +11,7 @@ import * as query from "./query.js"
 
 const UNHEALTHY_MAX = 40
 const RETRY_MS = 1000
+const HIDDEN_POLL_MS = 10000
 const FORBIDDEN_RETRY_MS = 60000 // retry delay after HTTP 403, to avoid prompting for a token every second
 
 const services = new Map()
@@ -79,7 +80,8 @@ let newest = 0 // revision of the newest change that is shown
 // Updates the instance counts of a service from an event.
 function update_counts(c) {
   const s = services.get(fold(c.service))
-  const has_failed = c.kind === "removed" || (c.kind === "expired" && c.old !== "draining")
+  const has_crashed = c.kind === "crashed" && c.old !== "maintenance"
+  const has_failed = has_crashed || c.kind === "removed" || (c.kind === "expired" && c.old !== "draining")
   if (c.registered === 0 && !c.kind) return // the removal of the last instance has its own event
   if (c.registered === 0 && !has_failed) services.delete(fold(c.service))
   else if (s) Object.assign(s, {name: c.service, registered: c.registered, served: c.served, states: c.states})
@@ -120,31 +122,56 @@ function set_connection_status(state, text) {
   setText($("link"), text)
 }
 
+// Resolves after `ms`, or at once when `signal` aborts.
+function pause(ms, signal) {
+  return new Promise((resolve) => {
+    if (signal.aborted) resolve()
+    signal.addEventListener("abort", resolve)
+    setTimeout(resolve, ms)
+  })
+}
+
+// A browser opens only six connections to a server, so a hidden page polls instead of keeping one for the stream.
+let stop = null
+document.addEventListener("visibilitychange", () => stop?.abort())
+
+function on_event(type, data, loaded_revision) {
+  if (type === "reset") stop.abort()
+  else if (type === "change" || type === "override") on_change(data, data.revision > loaded_revision)
+  else if (type === "protection") on_protection(data)
+  else if (type === "live") set_connection_status("passing", "live")
+}
+
 // Streams events and reconnects on errors. A "reset" event means that the requested revision is no longer in the
 // server's change history, so all services are reloaded.
 async function run() {
   for (;;) {
-    const stop = new AbortController()
+    stop = new AbortController()
     let wait_ms = RETRY_MS
     try {
       const revision = await load()
-      await follow(revision, changes.CHANGES_KEPT, stop.signal, (type, data) => {
-        if (type === "reset") stop.abort()
-        else if (type === "change" || type === "override") on_change(data, data.revision > revision)
-        else if (type === "protection") on_protection(data)
-        else if (type === "live") set_connection_status("passing", "live")
-      })
+      if (document.hidden) wait_ms = HIDDEN_POLL_MS
+      else await follow(revision, changes.CHANGES_KEPT, stop.signal, (type, data) => on_event(type, data, revision))
     } catch (error) {
       if (!stop.signal.aborted) set_connection_status("critical", error.status ? error.message : "no connection")
       if (error.status === 403) wait_ms = FORBIDDEN_RETRY_MS
     }
-    if (!stop.signal.aborted) await new Promise((resolve) => setTimeout(resolve, wait_ms))
+    await pause(wait_ms, stop.signal)
+  }
+}
+
+// Returns the service that the URL names, or null.
+function service_in_url() {
+  try {
+    return decodeURIComponent(location.hash.slice(2)) || null
+  } catch {
+    return null
   }
 }
 
 function route() {
   const is_hosts = location.hash === "#hosts"
-  selected = is_hosts ? null : decodeURIComponent(location.hash.slice(2)) || null
+  selected = is_hosts ? null : service_in_url()
   document.body.classList.toggle("has-service", Boolean(selected))
   $("overview").hidden = Boolean(selected) || is_hosts
   $("hosts").hidden = !is_hosts
@@ -155,6 +182,11 @@ function route() {
   instances.open(selected)
   query.prefill(selected)
 }
+
+// An action can move the rows, so the second click of a double click could reach the button of another one.
+document.addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("li button")) event.stopPropagation()
+}, {capture: true})
 
 addEventListener("hashchange", route)
 route()

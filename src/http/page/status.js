@@ -26,7 +26,7 @@ export async function silence(service) {
     text: "No alerts are sent for this service during that time. DNS responses do not change.",
     fields: [{name: "duration", label: "Duration, such as 30m, 2h or 7d", value: "1h", required: true},
              {name: "note", label: "Note (optional)"}]})
-  if (entered) send_silence(`silence ${service}`, service, entered)
+  if (entered) send_silence(`silence ${service}`, service, {...entered, duration: entered.duration.trim()})
 }
 
 function silence_row({service, remaining_ms, note}) {

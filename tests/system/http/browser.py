@@ -110,6 +110,11 @@ class Browser:
     def click(self, selector):
         self._call("POST", f"/element/{self._find(selector)}/click")
 
+    def click_at(self, x, y, count):
+        """A `count` of 2 is the second click of a double click."""
+        for kind in ("mousePressed", "mouseReleased"):
+            self._devtools("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
+
     def type(self, selector, text):
         self._call("POST", f"/element/{self._find(selector)}/value", {"text": text})
 

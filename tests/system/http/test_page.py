@@ -159,6 +159,37 @@ def test_service_of_a_drained_host_stays_listed(page):
     b.wait(lambda: "expired during a drain" in str(b.texts(".expired li")) and rows(b) == ["web\ndown"])
 
 
+def test_double_click_drains_one_instance(page):
+    b = page.page
+    for id in "ab":
+        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", id, "TTL", "1h")
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: len(states(b)) == 2)
+    box = b.run("return document.querySelector(`[aria-label='Drain b']`).getBoundingClientRect()")
+    b.click_at(box["x"] + 5, box["y"] + 5, count=1)
+    b.wait(lambda: b.texts(".identity b") == ["b", "a"])
+    b.click_at(box["x"] + 5, box["y"] + 5, count=2)
+    b.click("[aria-label='Undrain b']")
+    b.wait(lambda: states(b)["b"] == "passing")
+    assert states(b)["a"] == "passing"
+
+
+def test_hidden_page_releases_its_stream(page):
+    b = page.page
+    for is_hidden, streams in ((True, 0), (False, 1)):
+        b.run("Object.defineProperty(document, 'hidden', {value: arguments[0], configurable: true});"
+              "document.dispatchEvent(new Event('visibilitychange'))", is_hidden)
+        b.wait(lambda: int(page.redis().info()["http_streams"]) == streams)
+
+
+def test_unresolved_host_name_is_explained(page):
+    b = page.page
+    page.call("REGISTER", "web", "nosuch.service.local", 80, "ID", "a", "TTL", "1h")
+    b.open(f"http://{page.http}/#/%")
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: b.texts(".instances .state") == ["unresolved"] and "not served, " in b.texts(".share")[0])
+
+
 def test_a_tag_follows_its_check(page):
     b = page.page
     page.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h tag=primary")
