@@ -120,6 +120,9 @@ def scale_and_replace(host, compose, client, accepting_s):
                              "labels": {"rollcall.service": "web", "rollcall.port": "80"}})
     host.start_agent()
     compose("up -d")
+    if host.engine == "podman":  # as in docs/application-hosts.md
+        bridge = host.shell("podman network inspect --format '{{.NetworkInterface}}' shop_default").strip()
+        host.shell(f"ip link set {bridge} address 02:00:00:00:00:01")
     wait_until(lambda: request(host, client) == "")
 
     with repeating(lambda: request(host, client), threads=4) as errors:
