@@ -40,6 +40,7 @@ struct inventory {
     struct registry *registry;
     struct health *health;
     struct effects effects;
+    struct manifest_crashes crashes;
     uint64_t now_ms;    /* of the latest call that passed the time */
     uint64_t repair_ms; /* when to derive and schedule all instances again because memory ran out, or UINT64_MAX */
     bool may_lack_containers;
@@ -263,6 +264,12 @@ static int prepare(struct source_group *g, const struct source_instance *in, str
     return local_derive(i, &v->host, e);
 }
 
+/* Returns the key of an instance in a manifest. i->registered must be set. */
+static uint64_t registered_key(const struct local_instance *i)
+{
+    return manifest_key(i->stated.service, i->registered->id);
+}
+
 /* Adds a prepared instance to the group, in place of any with the same name. */
 static void install(struct source_group *g, struct local_instance *i)
 {
@@ -275,6 +282,8 @@ static void install(struct source_group *g, struct local_instance *i)
             i->stated.health = CHECK_CRITICAL;
         drop_instance(v, old);
     }
+    if (i->registered != NULL)
+        manifest_crashes_remove(&v->crashes, registered_key(i));
     i->group = g;
     list_remove(&i->link);
     list_push(&g->instances, &i->link);
@@ -312,6 +321,17 @@ void source_remove(struct source *s, const char *key)
     struct source_group *g = find_group(s, key);
     if (g != NULL)
         remove_group(g);
+}
+
+void source_remove_crashed(struct source *s, const char *key)
+{
+    struct source_group *g = find_group(s, key);
+    if (g == NULL)
+        return;
+    LIST_FOR_EACH (struct local_instance, i, &g->instances, link)
+        if (i->registered != NULL)
+            manifest_crashes_add(&s->inventory->crashes, registered_key(i));
+    remove_group(g);
 }
 
 void source_begin_listing(struct source *s)
@@ -394,6 +414,7 @@ struct manifest *inventory_manifest(struct inventory *v)
     strcpy(m->suffix, v->host.suffix);
     m->is_complete = inventory_is_complete(v);
     m->may_lack_containers = v->may_lack_containers;
+    m->crashes = v->crashes;
     MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
         if (i->registered != NULL && add_item(v, i, m) != 0) {
             manifest_free(m);

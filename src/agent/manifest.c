@@ -5,6 +5,27 @@
 
 #include "base/hash.h"
 
+void manifest_crashes_add(struct manifest_crashes *c, uint64_t key)
+{
+    c->keys[c->next] = key;
+    c->next = (c->next + 1) % MANIFEST_CRASHES_MAX;
+}
+
+void manifest_crashes_remove(struct manifest_crashes *c, uint64_t key)
+{
+    for (size_t i = 0; i < MANIFEST_CRASHES_MAX; i++)
+        if (c->keys[i] == key)
+            c->keys[i] = 0;
+}
+
+bool manifest_crashes_contain(const struct manifest_crashes *c, uint64_t key)
+{
+    for (size_t i = 0; i < MANIFEST_CRASHES_MAX; i++)
+        if (c->keys[i] == key)
+            return true;
+    return false;
+}
+
 void manifest_free(struct manifest *m)
 {
     if (m == NULL)

@@ -27,10 +27,23 @@ struct manifest_item {
     bool awaits_result; /* A delegated check has no result yet. */
 };
 
+#define MANIFEST_CRASHES_MAX 256
+
+/* The instances that were last removed after a crash. It is state and not a message, so a manifest can be skipped. */
+struct manifest_crashes {
+    uint64_t keys[MANIFEST_CRASHES_MAX]; /* of manifest_key; 0 in an unused slot */
+    size_t next;                         /* the slot to overwrite next */
+};
+
+void manifest_crashes_add(struct manifest_crashes *c, uint64_t key);
+void manifest_crashes_remove(struct manifest_crashes *c, uint64_t key);
+bool manifest_crashes_contain(const struct manifest_crashes *c, uint64_t key);
+
 struct manifest {
     char suffix[AGENT_SUFFIX_LEN + 1]; /* ends every ID, after a hyphen */
     bool is_complete;                  /* Every source has ended a listing. */
     bool may_lack_containers;          /* No engine has been listed yet. */
+    struct manifest_crashes crashes;
     size_t n;
     struct manifest_item items[];
 };

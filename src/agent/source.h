@@ -57,6 +57,8 @@ int source_put(struct source *s, const char *key, const struct source_instance *
                struct err *e) MUST_CHECK;
 /* Removes the instances under `key`. Ignores an unknown key. */
 void source_remove(struct source *s, const char *key);
+/* Does the same, and tells the server that they have crashed, which raises an alert. */
+void source_remove_crashed(struct source *s, const char *key);
 
 /* Returns what SOURCE_HOST_ADDRESS stands for now, or "" while that is unknown. */
 const char *source_host_address(const struct source *s);

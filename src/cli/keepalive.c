@@ -250,11 +250,11 @@ int keepalive_step(struct keepalive *k)
 /* Sends DRAIN or DEREGISTER. The token may have been revoked, or the connection closed, since the last renewal, so a
  * failure on the open connection is retried on a new one. On CLI_OK, the caller frees `r`; other statuses have been
  * printed. */
-static int call_at_exit(struct keepalive *k, const char *const argv[3], struct reply *r)
+static int call_at_exit(struct keepalive *k, const char *const *argv, size_t argc, struct reply *r)
 {
     struct err e = {.code = 0};
     if (k->client.fd >= 0) {
-        int rc = client_call(&k->client, argv, 3, r, &e);
+        int rc = client_call(&k->client, argv, argc, r, &e);
         if (rc == 0 && r->type != REPLY_ERROR)
             return CLI_OK;
         if (rc == 0)
@@ -264,7 +264,7 @@ static int call_at_exit(struct keepalive *k, const char *const argv[3], struct r
     }
     if (client_open(&k->client, &e) != 0)
         return cli_fail_err(&e);
-    return cli_call(&k->client, argv, 3, r);
+    return cli_call(&k->client, argv, argc, r);
 }
 
 void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
@@ -274,7 +274,7 @@ void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
     *safe_ms = 0;
     if (!k->was_registered)
         return;
-    if (call_at_exit(k, argv, &r) != CLI_OK)
+    if (call_at_exit(k, argv, 3, &r) != CLI_OK)
         return;
     if (r.type == REPLY_NUMBER && r.number > 0)
         *safe_ms = clock_mono_ms() + (uint64_t)r.number * 1000;
@@ -285,11 +285,11 @@ int keepalive_end(struct keepalive *k)
 {
     struct reply r;
     int status = CLI_OK;
-    const char *const argv[] = {"DEREGISTER", k->registration->service, k->id};
+    const char *const argv[] = {"DEREGISTER", k->registration->service, k->id, "CRASHED"};
     if (k->options.timeout_ms > DEREGISTER_TIMEOUT_MS)
         k->options.timeout_ms = DEREGISTER_TIMEOUT_MS;
     if (k->was_registered) {
-        status = call_at_exit(k, argv, &r);
+        status = call_at_exit(k, argv, k->has_crashed ? 4 : 3, &r);
         if (status == CLI_OK)
             reply_fini(&r);
     }

@@ -37,6 +37,7 @@ struct keepalive {
     /* The caller may set these after keepalive_init. */
     bool retries_all_errors;         /* retry even if the first registration is rejected, unless it is invalid */
     struct own_address *own_address; /* if the registration's address is its `text`: is kept up to date */
+    bool has_crashed;                /* keepalive_end reports a crash, which raises an alert */
 };
 
 /* Returns the time between renewals: a third of the lease, but at most a quarter of a RENEW_TIMEOUT that is not 0. A

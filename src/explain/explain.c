@@ -229,6 +229,8 @@ static const char *vanishing_reason(const struct alert_event *event)
 {
     if (event->kind == ALERT_EXPIRED)
         return "its lease was not renewed";
+    if (event->kind == ALERT_CRASHED)
+        return "its process ended unexpectedly";
     if (event->reason[0] != '\0')
         return event->reason;
     return "its checks failed for too long";
@@ -364,7 +366,8 @@ static void describe_match(struct explanation *x, const char *name)
     else if (x->match.is_static)
         add_sentence(x, "The name is defined by static zone data.");
     else if (has_only_expired_instances(x))
-        add_sentence(x, "The service %s is down: no instance is registered, and %u expired.", name, x->n_expired);
+        add_sentence(x, "The service %s is down: no instance is registered, and %u expired or crashed.", name,
+                     x->n_expired);
     else if (x->match.is_id)
         add_sentence(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label,
                      name);

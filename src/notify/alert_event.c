@@ -36,10 +36,16 @@ const char *alert_severity_name(enum alert_severity s)
     return config_severity_words[s];
 }
 
+/* Returns true for the failures that end an instance's registration. */
+static bool is_loss(enum alert_kind k)
+{
+    return k == ALERT_EXPIRED || k == ALERT_CRASHED;
+}
+
 bool alert_kind_is_failure(enum alert_kind k)
 {
-    return k == ALERT_CRITICAL || k == ALERT_EXPIRED || k == ALERT_FLAPPING || k == ALERT_SERVICE_DOWN ||
-           k == ALERT_DEGRADED;
+    bool is_unhealthy = k == ALERT_CRITICAL || k == ALERT_FLAPPING;
+    return is_unhealthy || is_loss(k) || k == ALERT_SERVICE_DOWN || k == ALERT_DEGRADED;
 }
 
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out)
@@ -304,15 +310,19 @@ static bool classify_state(enum instance_state s, enum alert_kind *out)
     return by_state[s].has_event;
 }
 
-/* Chooses the kind of event for an instance that has changed. A removal is ALERT_EXPIRED if the lease expired outside a
- * drain or maintenance, and otherwise ALERT_REMOVED. Returns false if the instance's new state has no event. */
+/* Chooses the kind of event for an instance that has changed. An expiry is a failure outside a drain or maintenance. A
+ * crash is one during a drain too, because the agent drains a container that is being killed. Any other removal is
+ * ALERT_REMOVED. Returns false if the instance's new state has no event. */
 static bool classify_change(const struct effect *x, enum alert_kind *out)
 {
     if (!x->u.change.is_removed)
         return classify_state(x->u.change.new_state, out);
-    bool was_drained = x->u.change.old_state == STATE_DRAINING || x->u.change.old_state == STATE_MAINTENANCE;
+    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
+    bool was_drained = x->u.change.old_state == STATE_DRAINING || was_in_maintenance;
     if (x->u.change.kind == CHANGE_EXPIRED && !was_drained)
         *out = ALERT_EXPIRED;
+    else if (x->u.change.kind == CHANGE_CRASHED && !was_in_maintenance)
+        *out = ALERT_CRASHED;
     else
         *out = ALERT_REMOVED;
     return true;
@@ -378,18 +388,18 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
 
 /* ── services ── */
 
-/* Chooses the kind of event for the service of a change. `has_expired` says that the change is a lease expiry. The
+/* Chooses the kind of event for the service of a change. `is_lost` says that it is an expiry or a crash. The
  * service is up if it serves an instance, down if it serves none because instances failed or expired, and removed if
  * its last instance left in another way. Returns false in any other case, such as when all instances are starting. */
-static bool classify_service(const struct effect *x, bool has_expired, enum alert_kind *out)
+static bool classify_service(const struct effect *x, bool is_lost, enum alert_kind *out)
 {
     const struct service *s = x->u.change.service;
     bool was_last = s->n_registered == 0 || instance_state_is_served(x->u.change.old_state);
     if (service_served_count(s) > 0)
         *out = ALERT_SERVICE_UP;
-    else if (s->n_failed > 0 || (has_expired && was_last))
+    else if (s->n_failed > 0 || (is_lost && was_last))
         *out = ALERT_SERVICE_DOWN;
-    else if (s->n_registered == 0 && !has_expired)
+    else if (s->n_registered == 0 && !is_lost)
         *out = ALERT_REMOVED;
     else
         return false;
@@ -434,12 +444,12 @@ static void update_service_alert(struct alert_tracker *tracker, const struct eff
 void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
 {
     enum alert_kind kind;
-    bool has_expired = false;
+    bool is_lost = false;
     if (change->u.change.instance != NULL && classify_change(change, &kind)) {
         update_instance_alert(tracker, change, kind, wall_us);
-        has_expired = kind == ALERT_EXPIRED;
+        is_lost = is_loss(kind);
     }
-    if (classify_service(change, has_expired, &kind))
+    if (classify_service(change, is_lost, &kind))
         update_service_alert(tracker, change, kind, wall_us);
 }
 
@@ -517,12 +527,12 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
 }
 
 /* Returns the kind of event that describes an instance now. `i` is NULL if it is not registered, and `last` is the kind
- * of its latest event. An unregistered instance counts as removed unless it expired, and one that is still starting
- * keeps `last`. */
+ * of its latest event. An unregistered instance counts as removed unless it expired or crashed, and one that is still
+ * starting keeps `last`. */
 static enum alert_kind current_kind(const struct instance *i, enum alert_kind last)
 {
     if (i == NULL)
-        return last == ALERT_EXPIRED ? ALERT_EXPIRED : ALERT_REMOVED;
+        return is_loss(last) ? last : ALERT_REMOVED;
     enum alert_kind kind;
     if (!classify_state(i->state, &kind))
         return last;
@@ -604,15 +614,15 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
         if (event->service == NULL || is_too_old || is_registered(tracker, event))
             continue;
         struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
-        bool is_expired_or_down = event->kind == ALERT_EXPIRED || event->kind == ALERT_SERVICE_DOWN;
+        bool is_lost_or_down = is_loss(event->kind) || event->kind == ALERT_SERVICE_DOWN;
         if (alert == NULL) {
             struct alert_update update = {*event, .skips_history = true, .is_unregistered = true,
                                           .is_cluster_wide = true};
-            if (is_expired_or_down)
+            if (is_lost_or_down)
                 update_alert(tracker, &update);
         } else if (alert->change <= changes_before) { /* It comes from a notifier's saved state. */
-            alert->left_without_deregistering = is_expired_or_down;
-        } else if (!is_expired_or_down) {
+            alert->left_without_deregistering = is_lost_or_down;
+        } else if (!is_lost_or_down) {
             /* This loop added it for an earlier event, and the subject came back later. */
             alerts_remove(&tracker->alerts, alert);
         }

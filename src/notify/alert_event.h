@@ -12,6 +12,7 @@
 
 #include "registry/registry.h"
 
+/* The numbers are stored, so a new kind goes last. */
 enum alert_kind {
     ALERT_CRITICAL,     /* an instance failed its health checks */
     ALERT_EXPIRED,      /* an instance's lease expired */
@@ -22,8 +23,9 @@ enum alert_kind {
     ALERT_SERVICE_UP,   /* a service that was down is served again */
     ALERT_DEGRADED,     /* a server component has a fault: the store, etcd, a node or a certificate */
     ALERT_RESTORED,     /* a degraded server component recovered */
+    ALERT_CRASHED,      /* an instance was removed because its process crashed */
 };
-#define ALERT_KINDS (ALERT_RESTORED + 1)
+#define ALERT_KINDS (ALERT_CRASHED + 1)
 const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
 bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
 

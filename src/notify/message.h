@@ -8,7 +8,6 @@
 
 #define NOTIFY_LISTED 50  /* maximum events listed in a message; the rest are only counted */
 #define NOTIFY_ALERTS 200 /* maximum events in an Alertmanager message; the rest go in the next one */
-#define NOTIFY_KINDS  (ALERT_RESTORED + 1)
 
 struct notify_message {
     uint64_t id;          /* the same on retries and on all nodes, so that receivers can detect duplicates */
@@ -20,8 +19,8 @@ struct notify_message {
     bool is_test;
     const struct alert_event *events; /* tokens take turns, each by descending severity and then oldest first */
     size_t n_events;
-    uint32_t n_by_kind[NOTIFY_KINDS]; /* event counts, including events that are not listed */
-    uint32_t n_services;              /* distinct services, including those of unlisted events */
+    uint32_t n_by_kind[ALERT_KINDS]; /* event counts, including events that are not listed */
+    uint32_t n_services;             /* distinct services, including those of unlisted events */
 };
 
 #define NOTIFY_ID_LEN 16

@@ -13,8 +13,8 @@
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
 #define DAY_MIN   (24 * 60)
 
-const char *const config_event_words[] = {"critical",     "expired",    "flapping", "passing",  "removed",
-                                          "service_down", "service_up", "degraded", "restored", NULL};
+const char *const config_event_words[] = {"critical",   "expired",  "flapping", "passing", "removed", "service_down",
+                                          "service_up", "degraded", "restored", "crashed", NULL};
 const char *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
 /* ── keyword lists, stored as bitmasks; an empty list selects all ── */
@@ -328,7 +328,8 @@ static const struct option options[] = {
     {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
      .sample = "critical, service_down, service_up", .sharing = OPTION_SHARED,
      .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
-             "expired), flapping (it is suppressed because its health changes too often), passing (it recovered), "
+             "expired), crashed (its container or its program under `rollcall run` crashed), "
+             "flapping (it is suppressed because its health changes too often), passing (it recovered), "
              "removed (a failed instance or service was removed), service_down (a service has no healthy instance), "
              "service_up (the service recovered), degraded (the server has a problem with its store, etcd, a node or a "
              "certificate) and restored (that problem is resolved). If empty, all events are sent. A recovery is sent "

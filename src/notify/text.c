@@ -26,6 +26,7 @@ static const struct phrase {
 } phrases[] = {
     {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is available"},
     {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
+    {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},
     {ALERT_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
     {ALERT_FLAPPING, "flapping", "instances flapping", "is flapping and temporarily excluded from DNS"},
     {ALERT_DEGRADED, "degraded", "server components degraded", "is degraded"},
@@ -323,7 +324,7 @@ void notify_text(const struct notify_message *m, size_t max, struct buf *out)
     buf_printf(out, "%s\n\n", notify_summary(m, summary));
     if (m->is_test)
         buf_puts(out, "This is a test notification. No action is required.\n");
-    for (enum alert_kind k = 0; k <= ALERT_RESTORED; k++)
+    for (enum alert_kind k = 0; k < ALERT_KINDS; k++)
         n_all += m->n_by_kind[k];
     for (size_t i = 0; i < n_listed; i++)
         put_event(out, &m->events[i], m->wall_us);

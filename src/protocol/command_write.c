@@ -180,17 +180,20 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* DEREGISTER <service> <id> [HOLD duration]: prepares the event. HOLD blocks re-registration of the ID for that
- * time. */
+/* DEREGISTER <service> <id> [HOLD duration | CRASHED]: prepares the event. HOLD blocks re-registration of the ID for
+ * that time. CRASHED makes the removal a failure. */
 enum command_outcome command_deregister(struct command_call *call)
 {
     uint64_t hold_max_ms = call->server->options->lease_max_ms;
     uint64_t hold_ms = 0;
     char max_text[DURATION_TEXT_MAX];
 
-    if (call->argc > 3) {
+    bool has_crashed = call->argc > 3 && command_is(&call->argv[3], "CRASHED");
+    if (has_crashed && call->argc > 4)
+        return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
+    if (call->argc > 3 && !has_crashed) {
         if (!command_is(&call->argv[3], "HOLD"))
-            return command_bad_arg(call, 3, "HOLD");
+            return command_bad_arg(call, 3, "HOLD or CRASHED");
         if (call->argc == 4)
             return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
         int rc = duration_parse(call->argv[4].text, &hold_ms);
@@ -200,6 +203,7 @@ enum command_outcome command_deregister(struct command_call *call)
     }
     init_event(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
+    call->event.u.deregister.has_crashed = has_crashed;
     return COMMAND_EVENT;
 }
 

@@ -51,7 +51,7 @@ void pub_failed_update(struct publisher *p, const char *folded, enum change_kind
     struct map_node *earlier = map_first(&p->failed.names, hash);
     if (earlier != NULL)
         remove_failed(p, CONTAINER_OF(earlier, struct failed_service, node));
-    bool has_failed = kind == CHANGE_EXPIRED || kind == CHANGE_REMOVED;
+    bool has_failed = kind == CHANGE_EXPIRED || kind == CHANGE_REMOVED || kind == CHANGE_CRASHED;
     if (has_failed && snap != NULL && snap->has_wildcards)
         add_failed(p, hash);
 }

@@ -22,6 +22,7 @@ enum change_kind {
     CHANGE_DEREGISTERED,
     CHANGE_EXPIRED,
     CHANGE_REMOVED,            /* A check was critical for longer than its `remove=` option allows. */
+    CHANGE_CRASHED,            /* A client has deregistered the instance because its process crashed. */
     CHANGE_POLICY,             /* The service's options or is_hidden changed. */
     CHANGE_PROTECTION_STARTED, /* The service entered protection mode. */
     CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */

@@ -203,9 +203,9 @@ const char *instance_state_name(enum instance_state s)
 
 const char *change_kind_name(enum change_kind k)
 {
-    static const char *const names[] = {"registered",       "replaced", "state",  "deregistered",
-                                        "expired",          "removed",  "policy", "protection_started",
-                                        "protection_ended", "resolved", "tags",   "overridden"};
+    static const char *const names[] = {"registered", "replaced", "state",     "deregistered",       "expired",
+                                        "removed",    "crashed",  "policy",    "protection_started", "protection_ended",
+                                        "resolved",   "tags",     "overridden"};
     must((size_t)k < sizeof(names) / sizeof(names[0]));
     return names[k];
 }

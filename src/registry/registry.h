@@ -102,6 +102,7 @@ struct event {
         } renew; /* `hash` is the lookup hash cached by registry_prefetch, or 0. */
         struct {
             uint64_t hold_ms;
+            bool has_crashed;
         } deregister;
         struct {
             bool off;

@@ -107,6 +107,8 @@ bool api_read_event(const json_t *event, struct api_event *out)
     bool is_from_podman = json_object_get(attributes, "podId") != NULL;
     if (out->action == API_SIGNALED && !is_from_podman)
         out->signal = read_signal(object_text(attributes, "signal"));
+    if (out->action == API_EXITED)
+        out->exit_status = (int)read_number(object_text(attributes, "exitCode"), UINT8_MAX);
     return api_id_is_valid(out->id);
 }
 
@@ -206,6 +208,14 @@ static uint32_t read_stop_timeout(const json_t *value)
     return (uint32_t)seconds;
 }
 
+static int read_exit_status(const json_t *value)
+{
+    double status = json_number_value(value);
+    if (status < 0 || status > UINT8_MAX)
+        return 0;
+    return (int)status;
+}
+
 struct api_state api_read_state(const json_t *container)
 {
     const json_t *state = json_object_get(container, "State");
@@ -215,6 +225,8 @@ struct api_state api_read_state(const json_t *container)
         .is_paused = strcmp(status, "paused") == 0,
         .is_stopping = strcmp(status, "stopping") == 0,
         .is_restarting = strcmp(status, "restarting") == 0,
+        .is_removing = strcmp(status, "removing") == 0,
+        .exit_status = read_exit_status(json_object_get(state, "ExitCode")),
         .started_s = read_time(object_text(state, "StartedAt")),
         .stop_signal = read_signal(object_text(config, "StopSignal")),
         .stop_timeout_s = read_stop_timeout(json_object_get(config, "StopTimeout")),

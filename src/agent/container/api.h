@@ -11,6 +11,7 @@
 #include "spec/check_spec.h"
 
 #define API_ID_SIZE 72 /* buffer size for "sha256:" and 64 digits */
+#define API_SIGINT  2
 #define API_SIGKILL 9
 #define API_SIGTERM 15
 
@@ -36,8 +37,9 @@ enum api_action {
 struct api_event {
     const char *id; /* of the container */
     enum api_action action;
-    int signal;    /* for API_SIGNALED */
-    double time_s; /* Unix time, or 0 if unknown */
+    int signal;      /* for API_SIGNALED; 0 if unknown */
+    int exit_status; /* for API_EXITED; 128 + N after the signal N */
+    double time_s;   /* Unix time, or 0 if unknown */
 };
 
 /* Reads an element of GET /events. Returns false if it does not concern a container. */
@@ -49,7 +51,8 @@ uint64_t api_summary_hash(const json_t *summary);
 /* The state in GET /containers/ID/json. */
 struct api_state {
     bool is_running; /* It has processes, so it may also be paused or stopping. */
-    bool is_paused, is_stopping, is_restarting;
+    bool is_paused, is_stopping, is_restarting, is_removing;
+    int exit_status;          /* of the last run */
     enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
     const char *health_text;  /* a constant that explains `health`, or NULL */
     double started_s;         /* Unix time, or 0 if unknown */

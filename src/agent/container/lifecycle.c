@@ -4,6 +4,8 @@
 
 #include "base/minmax.h"
 
+#define UNNAMED_SIGNAL_MS     5000U /* An exit within this time is the effect of the signal. */
+#define STATUS_SIGNALED       128   /* plus the number of the signal */
 #define PROBE_DELAY_MIN_MS    50U
 #define PROBE_DELAY_MAX_MS    5000U
 #define PROBE_DELAY_ORPHAN_MS 1000U
@@ -21,13 +23,18 @@ static bool is_stop_signal(const struct container_lifecycle *l, int signal)
 
 static void drain_if_signaled(struct container_lifecycle *l)
 {
-    if (is_stop_signal(l, l->signal) && lifecycle_is_current(l, l->signal_s))
-        l->drain_until_ms = l->signal_ms + 1000 * (uint64_t)l->state.stop_timeout_s + LIFECYCLE_DRAIN_GRACE_MS;
+    if (!is_stop_signal(l, l->signal) || !lifecycle_is_current(l, l->signal_s))
+        return;
+    l->drain_until_ms = l->signal_ms + 1000 * (uint64_t)l->state.stop_timeout_s + LIFECYCLE_DRAIN_GRACE_MS;
+    if (l->signal != API_SIGKILL || l->state.stop_signal == API_SIGKILL)
+        l->was_asked_to_stop = true;
 }
 
 void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *event, uint64_t sent_ms)
 {
     bool is_replayed = event->time_s != 0 && event->time_s <= l->signal_s;
+    if (event->signal == 0)
+        l->unnamed_signal_until_ms = sent_ms + UNNAMED_SIGNAL_MS;
     if (is_replayed || (l->is_inspected && !is_stop_signal(l, event->signal)))
         return;
     l->signal = event->signal;
@@ -35,6 +42,30 @@ void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *e
     l->signal_ms = sent_ms;
     if (l->is_inspected)
         drain_if_signaled(l);
+}
+
+bool lifecycle_was_killed(const struct container_lifecycle *l)
+{
+    return l->drain_until_ms != 0 && !l->was_asked_to_stop;
+}
+
+/* Returns true for the status of a process that one of the usual stop signals has ended. */
+static bool is_status_of_stop(const struct container_lifecycle *l, int exit_status)
+{
+    int signal = exit_status - STATUS_SIGNALED;
+    return signal == API_SIGINT || signal == API_SIGTERM || signal == l->state.stop_signal;
+}
+
+bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bool is_podman, uint64_t now_ms)
+{
+    if (exit_status == 0 || is_status_of_stop(l, exit_status))
+        return false;
+    if (l->was_asked_to_stop || l->state.is_stopping)
+        return false;
+    /* `podman stop` may end with SIGKILL too, and sends no event. `podman kill` sends one. */
+    if (is_podman && exit_status == STATUS_SIGNALED + API_SIGKILL)
+        return now_ms < l->unnamed_signal_until_ms;
+    return true;
 }
 
 bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *state, bool has_port, uint64_t now_ms)

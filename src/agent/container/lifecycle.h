@@ -23,7 +23,9 @@ struct container_lifecycle { /* initially zero */
     int signal; /* the signal that arrived before the first inspection, or the latest stop signal; 0 for none */
     double signal_s;
     uint64_t signal_ms;
-    uint64_t drain_until_ms; /* 0 if it is not draining */
+    uint64_t unnamed_signal_until_ms; /* set by a signal that Podman has sent */
+    bool was_asked_to_stop;           /* by a stop signal other than SIGKILL */
+    uint64_t drain_until_ms;          /* 0 if it is not draining */
 
     bool has_port; /* It has a TCP port that the agent may probe. */
     bool was_open;
@@ -45,6 +47,10 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
 void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *event, uint64_t sent_ms);
 /* Returns false for an event of an earlier run of the container. */
 bool lifecycle_is_current(const struct container_lifecycle *l, double event_s);
+/* Returns true if the engine has sent SIGKILL without a stop signal, as for `docker kill` and `rm --force`. */
+bool lifecycle_was_killed(const struct container_lifecycle *l);
+/* Returns true if an exit with this status is a crash. */
+bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bool is_podman, uint64_t now_ms);
 /* Applies the result of a probe. PORT_UNKNOWN means that the agent could not make it. */
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms);
 /* Notes that the engine has stopped answering. The next inspection ends that state. */

@@ -413,7 +413,8 @@ static void queue_unwanted(struct lease_round *r, struct agent_lease *a, bool is
     if (!is_first_attempt && !is_renewal)
         return;
     a->is_registered = a->has_failed = false;
-    queue(r, a, SEND_REMOVE, "DEREGISTER", NULL);
+    bool has_crashed = manifest_crashes_contain(&m->crashes, a->node.hash);
+    queue(r, a, SEND_REMOVE, "DEREGISTER", has_crashed ? "CRASHED" : NULL);
 }
 
 /* Handles either the instances of the manifest or the others. */

@@ -256,6 +256,13 @@ static void find_local_address(struct run *r)
     r->keepalive.own_address = &r->own_address;
 }
 
+/* Returns true if the child has failed, and nobody has asked it or this process to stop. */
+static bool has_crashed(const struct run *r)
+{
+    bool was_asked_to_stop = r->stop_signal != 0 || r->child.status == 128 + SIGTERM || r->child.status == 128 + SIGINT;
+    return r->child.has_exited && r->child.status != 0 && !was_asked_to_stop;
+}
+
 int cli_cmd_run(struct cli *cli, struct args *a)
 {
     struct run r = {
@@ -281,6 +288,7 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     status = wait_for_port(&r);
     if (status == CLI_OK)
         status = supervise(&r);
+    r.keepalive.has_crashed = has_crashed(&r);
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive);

@@ -32,7 +32,7 @@ struct last_writer last_writer_parse(const struct cluster_store *s, const struct
     bool is_this_process = is_this_node && last.incarnation == session_status(s->membership)->incarnation;
     if (!is_this_process)
         last.batch = 0;
-    if (last.reason > CHANGE_REMOVED)
+    if (last.reason > CHANGE_CRASHED)
         last.reason = 0;
     last.node = NULL; /* It points into `scratch`. */
     return last;

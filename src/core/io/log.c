@@ -194,6 +194,7 @@ void core_log_change(void *arg, const struct effect *x)
     case CHANGE_DEREGISTERED:
     case CHANGE_EXPIRED:
     case CHANGE_REMOVED:
+    case CHANGE_CRASHED:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
                   instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
         break;

@@ -161,7 +161,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
                   struct effects *out)
 {
     struct entry *e = op->entry;
-    enum change_kind kind = removal_kind(op->cause);
+    enum change_kind kind = removal_kind(op);
     if (update->kind != UPDATE_DONE) {
         delete_failed(r, op, update, now_ms, out);
         return;
@@ -176,7 +176,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
         entry_set_block(e, now_ms + op->hold_ms);
     if (kind == CHANGE_EXPIRED)
         r->counts.expiries++;
-    if (kind == CHANGE_DEREGISTERED)
+    if (kind == CHANGE_DEREGISTERED || kind == CHANGE_CRASHED)
         r->counts.deregisters++;
     reply_ok(r, out, op->request)->u.reply.removed = true;
 }

@@ -50,6 +50,7 @@ void op_clear(struct registry *r, struct op *op)
     op->note = op->check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
+    op->has_crashed = false;
     op->actor[0] = '\0';
 }
 
@@ -85,12 +86,14 @@ struct op *op_find(const struct registry *r, uint64_t ticket)
     return NULL;
 }
 
-enum change_kind removal_kind(enum op_cause cause)
+enum change_kind removal_kind(const struct op *op)
 {
-    if (cause == OP_EXPIRE)
+    if (op->cause == OP_EXPIRE)
         return CHANGE_EXPIRED;
-    if (cause == OP_REMOVE)
+    if (op->cause == OP_REMOVE)
         return CHANGE_REMOVED;
+    if (op->has_crashed)
+        return CHANGE_CRASHED;
     return CHANGE_DEREGISTERED;
 }
 
@@ -128,7 +131,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->base = i->revision;
     if (op->kind != STORE_PUT) /* A put makes this node the owner. */
         to->owner = i->owner;
-    to->reason = (uint8_t)removal_kind(op->cause);
+    to->reason = (uint8_t)removal_kind(op);
     to->is_deregistration = op->cause == OP_DEREGISTER;
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;

@@ -59,6 +59,7 @@ struct op {
     bool no_takeover;               /* For REGISTER: see struct event. */
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
+    bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
     enum check_status status;       /* For REPORT: the reported status. */
     char *note;                     /* For REPORT: the sanitized note. Owned. */
     char *check;                    /* For REPORT: see struct event. Owned. */
@@ -97,7 +98,7 @@ struct op *op_find(const struct registry *r, uint64_t ticket);
 /* Stops tracking an in-flight operation, so that any later result from the store is ignored. Its entry then has no
  * pending operation. `op` is not freed. */
 void op_untrack(struct registry *r, struct op *op);
-/* Returns the kind of change to report for a delete with this cause. */
-enum change_kind removal_kind(enum op_cause cause);
+/* Returns the kind of change to report if the operation deletes its instance. */
+enum change_kind removal_kind(const struct op *op);
 
 #endif

@@ -37,8 +37,10 @@ static void reply_not_found(struct registry *r, const struct event *ev, struct e
 static int copy_arguments(struct op *op, const struct event *ev)
 {
     op->is_proxied = ev->is_proxied;
-    if (ev->type == EVENT_DEREGISTER)
+    if (ev->type == EVENT_DEREGISTER) {
         op->hold_ms = ev->u.deregister.hold_ms;
+        op->has_crashed = ev->u.deregister.has_crashed;
+    }
     if (ev->type == EVENT_DRAIN)
         op->is_draining = !ev->u.drain.off;
     if (ev->type != EVENT_REPORT)

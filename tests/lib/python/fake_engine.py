@@ -45,6 +45,7 @@ class FakeContainer:
         self.network_of, self.host_network = network_of, host_network
         self.address = engine.new_address() if address is None else address
         self.status, self.started, self.port, self.listener = "created", 0, 0, None
+        self.exit_code = 0
         self.n_inspections = 0
         self.n_failures = 0  # So many of the next inspections end with status 500.
         self.unlock = threading.Event()  # While it is clear, an inspection waits, as it does for the container's lock.
@@ -85,10 +86,10 @@ class FakeContainer:
         else:
             self.kill(signal.Signals[self.stop_signal or "SIGTERM"])
 
-    def exit(self, status="exited"):
+    def exit(self, status="exited", code=0):
         self.close_port()
-        self.status = status
-        self.engine.send(self, "die", exitCode="0")
+        self.status, self.exit_code = status, code
+        self.engine.send(self, "die", exitCode=str(code))
         self.engine.send(self, "cleanup" if self.engine.is_podman else "disconnect")
 
     def remove(self):
@@ -139,7 +140,7 @@ class FakeContainer:
         started = datetime.datetime.fromtimestamp(self.started, datetime.timezone.utc)
         out["State"].update(Status=self.status, Running=self.status in ("running", "paused", "restarting"),
                             Paused=self.status == "paused", Restarting=self.status == "restarting",
-                            StartedAt=started.strftime("%Y-%m-%dT%H:%M:%S.%fZ"))
+                            ExitCode=self.exit_code, StartedAt=started.strftime("%Y-%m-%dT%H:%M:%S.%fZ"))
         out["State"]["Health"]["Status"] = self.health or ""
         if self.health is None and not is_podman:
             del out["State"]["Health"]

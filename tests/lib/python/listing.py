@@ -39,3 +39,8 @@ def transition(frame):
 
 def ids(server, service):
     return {pairs(item)["id"] for item in server.call("LIST", service)}
+
+
+def alerts(server, service):
+    """Returns the kinds of the service's alert events, oldest first."""
+    return [pairs(event)["event"] for event in server.call("EVENTS", service)]

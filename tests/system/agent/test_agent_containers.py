@@ -12,7 +12,7 @@ import pytest
 import hosts
 from agent_process import Agent
 from fake_engine import FLAVORS, FakeEngine
-from listing import check, listed
+from listing import alerts, check, listed
 from ports import free_port
 from scripted_target import ScriptedTarget
 from waiting import sometimes, wait_until
@@ -106,6 +106,43 @@ def test_life_of_a_container(host):
     first.exit()
     host.wait_state(first)
     assert not host.log_lines("level=warn") and not host.log_lines("level=error")
+
+
+# The signals that the engine sends, the status of the container and of its process, and whether that is a crash.
+EXITS = {
+    "docker-1.52": [("", "exited", 1, True), ("", "restarting", 139, True), ("", "exited", 137, True),
+                    ("KILL", "exited", 137, True), ("KILL", "removing", 137, False), ("", "exited", 0, False),
+                    ("", "exited", 130, False), ("", "exited", 143, False), ("TERM", "exited", 1, False),
+                    ("TERM KILL", "exited", 137, False), ("HUP", "exited", 1, True)],
+    "podman": [("", "exited", 1, True), ("KILL", "exited", 137, True), ("", "exited", 137, False)],
+}
+
+
+@pytest.mark.parametrize("flavor", EXITS)
+def test_only_a_crash_raises_an_alert(host, flavor):
+    host.start_agent()
+    for number, (signals, status, code, is_crash) in enumerate(EXITS[flavor]):
+        service = f"web{number}"
+        container = host.engine.run(service, {"rollcall.service": service})
+        wait_until(lambda: host.served(service))
+        for name in signals.split():
+            container.kill(signal.Signals[f"SIG{name}"])
+        container.exit(status, code)
+        wait_until(lambda: listed(host.server, service) == [])
+        assert alerts(host.server, service) == (["crashed", "service_down"] if is_crash else []), EXITS[flavor][number]
+
+
+def test_restart_resolves_a_crash(host):
+    web = host.engine.run("web", WEB)
+    host.start_agent()
+    host.wait_served(web)
+    web.exit("restarting", 1)
+    host.wait_state(web)
+    web.start()
+    host.wait_served(web)
+    web.exit()
+    host.wait_state(web)
+    assert alerts(host.server, "web") == ["crashed", "service_down", "passing", "service_up"]
 
 
 def test_new_container_is_served_once_it_listens(host):

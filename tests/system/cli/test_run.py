@@ -8,6 +8,7 @@ import time
 
 import pytest
 from cli_process import CliProcess
+from listing import alerts
 from ports import free_port
 from processes import children
 from waiting import lasts, sometimes, wait_until
@@ -81,6 +82,16 @@ def test_child_exit_deregisters_immediately(server):
     with run(s, "--ttl", "1h", program=program, port=port) as cli:
         assert cli.end() in (0, 3)  # the child exits after accepting the port probe
     assert s.query_records("web.service.local", "A") == []
+
+
+@pytest.mark.parametrize("number, is_crash", [(signal.SIGKILL, True), (signal.SIGTERM, False), (signal.SIGINT, False)])
+def test_crash_of_the_child_raises_an_alert(server, number, is_crash):
+    s = server()
+    with run(s, "--wait-port", 0, program=["sleep", "600"]) as cli:
+        cli.wait_error("registered")
+        os.kill(children(cli.process.pid)[0], number)
+        assert cli.end() == 128 + number
+    assert alerts(s, "web") == (["crashed", "service_down"] if is_crash else [])
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])

@@ -112,7 +112,7 @@ def test_shadowing_and_on_empty(server):
 
 def assert_down(s):
     wait_until(lambda: passing(s) == {"web": 0})
-    assert explain(s, "web") == ["The service web is down: no instance is registered, and 1 expired.",
+    assert explain(s, "web") == ["The service web is down: no instance is registered, and 1 expired or crashed.",
                                  "  a is excluded, expired for T: its lease was not renewed"]
     typo = s.cli("explain", "wbe", check=False)  # A scoped token gets the suggestion in an error.
     assert "did you mean web?" in (typo.stdout + typo.stderr).lower()

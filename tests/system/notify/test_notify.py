@@ -98,6 +98,27 @@ def test_alert_is_resolved_by_a_new_leader(cluster):
     assert [n for n in sum(notified(other), []) if leader.node not in n] == RESOLVED and notified(leader) == [FAILED]
 
 
+def test_crashed_instance_is_reported_at_every_node(cluster):
+    c = cluster(nodes=0)
+    for name in ("n0", "n1"):
+        c.add(name, config=CONFIG)
+    register(c[0])
+    assert c[1].call("DEREGISTER", "web", "a", "CRASHED") == 1
+    wait_until(lambda: notified(c[0]) + notified(c[1]) == [["service_down web", "crashed web/a"]], what="it is sent")
+    for node in c:
+        wait_until(lambda: "its process ended unexpectedly" in node.cli("explain", "web", check=False).stdout)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
+    wait_until(lambda: RESOLVED in notified(c[0]) + notified(c[1]), what="the recovery is sent")
+
+
+def test_crash_in_maintenance_raises_no_alert(server):
+    s = server()
+    register(s)
+    assert "CRASHED takes no value" in s.redis_cli("DEREGISTER", "web", "a", "CRASHED", "1", check=False)
+    s.call("HOST", "10.0.0.1", "DRAIN")
+    assert s.call("DEREGISTER", "web", "a", "CRASHED") == 1 and s.call("EVENTS") == []
+
+
 def test_surviving_node_reports_an_etcd_outage(cluster):
     """The leader fails together with etcd. The surviving node joined later but still has the event history."""
     c = cluster(nodes=0, options={"etcd.stale_after": "2s"})

@@ -106,6 +106,17 @@ static void end_run(struct container *c)
     c->lifecycle = (struct container_lifecycle){0};
 }
 
+/* Ends a run after its exit, and reports a crash as such. */
+static void end_exited_run(struct container *c, int exit_status)
+{
+    bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, c->engine->version.is_podman, clock_mono_ms());
+    if (c->is_put && is_crash) {
+        log_event(LOG_LEVEL_INFO, "container_crashed", "container", c->name, "status", LOG_NUM(exit_status), NULL);
+        source_remove_crashed(c->table->source, c->id);
+    }
+    end_run(c);
+}
+
 static void put(struct container *c)
 {
     const struct translation *t = &c->translation;
@@ -267,7 +278,10 @@ static bool apply(struct container *c, const struct inspection *i)
         apply_running(c, i);
         return true;
     }
-    end_run(c);
+    if (c->state.is_removing)
+        end_run(c);
+    else
+        end_exited_run(c, c->state.exit_status);
     settle(c);
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
@@ -379,7 +393,9 @@ void container_handle_event(struct container *c, const struct api_event *event)
     if (event->action == API_SIGNALED) {
         lifecycle_signaled(&c->lifecycle, event, time_of(event));
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
-        end_run(c);
+        /* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
+        if (!lifecycle_was_killed(&c->lifecycle))
+            end_exited_run(c, event->exit_status);
         c->has_exited = true;
     }
     c->summary_hash = 0;

@@ -89,9 +89,13 @@ class ApplicationHost(EngineHost):
 
     def instances(self, service="web"):
         """Returns the registered instances, including those that are not served."""
+        return self.rows("LIST", service)
+
+    def rows(self, *command):
+        """Returns the maps in the server's reply to a command."""
         with self.hosts[0]:
             client = self.server.redis(password=ADMIN_TOKEN)
-            rows = client.execute_command("LIST", service)
+            rows = client.execute_command(*command)
         client.close()
         return [dict(zip(row[::2], row[1::2])) for row in rows if row is not None]
 
