@@ -158,6 +158,34 @@ static void test_port_stands_in_for_the_engine(void **state)
     assert_false(lifecycle_is_abandoned(&l, T0_MS + 110000));
 }
 
+static void test_stop_is_no_crash(void **state)
+{
+    struct container_lifecycle l = served(CHECK_NONE);
+    assert_true(lifecycle_is_crash(&l, 1, false, T0_MS));
+    const int statuses[] = {0, 128 + API_SIGINT, 128 + API_SIGTERM, 128 + SIGNAL_QUIT};
+    for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++)
+        assert_false(lifecycle_is_crash(&l, statuses[i], false, T0_MS));
+
+    assert_false(lifecycle_was_killed(&l));
+    send_signal(&l, API_SIGKILL, 101);
+    assert_true(lifecycle_was_killed(&l) && lifecycle_is_crash(&l, 137, false, T0_MS));
+    l = served(CHECK_NONE);
+    send_signal(&l, SIGNAL_QUIT, 101);
+    send_signal(&l, API_SIGKILL, 102);
+    assert_false(lifecycle_was_killed(&l) || lifecycle_is_crash(&l, 137, false, T0_MS));
+}
+
+static void test_sigkill_under_podman_needs_a_recent_event(void **state)
+{
+    struct container_lifecycle l = served(CHECK_NONE);
+    assert_false(lifecycle_is_crash(&l, 137, true, T0_MS));
+    send_signal(&l, 0, 101);
+    assert_true(lifecycle_is_crash(&l, 137, true, T0_MS + 4999));
+    assert_false(lifecycle_is_crash(&l, 137, true, T0_MS + 5000));
+    l.state.is_stopping = true;
+    assert_false(lifecycle_is_crash(&l, 1, true, T0_MS));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -169,6 +197,8 @@ int main(void)
         cmocka_unit_test(test_survivor_returns_when_its_port_is_open),
         cmocka_unit_test(test_signal_belongs_to_one_run),
         cmocka_unit_test(test_port_stands_in_for_the_engine),
+        cmocka_unit_test(test_stop_is_no_crash),
+        cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
