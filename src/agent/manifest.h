@@ -7,11 +7,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "spec/attribute.h"
 #include "spec/spec.h"
 
 #define AGENT_SUFFIX_LEN 8
-/* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
-#define SOURCE_STOPPING  "stopping "
 #define SOURCE_CONTAINER "container " /* starts the origin of a container */
 
 struct manifest_report {

@@ -15,6 +15,7 @@
 #include "base/minmax.h"
 #include "notify/alerts.h"
 #include "notify/options.h"
+#include "spec/attribute.h"
 
 struct alert_tracker {
     const struct registry *registry;
@@ -344,6 +345,17 @@ static struct instance_spec *latest_spec(const struct effect *x)
     return x->u.change.old_spec;
 }
 
+/* Returns what has crashed, such as "container web1 on app1", or "". The instance's ID does not tell a reader that. */
+static const char *crashed_source(const struct instance_spec *spec)
+{
+    const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
+    if (source == NULL)
+        return "";
+    if (strncmp(source, SOURCE_STOPPING, strlen(SOURCE_STOPPING)) == 0)
+        return source + strlen(SOURCE_STOPPING);
+    return source;
+}
+
 /* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
 static uint64_t instance_event_number(uint64_t revision)
 {
@@ -379,6 +391,8 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
         health_reason[0] = '\0';
         effect_health_reason(x, health_reason);
         update.event.reason = health_reason;
+    } else if (kind == ALERT_CRASHED) {
+        update.event.reason = crashed_source(spec);
     } else if (kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED) {
         update.event.reason = "its lease expired during a drain";
     }

@@ -79,6 +79,7 @@ static const struct metric rows[] = {
      AT(counts.registers)},
     {"renews_total", "rollcall_leases_renewed_total", "Leases renewed.", AT(counts.renews)},
     {"deregisters_total", "rollcall_deregistrations_total", "Instances deregistered.", AT(counts.deregisters)},
+    {"crashes_total", "rollcall_crashes_total", "Instances removed after a crash.", AT(counts.crashes)},
     {"expiries_total", "rollcall_leases_expired_total", "Leases that expired.", AT(counts.expiries)},
     {"state_changes_total", "rollcall_state_changes_total", "Instance state changes.", AT(counts.state_changes)},
     {"store_failures_total", "rollcall_store_failures_total", "Failed store writes.", AT(counts.store_failures)},

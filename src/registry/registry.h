@@ -284,7 +284,7 @@ void registry_walk_end(struct registry_cursor *c);
 struct registry_counts {
     uint64_t services, instances, served;
     uint64_t by_state[STATE_LOST + 1];
-    uint64_t registers, renews, deregisters, expiries, state_changes, store_failures, suppressions;
+    uint64_t registers, renews, deregisters, crashes, expiries, state_changes, store_failures, suppressions;
     uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
 };
 void registry_counts(const struct registry *r, struct registry_counts *out);

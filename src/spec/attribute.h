@@ -99,6 +99,8 @@ struct spec_input;
 
 /* Returns the text of a non-repeatable attribute that has no struct member, or NULL if unset. `d` owns the string. */
 const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
+/* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
+#define SOURCE_STOPPING "stopping "
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 

@@ -226,6 +226,7 @@ struct api_state api_read_state(const json_t *container)
         .is_stopping = strcmp(status, "stopping") == 0,
         .is_restarting = strcmp(status, "restarting") == 0,
         .is_removing = strcmp(status, "removing") == 0,
+        .is_auto_removed = json_is_true(object_child(container, "HostConfig", "AutoRemove")),
         .exit_status = read_exit_status(json_object_get(state, "ExitCode")),
         .started_s = read_time(object_text(state, "StartedAt")),
         .stop_signal = read_signal(object_text(config, "StopSignal")),

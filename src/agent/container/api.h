@@ -52,6 +52,7 @@ uint64_t api_summary_hash(const json_t *summary);
 struct api_state {
     bool is_running; /* It has processes, so it may also be paused or stopping. */
     bool is_paused, is_stopping, is_restarting, is_removing;
+    bool is_auto_removed;     /* by the engine when it exits, as with --rm */
     int exit_status;          /* of the last run */
     enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
     const char *health_text;  /* a constant that explains `health`, or NULL */

@@ -479,7 +479,7 @@ static void write_text(const struct cli *cli, const struct ls_request *request, 
                        bool is_cluster, struct buf *out)
 {
     if (list->n == 0 && request->operand != NULL) {
-        fprintf(stderr, "no instances of %s; run `rollcall ls` to list the services\n", request->operand);
+        fprintf(stderr, "no instances of %s; see `rollcall explain %s`\n", request->operand, request->operand);
         return;
     }
     switch (request->kind) {

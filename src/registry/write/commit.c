@@ -176,7 +176,9 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
         entry_set_block(e, now_ms + op->hold_ms);
     if (kind == CHANGE_EXPIRED)
         r->counts.expiries++;
-    if (kind == CHANGE_DEREGISTERED || kind == CHANGE_CRASHED)
+    if (kind == CHANGE_CRASHED)
+        r->counts.crashes++;
+    if (kind == CHANGE_DEREGISTERED)
         r->counts.deregisters++;
     reply_ok(r, out, op->request)->u.reply.removed = true;
 }

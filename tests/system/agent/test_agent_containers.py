@@ -12,7 +12,7 @@ import pytest
 import hosts
 from agent_process import Agent
 from fake_engine import FLAVORS, FakeEngine
-from listing import alerts, check, listed
+from listing import alerts, check, listed, pairs
 from ports import free_port
 from scripted_target import ScriptedTarget
 from waiting import sometimes, wait_until
@@ -143,6 +143,8 @@ def test_restart_resolves_a_crash(host):
     web.exit()
     host.wait_state(web)
     assert alerts(host.server, "web") == ["crashed", "service_down", "passing", "service_up"]
+    assert pairs(host.server.call("EVENTS", "web")[0])["reason"].startswith("container web on ")
+    assert host.server.redis().info()["crashes_total"] == 1
 
 
 def test_new_container_is_served_once_it_listens(host):

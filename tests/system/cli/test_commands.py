@@ -109,7 +109,7 @@ def test_ls_aligns_columns_and_shows_unhealthy_instances(server):
         "10-0-0-2-8080  critical  ttl 1h  no?[31m disk\n")
     services = json.loads(s.cli("ls", "--json").stdout)
     assert [x["name"] for x in services] == ["api", "user_service"] and services[1]["states"]["critical"] == 1
-    assert s.cli("ls", "nobody").stderr == "no instances of nobody; run `rollcall ls` to list the services\n"
+    assert s.cli("ls", "nobody").stderr == "no instances of nobody; see `rollcall explain nobody`\n"
 
 
 def test_ls_of_thousands(server):

@@ -111,6 +111,15 @@ def test_crashed_instance_is_reported_at_every_node(cluster):
     wait_until(lambda: RESOLVED in notified(c[0]) + notified(c[1]), what="the recovery is sent")
 
 
+def test_notifier_without_grouping_reports_every_crash(server):
+    s = server(config=CONFIG.replace("300ms", "0\nevents = crashed"))
+    for count in (1, 2):
+        register(s)
+        s.call("DEREGISTER", "web", "a", "CRASHED")
+        wait_until(lambda: notified(s) == [["crashed web/a"]] * count, what="the crash is sent")
+        wait_until(lambda: s.call("NOTIFY")[0][3] == count, what="the delivery is recorded")
+
+
 def test_crash_in_maintenance_raises_no_alert(server):
     s = server()
     register(s)

@@ -278,7 +278,7 @@ static bool apply(struct container *c, const struct inspection *i)
         apply_running(c, i);
         return true;
     }
-    if (c->state.is_removing)
+    if (c->state.is_removing && !c->state.is_auto_removed)
         end_run(c);
     else
         end_exited_run(c, c->state.exit_status);
@@ -394,7 +394,8 @@ void container_handle_event(struct container *c, const struct api_event *event)
         lifecycle_signaled(&c->lifecycle, event, time_of(event));
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
         /* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
-        if (!lifecycle_was_killed(&c->lifecycle))
+        bool may_be_removal = lifecycle_was_killed(&c->lifecycle) && !c->state.is_auto_removed;
+        if (!may_be_removal)
             end_exited_run(c, event->exit_status);
         c->has_exited = true;
     }

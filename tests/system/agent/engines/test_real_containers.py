@@ -195,15 +195,15 @@ def test_a_crashed_container_is_removed(host):
 
 def test_only_a_crash_raises_an_alert(host):
     fails_on_hangup = "sh -c 'trap \"exit 3\" HUP; httpd -p 80; while sleep 0.1; do :; done'"
-    ends = {"kill": True, "kill --signal HUP": True, "stop -t 1": False, "rm --force": False}
+    ends = [("", "kill", True), ("--rm", "kill", True), ("", "kill --signal HUP", True), ("", "stop -t 1", False),
+            ("--rm", "stop -t 1", False), ("", "rm --force", False)]
     options = "-l rollcall.service=web --expose 80 --stop-timeout 1"
-    for number, (command, is_crash) in enumerate(ends.items()):
-        host.wait_served(host.start_container(f"web{number}", options, fails_on_hangup))
-        instance, = host.instances()
+    for number, (option, command, is_crash) in enumerate(ends):
+        host.wait_served(host.start_container(f"web{number}", f"{options} {option}", fails_on_hangup))
         host.cli(f"{command} web{number}")
         wait_until(lambda: host.instances() == [])
-        crashed = [event["id"] for event in host.rows("EVENTS", "web") if event["event"] == "crashed"]
-        assert (instance["id"] in crashed) == is_crash, command
+        crashed = [event["reason"].split()[1] for event in host.rows("EVENTS", "web") if event["event"] == "crashed"]
+        assert (f"web{number}" in crashed) == is_crash, (option, command)
 
 
 def test_a_killed_container_leaves_dns_at_once(host):
