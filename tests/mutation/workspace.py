@@ -53,7 +53,7 @@ class Workspace:
         self.source = root / "source"
         self.build = root / "build"
         self.log = root / "log"
-        self.original = root / "original"  # The unmutated rollcalld and rollcall.
+        self.original = root / "original"  # The unmutated programs.
 
     def copy_from(self, top, paths):
         """Copies the files that differ, which also undoes a mutation that an interrupted run left behind."""
@@ -138,7 +138,7 @@ class Workspace:
             self.recompile(objects, CFLAGS)
         self.require(self.make("all"))
         self.original.mkdir(exist_ok=True)
-        for name in ("rollcalld", "rollcall"):
+        for name in ("rollcalld", "rollcall", "rollcall-agent"):
             shutil.copy(self.build / name, self.original / name)
         return sorted(filter(None, programs), key=lambda program: program.seconds), executable
 

@@ -229,6 +229,28 @@ static void a_listing_removes_and_moves_only_its_own_instances(void **state)
     assert_int_equal(manifest(f)->n, 0);
 }
 
+static void a_crash_is_listed_until_the_instance_returns(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
+    uint64_t key = manifest_key("web", manifest(f)->items[0].spec->id);
+    source_remove_crashed(f->source, "k");
+    source_remove_crashed(f->source, "unknown");
+    assert_int_equal(manifest(f)->n, 0);
+    assert_true(manifest_crashes_contain(&f->manifest->crashes, key));
+    assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
+    assert_false(manifest_crashes_contain(&manifest(f)->crashes, key));
+}
+
+static void only_the_oldest_crash_is_forgotten(void **state)
+{
+    struct manifest_crashes crashes = {.next = 0};
+    for (uint64_t key = 1; key <= MANIFEST_CRASHES_MAX + 1; key++)
+        manifest_crashes_add(&crashes, key);
+    for (uint64_t key = 1; key <= MANIFEST_CRASHES_MAX + 1; key++)
+        assert_int_equal(manifest_crashes_contain(&crashes, key), key > 1);
+}
+
 /* The suffix must not change between versions, or an upgrade would replace every instance. */
 static void ids_follow_the_address_of_the_host(void **state)
 {
@@ -298,6 +320,8 @@ int main(void)
         TEST(health_that_becomes_unknown_is_critical),
         TEST(the_source_text_is_printable_and_marks_a_drain),
         TEST(a_listing_removes_and_moves_only_its_own_instances),
+        TEST(a_crash_is_listed_until_the_instance_returns),
+        cmocka_unit_test(only_the_oldest_crash_is_forgotten),
         TEST(ids_follow_the_address_of_the_host),
         cmocka_unit_test(errors_are_reported_before_and_after_the_address_is_known),
         cmocka_unit_test(a_failed_allocation_is_reported_or_repaired),
