@@ -315,7 +315,7 @@ def test_run_keeps_a_loopback_program_on_loopback(host, start):
 def test_containers_cause_no_work(host, start):
     host.ip(*DHCP)
     for link in ("eth0", "eth0-end"):  # Their link-local addresses would become usable during the test.
-        host.run("sysctl", f"net.ipv6.conf.{link}.disable_ipv6=1")
+        host.ip(f"link set {link} addrgenmode none", f"address flush dev {link} scope link")
     s = start()
     for i in range(50):
         host.ip(f"link add veth{i} master docker0 up type veth peer name inner{i}",
