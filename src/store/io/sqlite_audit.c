@@ -66,6 +66,9 @@ static int check_pages(struct auditor *a)
         /* The pages have passed, and SQLite has then failed to decode a row. The totals will show which kind. */
         report(a->result, VERDICT_USABLE, "a row is unreadable");
         code = SQLITE_OK;
+    } else if (code == SQLITE_ERROR) { /* The statement is fixed, so the stored schema is wrong. */
+        report(a->result, VERDICT_UNUSABLE, "its schema is unreadable");
+        code = SQLITE_OK;
     }
     sqlite3_finalize(row);
     return code;
