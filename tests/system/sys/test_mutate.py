@@ -35,7 +35,8 @@ int sum_to(int n)
 FILES = {
     "configure.ac": "AC_INIT([x], [1])\nAM_INIT_AUTOMAKE([foreign subdir-objects])\nAC_CONFIG_HEADERS([config.h])\n"
                     "AC_PROG_CC\nAC_OUTPUT([Makefile])\n",
-    "Makefile.am": "noinst_PROGRAMS = rollcall rollcalld\ncheck_PROGRAMS = tests/unit\nTESTS = tests/unit\n"
+    "Makefile.am": "noinst_PROGRAMS = rollcall rollcalld rollcall-agent\ncheck_PROGRAMS = tests/unit\n"
+                   "TESTS = tests/unit\nrollcall_agent_SOURCES = $(rollcall_SOURCES)\n"
                    "rollcall_SOURCES = tests/unit.c src/sample/sample.c\nrollcalld_SOURCES = $(rollcall_SOURCES)\n"
                    "tests_unit_SOURCES = $(rollcall_SOURCES)\n"
                    "check-programs: all\n\t$(MAKE) $(check_PROGRAMS)\n",
