@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "notify/alerts.h"
 #include "notify/options.h"
 #include "spec/attribute.h"
@@ -351,7 +352,7 @@ static const char *crashed_source(const struct instance_spec *spec)
     const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
     if (source == NULL)
         return "";
-    if (strncmp(source, SOURCE_STOPPING, strlen(SOURCE_STOPPING)) == 0)
+    if (ascii_has_prefix(source, SOURCE_STOPPING))
         return source + strlen(SOURCE_STOPPING);
     return source;
 }

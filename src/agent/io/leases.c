@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/ascii.h"
 #include "cli/keepalive.h"
 #include "cli/registration.h"
 #include "registry/check.h"
@@ -171,10 +172,10 @@ static void adopt(struct leases *l, const struct reply *listed)
     if (a == NULL)
         return; /* Its lease will expire. */
     a->may_be_on_server = true;
-    a->is_drained = strncmp(source, SOURCE_STOPPING, strlen(SOURCE_STOPPING)) == 0;
+    a->is_drained = ascii_has_prefix(source, SOURCE_STOPPING);
     a->is_suspect = a->is_drained || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
     const char *origin = a->is_drained ? source + strlen(SOURCE_STOPPING) : source;
-    a->is_container = strncmp(origin, SOURCE_CONTAINER, strlen(SOURCE_CONTAINER)) == 0;
+    a->is_container = ascii_has_prefix(origin, SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
         start_hold(a, listed);
 }
