@@ -13,6 +13,7 @@
 #include "registry/cluster/host.h"
 #include "registry/port_set.h"
 
+#define AGE_TEXT_MAX   (sizeof("for at least ") + DURATION_TEXT_MAX)
 #define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
 #define CANDIDATES_MAX 10000             /* names compared with a mistyped one */
 #define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
@@ -34,7 +35,8 @@ struct explain_row {
     const char *source; /* NULL if unknown */
     bool is_served;
     uint64_t since_us;
-    bool is_exact; /* false if the state may have begun before since_us */
+    bool is_exact;     /* false if the state may have begun before since_us */
+    bool has_vanished; /* `state` names the event that removed the instance */
 };
 
 /* ── instances ── */
@@ -114,23 +116,35 @@ static const char *reason_of(const struct explanation *x, const struct instance 
     return checks_reason(i->checks, buffer);
 }
 
-/* Writes a row, with a text such as "web-1 is excluded, critical for at least 5m: connection refused". */
-static void write_row(struct explanation *x, const struct explain_row *row)
+/* Writes when the row's state began, such as "for at least 5m" or "40s ago". */
+static void format_age(const struct explanation *x, const struct explain_row *row, char out[AGE_TEXT_MAX])
 {
     uint64_t age_ms = 0;
     if (x->rq->time->wall_us > row->since_us)
         age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
+    char duration[DURATION_TEXT_MAX];
+    duration_format_approx(age_ms, duration);
+    if (row->has_vanished)
+        snprintf(out, AGE_TEXT_MAX, "%s ago", duration);
+    else if (row->is_exact)
+        snprintf(out, AGE_TEXT_MAX, "for %s", duration);
+    else
+        snprintf(out, AGE_TEXT_MAX, "for at least %s", duration);
+}
+
+/* Writes a row, with a text such as "web-1 is excluded, critical for at least 5m: connection refused". */
+static void write_row(struct explanation *x, const struct explain_row *row)
+{
     char subject[INSTANCE_ID_MAX + SOURCE_MAX + sizeof(" ()")];
     if (row->source != NULL)
         snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
     else
         snprintf(subject, sizeof(subject), "%s", row->id);
-    char age[DURATION_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
+    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
+    format_age(x, row, age);
     const char *verdict = row->is_served ? "served" : "excluded";
-    const char *at_least = row->is_exact ? "" : "at least ";
     const char *colon = row->reason[0] != '\0' ? ": " : "";
-    snprintf(text, sizeof(text), "%s is %s, %s for %s%s%s%.160s", subject, verdict, row->state, at_least,
-             duration_format_approx(age_ms, age), colon, row->reason);
+    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.160s", subject, verdict, row->state, age, colon, row->reason);
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
@@ -254,7 +268,7 @@ static void write_vanished(struct explanation *x)
                                         .state = alert_kind_name(event->kind),
                                         .reason = vanishing_reason(event),
                                         .since_us = event->wall_us,
-                                        .is_exact = true};
+                                        .has_vanished = true};
         write_row(x, &row);
     }
 }

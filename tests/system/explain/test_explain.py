@@ -17,7 +17,7 @@ def register(s, service, one, *more, ttl="1h"):
 
 
 def explain(s, name):
-    return re.sub(r"(for|least) \d\w*", r"\1 T", s.cli("explain", name).stdout).splitlines()
+    return re.sub(r"(for|least|expired) \d\w*", r"\1 T", s.cli("explain", name).stdout).splitlines()
 
 
 def passing(s, **request):
@@ -113,7 +113,7 @@ def test_shadowing_and_on_empty(server):
 def assert_down(s):
     wait_until(lambda: passing(s) == {"web": 0})
     assert explain(s, "web") == ["The service web is down: no instance is registered, and 1 expired or crashed.",
-                                 "  a is excluded, expired for T: its lease was not renewed"]
+                                 "  a is excluded, expired T ago: its lease was not renewed"]
     typo = s.cli("explain", "wbe", check=False)  # A scoped token gets the suggestion in an error.
     assert "did you mean web?" in (typo.stdout + typo.stderr).lower()
     assert s.cli("ls").stdout.split()[4:] == ["web", "0", "0", "down"]
