@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "base/text/ascii.h"
 #include "notify/alerts.h"
 #include "notify/options.h"
 #include "spec/attribute.h"
@@ -352,9 +351,7 @@ static const char *crashed_source(const struct instance_spec *spec)
     const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
     if (source == NULL)
         return "";
-    if (ascii_has_prefix(source, SOURCE_STOPPING))
-        return source + strlen(SOURCE_STOPPING);
-    return source;
+    return attribute_source_origin(source);
 }
 
 /* A revision has two event numbers: the even one for the instance, and the odd one for its service. */

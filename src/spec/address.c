@@ -116,6 +116,12 @@ int address_parse(const char *text, struct address *out, struct err *e)
     return check_unicast(out, text, e);
 }
 
+bool address_is_ip(const char *text)
+{
+    struct address address;
+    return address_parse(text, &address, NULL) == 0 && address.host == NULL;
+}
+
 /* ── resolved addresses of a host name ── */
 
 /* Inserts an address of `size` bytes into the sorted array `all` of *n, unless it is there already. A full array drops

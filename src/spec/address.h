@@ -26,6 +26,7 @@ struct address {
 
 /* Parses an IPv4 address, an IPv6 address, a comma-separated pair of both, or a host name. Returns 0 or ERR_BADARG. */
 int address_parse(const char *text, struct address *out, struct err *e) MUST_CHECK;
+bool address_is_ip(const char *text); /* Returns true if address_parse accepts the text, and not as a host name. */
 
 /* A sorted set of addresses. Zero it before use, so that two sets can be compared with memcmp. */
 struct host_addresses {

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "spec/spec.h"
 
 #define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
@@ -51,6 +52,13 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
     if (a->type == ATTR_FLAG)
         return 1;
     return (uint32_t)strtoul(text, NULL, 10);
+}
+
+const char *attribute_source_origin(const char *source)
+{
+    if (ascii_has_prefix(source, SOURCE_STOPPING))
+        return source + strlen(SOURCE_STOPPING);
+    return source;
 }
 
 size_t attribute_count(const struct instance_spec *d, enum attribute_id id)

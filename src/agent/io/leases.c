@@ -140,8 +140,7 @@ static void start_hold(struct agent_lease *a, const struct reply *listed)
     uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
     snprintf(a->address, sizeof(a->address), "%.*s", (int)strcspn(addresses, ","), addresses);
     *decimal_put(a->port, port) = '\0';
-    struct address parsed;
-    if (port != 0 && address_parse(a->address, &parsed, NULL) == 0 && parsed.host == NULL)
+    if (port != 0 && address_is_ip(a->address))
         a->hold_until_ms = clock_mono_ms() + HOLD_MS;
 }
 
@@ -174,8 +173,7 @@ static void adopt(struct leases *l, const struct reply *listed)
     a->may_be_on_server = true;
     a->is_drained = ascii_has_prefix(source, SOURCE_STOPPING);
     a->is_suspect = a->is_drained || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
-    const char *origin = a->is_drained ? source + strlen(SOURCE_STOPPING) : source;
-    a->is_container = ascii_has_prefix(origin, SOURCE_CONTAINER);
+    a->is_container = ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
         start_hold(a, listed);
 }

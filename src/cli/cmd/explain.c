@@ -34,8 +34,7 @@ static void write_text(const struct reply *explanation, struct buf *out)
 /* Returns true for an IP address or for anything with a port. */
 static bool is_endpoint(const char *text)
 {
-    struct address address;
-    return strchr(text, ':') != NULL || (address_parse(text, &address, NULL) == 0 && address.host == NULL);
+    return strchr(text, ':') != NULL || address_is_ip(text);
 }
 
 /* Asks for the explanation of a name, or of the name of the instance that the operands identify. */

@@ -89,12 +89,6 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
     return register_once(cli, &r);
 }
 
-static bool is_ip_address(const char *text)
-{
-    struct address address;
-    return address_parse(text, &address, NULL) == 0 && address.host == NULL;
-}
-
 int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
@@ -117,7 +111,7 @@ int cli_cmd_register(struct cli *cli, struct args *a)
     const char *address = a->n_operands == 3 ? a->operands[1] : NULL;
     if (registration_set_endpoint(cli, &r, address, a->operands[a->n_operands - 1]) != CLI_OK)
         return CLI_USAGE;
-    if (r.address == NULL && is_ip_address(a->operands[0]))
+    if (r.address == NULL && address_is_ip(a->operands[0]))
         return cli_usage(cli, "missing service name before the address %s", a->operands[0]);
     if (is_session && !should_keep)
         return cli_usage(cli, "--session requires --keep, which holds the connection open");
