@@ -84,6 +84,11 @@ static const char *incomplete_reason_of(const char *limit, char buffer[TEXT_MAX]
     return buffer;
 }
 
+static bool is_active_alert(const struct alert_event *alert)
+{
+    return alert != NULL && alert_kind_is_failure(alert->kind);
+}
+
 /* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
  * `buffer`. */
 static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
@@ -109,6 +114,8 @@ static const char *reason_of(const struct explanation *x, const struct instance 
     const char *limit = host_instances_limit(x->rq->host_instances, i);
     if (limit != NULL && i->state == STATE_PASSING)
         return incomplete_reason_of(limit, buffer);
+    if (i->state == STATE_PASSING && is_active_alert(alert))
+        return "it is in a crash loop, so its alert remains until five minutes after the last crash";
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results && alert != NULL)
@@ -191,8 +198,8 @@ static void write_instance(struct explanation *x, const struct instance *i)
         .is_served = is_in_responses(x, i),
         .is_exact = is_about(change, i) && change->old_state != i->state,
     };
-    bool has_active_alert = alert != NULL && alert_kind_is_failure(alert->kind);
-    if (has_active_alert && i->state != STATE_STARTING)
+    bool has_failed = i->state != STATE_STARTING && !instance_state_is_served(i->state);
+    if (has_failed && is_active_alert(alert))
         row.since_us = alert->wall_us;
     else if (change != NULL)
         row.since_us = change->wall_us;

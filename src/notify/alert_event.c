@@ -9,6 +9,8 @@
  * registry. */
 #include "notify/alert_event.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,6 +18,8 @@
 #include "notify/alerts.h"
 #include "notify/options.h"
 #include "spec/attribute.h"
+
+#define REASON_MAX (CHECKS_REASON_MAX + SOURCE_MAX) /* holds the output of a check or the description of a crash */
 
 struct alert_tracker {
     const struct registry *registry;
@@ -177,6 +181,47 @@ uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
     return history_at(tracker, tracker->n_events - count - 1)->number;
 }
 
+/* ── crash loops ──
+ *
+ * If each restart comes within the grouping window, no single crash is reported. During a loop, the instance's
+ * recoveries therefore do not resolve its alert. */
+
+static bool has_recent_crash(const struct alert *alert, uint64_t wall_us)
+{
+    bool has_clock_gone_back = wall_us < alert->last_crash_us;
+    return !has_clock_gone_back && wall_us - alert->last_crash_us < CRASH_LOOP_GAP_US;
+}
+
+/* Returns the number of crashes in a row, including one that has just happened. `alert` may be NULL. */
+static uint32_t count_crashes(const struct alert *alert, uint64_t wall_us)
+{
+    if (alert == NULL || !has_recent_crash(alert, wall_us))
+        return 1;
+    return alert->n_crashes + 1;
+}
+
+/* Counts the crash, which may start or prolong a loop. */
+static void note_crash(struct alert_table *table, struct alert *alert, uint64_t wall_us)
+{
+    alert->n_crashes = count_crashes(alert, wall_us);
+    alert->last_crash_us = wall_us;
+    list_remove(&alert->looping);
+    if (alert->n_crashes >= CRASH_LOOP_CRASHES)
+        list_push(&table->looping, &alert->looping);
+}
+
+uint64_t alert_tracker_end_loops(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    LIST_FOR_EACH_SAFE (struct alert, alert, &tracker->alerts.looping, looping) {
+        if (has_recent_crash(alert, wall_us))
+            return (alert->last_crash_us + CRASH_LOOP_GAP_US - wall_us + 999) / 1000;
+        list_remove(&alert->looping);
+        if (alert_is_active(alert))
+            alerts_set_unverified(&tracker->alerts, alert, true);
+    }
+    return UINT64_MAX;
+}
+
 /* ── raising and resolving alerts ── */
 
 struct alert_update {
@@ -185,6 +230,7 @@ struct alert_update {
     bool skips_history;         /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
+    bool is_new_crash;          /* the instance has just crashed, as opposed to a crash that is verified or recalled */
     bool is_cluster_wide;
     uint64_t excluded;
 };
@@ -234,11 +280,13 @@ static void attach_spec(struct alert_tracker *tracker, struct alert *alert, stru
     alerts_update(&tracker->alerts, alert, alert_record_ref(r));
 }
 
-/* Returns true if the update is a new kind of failure, resolves an active alert, or reports that the subject left the
- * registry without deregistering. `alert` is the subject's alert, or NULL. */
+/* Returns true if the update is a crash or a new kind of failure, resolves an active alert, or reports that the subject
+ * left the registry without deregistering. `alert` is the subject's alert, or NULL. */
 static bool needs_record(const struct alert *alert, const struct alert_update *update)
 {
     bool is_active = alert != NULL && alert_is_active(alert);
+    if (update->is_new_crash)
+        return true;
     if (alert_kind_is_failure(update->event.kind))
         return !is_active || alert->newest->event.kind != update->event.kind;
     if (is_active)
@@ -270,6 +318,11 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
 {
     struct alert_table *table = &tracker->alerts;
     struct alert *alert = alerts_find(table, update->event.service, update->event.subject);
+    bool is_in_crash_loop = alert != NULL && alert_is_looping(alert);
+    if (is_in_crash_loop && update->event.kind == ALERT_PASSING) {
+        alerts_set_unverified(table, alert, false); /* The end of the loop verifies it. */
+        return;
+    }
     bool is_failure = alert_kind_is_failure(update->event.kind);
     bool was_active = alert != NULL && alert_is_active(alert);
     if (!is_failure && !was_active) /* An event that resolves nothing stays out of the history. */
@@ -290,6 +343,8 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
         alerts_set_unverified(table, alert, false);
     }
     update_flags(table, alert, update);
+    if (update->is_new_crash)
+        note_crash(table, alert, update->event.wall_us);
 }
 
 /* ── instances ── */
@@ -345,13 +400,21 @@ static struct instance_spec *latest_spec(const struct effect *x)
     return x->u.change.old_spec;
 }
 
-/* Returns what has crashed, such as "container web1 on app1", or "". The instance's ID does not tell a reader that. */
-static const char *crashed_source(const struct instance_spec *spec)
+/* Writes what has crashed and, in a loop, how often: "container web1 on app1, 3 times in a row". The instance's ID does
+ * not tell a reader that. */
+static void describe_crash(const struct instance_spec *spec, uint32_t n_crashes, char out[REASON_MAX])
 {
     const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
-    if (source == NULL)
-        return "";
-    return attribute_source_origin(source);
+    const char *origin = "";
+    const char *separator = "";
+    if (source != NULL) {
+        origin = attribute_source_origin(source);
+        separator = ", ";
+    }
+    if (n_crashes < CRASH_LOOP_CRASHES)
+        snprintf(out, REASON_MAX, "%s", origin);
+    else
+        snprintf(out, REASON_MAX, "%s%s%" PRIu32 " times in a row", origin, separator, n_crashes);
 }
 
 /* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
@@ -370,7 +433,8 @@ static uint64_t service_event_number(uint64_t revision)
 static void update_instance_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
                                   uint64_t wall_us)
 {
-    char health_reason[CHECKS_REASON_MAX];
+    char reason[REASON_MAX];
+    reason[0] = '\0';
     struct instance_spec *spec = latest_spec(x);
     struct alert_update update = {
         .event = {.number = instance_event_number(x->u.change.revision),
@@ -378,19 +442,19 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
                   .kind = kind,
                   .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
                   .subject = spec->id,
-                  .reason = ""},
+                  .reason = reason},
         .spec = spec,
         .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
         .is_unregistered = x->u.change.is_removed,
         .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
+        .is_new_crash = kind == ALERT_CRASHED,
         .is_cluster_wide = true,
     };
     if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING) {
-        health_reason[0] = '\0';
-        effect_health_reason(x, health_reason);
-        update.event.reason = health_reason;
+        effect_health_reason(x, reason);
     } else if (kind == ALERT_CRASHED) {
-        update.event.reason = crashed_source(spec);
+        const struct alert *alert = alerts_find(&tracker->alerts, x->u.change.service->name, spec->id);
+        describe_crash(spec, count_crashes(alert, wall_us), reason);
     } else if (kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED) {
         update.event.reason = "its lease expired during a drain";
     }

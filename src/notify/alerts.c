@@ -122,6 +122,7 @@ int alerts_init(struct alert_table *table, uint64_t hash_key)
     *table = (struct alert_table){.hash_key = hash_key};
     list_init(&table->all);
     list_init(&table->evictable);
+    list_init(&table->looping);
     int rc = map_init(&table->by_key);
     if (rc != 0)
         return rc;
@@ -219,6 +220,7 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
     memcpy(alert->key, key, len + 1);
     list_init(&alert->link);
     list_init(&alert->evictable);
+    list_init(&alert->looping);
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
     fair_hold(alert->share, &alert->held, r->n_slots);
     mark_changed(table, alert);
@@ -265,6 +267,7 @@ void alerts_remove(struct alert_table *table, struct alert *alert)
     map_remove(&table->by_key, &alert->by_key);
     list_remove(&alert->link);
     list_remove(&alert->evictable);
+    list_remove(&alert->looping);
     fair_release(alert->share, &alert->held, alert->newest->n_slots);
     fair_put(&table->shares, alert->share);
     alert_record_unref(alert->newest);

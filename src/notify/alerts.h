@@ -14,6 +14,10 @@
 #define ALERT_SLOT_BYTES   4096
 #define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
 
+/* An instance is in a crash loop from this crash on, until CRASH_LOOP_GAP_US pass without another. */
+#define CRASH_LOOP_CRASHES 3
+#define CRASH_LOOP_GAP_US  (5 * 60 * UINT64_C(1000000))
+
 /* A reference-counted alert event that owns its strings. */
 struct alert_record {
     uint32_t refs;
@@ -42,6 +46,9 @@ struct alert {
     struct alert_record *newest;  /* the latest event: a failure or its recovery */
     uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
     uint64_t change;              /* value of alert_table.n_changes at the last update */
+    struct list looping;          /* in alert_table.looping during a crash loop of its instance */
+    uint64_t last_crash_us;       /* wall time of the instance's latest crash, or 0 */
+    uint32_t n_crashes;           /* crashes in a row, each within CRASH_LOOP_GAP_US of the one before */
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
     bool is_unverified;           /* possibly resolved already; must be compared with the registry */
@@ -61,6 +68,7 @@ struct alert {
 struct alert_table {
     struct map by_key;
     struct list all, evictable;
+    struct list looping; /* in the order of last_crash_us */
     struct fair_queue shares;
     uint64_t hash_key, n_changes;
     uint32_t n_unverified;
@@ -70,6 +78,11 @@ struct alert_table {
 static inline bool alert_is_active(const struct alert *alert) /* True if the alert's latest event is a failure. */
 {
     return alert_kind_is_failure(alert->newest->event.kind);
+}
+
+static inline bool alert_is_looping(const struct alert *alert) /* True if the alert's instance is in a crash loop. */
+{
+    return !list_is_empty(&alert->looping);
 }
 
 int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
@@ -118,5 +131,8 @@ const struct alert_event *alert_next_vanished(const struct alert_tracker *tracke
 /* Compares unverified alerts with the registry, and confirms, changes or resolves them. Until the registry is fully
  * loaded (`is_complete`), only registered instances and services whose health is known are verified. */
 void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us);
+/* Ends the crash loops whose last crash is long enough ago, and marks their active alerts as unverified. Returns the
+ * milliseconds until the next loop can end, or UINT64_MAX if there is none. */
+uint64_t alert_tracker_end_loops(struct alert_tracker *tracker, uint64_t wall_us);
 
 #endif

@@ -37,6 +37,7 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
     n->tracker = tracker;
     n->alerts = alert_tracker_table(tracker);
     n->sender = sender;
+    n->loop_end_ms = NEVER_MS;
     if (silences_init(n) != 0) {
         notify_free(n);
         return ERR_NOMEM;
@@ -398,12 +399,21 @@ static void tick_receivers(struct notify *n, const struct loop_time *t)
     }
 }
 
+static void end_crash_loops(struct notify *n, const struct loop_time *t)
+{
+    uint64_t wait_ms = alert_tracker_end_loops(n->tracker, t->wall_us);
+    n->loop_end_ms = NEVER_MS;
+    if (wait_ms != UINT64_MAX)
+        n->loop_end_ms = t->mono_ms + wait_ms;
+}
+
 /* Each call evaluates a batch of alerts, scans them for at most one notifier, and saves at most one value. */
 void notify_tick(struct notify *n, const struct loop_time *t)
 {
     bool has_settled = t->mono_ms >= n->settle_ms;
     alerts_expire(n->alerts, t->mono_ms, ALERT_RETENTION_MS);
     silences_tick(n, t);
+    end_crash_loops(n, t);
     alert_tracker_verify(n->tracker, has_settled, t->wall_us);
     alerts_trim(n->alerts);
     (void)notify_evaluate(n, t);
@@ -426,7 +436,7 @@ static uint64_t receiver_next_ms(const struct notify_receiver *to)
 
 uint64_t notify_next_ms(const struct notify *n)
 {
-    uint64_t work_ms = NEVER_MS;
+    uint64_t work_ms = n->loop_end_ms;
     uint64_t save_ms = NEVER_MS;
     if (!is_evaluated(n))
         work_ms = 0;

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import socket
 import sqlite3
 
@@ -118,6 +119,17 @@ def test_notifier_without_grouping_reports_every_crash(server):
         s.call("DEREGISTER", "web", "a", "CRASHED")
         wait_until(lambda: notified(s) == [["crashed web/a"]] * count, what="the crash is sent")
         wait_until(lambda: s.call("NOTIFY")[0][3] == count, what="the delivery is recorded")
+
+
+def test_crash_loop_is_reported_although_the_instance_is_served(server):
+    s = server(config=CONFIG + "events = crashed\n")
+    registration = ("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "SOURCE", "container web1 on app1")
+    s.call(*registration)
+    for _ in range(3):
+        s.call("DEREGISTER", "web", "a", "CRASHED")
+        s.call(*registration)
+    wait_until(lambda: "container web1 on app1, 3 times in a row" in str(messages(s)), what="the loop is sent")
+    assert re.search(r"is served, passing for \w+: it is in a crash loop", s.cli("explain", "web").stdout)
 
 
 def test_crash_in_maintenance_raises_no_alert(server):

@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "notify/alerts.h"
 #include "tests/lib/c/heap.h"
 #include "tests/unit/notify/notify_fixture.h"
 
@@ -85,6 +86,84 @@ static void failure_within_group_wait_is_suppressed(void **state)
     set_critical("web", "a");
     notify_advance(&f, MINUTE);
     expect("");
+    notify_fixture_fini(&f);
+}
+
+static void crash(void)
+{
+    dns_fixture_event(
+        &f.dns,
+        &(struct event){.type = EVENT_DEREGISTER, .service = "web", .id = "a", .u.deregister.has_crashed = true});
+}
+
+/* Lets web/a crash `count` times. It restarts at once, and then runs for `gap_ms`. */
+static void crash_repeatedly(int count, uint64_t gap_ms)
+{
+    for (int i = 0; i < count; i++) {
+        crash();
+        notify_add(&f, "web", "a", 0);
+        notify_advance(&f, gap_ms);
+    }
+}
+
+static void crash_loop_is_one_alert_until_the_instance_is_stable(void **state)
+{
+    setup(OPS);
+    crash_repeatedly(2, 20000);
+    expect("");
+    crash_repeatedly(10, 20000);
+    expect("50 ops: crashed web/a\n");
+    assert_string_equal(alert_latest(f.nodes[0].events, "web", "a")->reason, "12 times in a row");
+    notify_advance(&f, HOUR);
+    expect("530 ops: passing web/a after 480s\n"); /* The last crash was at 220 s. */
+    crash_repeatedly(2, 20000);
+    expect("");
+    notify_fixture_fini(&f);
+}
+
+static void crashes_five_minutes_apart_are_no_loop(void **state)
+{
+    setup(OPS);
+    crash_repeatedly(4, 5 * MINUTE);
+    expect("");
+    crash_repeatedly(3, 5 * MINUTE - 1000);
+    expect("1808 ops: crashed web/a\n");
+    notify_fixture_fini(&f);
+}
+
+static void crash_loop_has_reminders_until_the_instance_stays_down(void **state)
+{
+    setup(OPS "repeat_interval = 4m\n");
+    crash_repeatedly(5, MINUTE);
+    crash();
+    notify_advance(&f, HOUR);
+    expect("130 ops: crashed web/a\n370 ops again: crashed web/a\n");
+    notify_add(&f, "web", "a", 0);
+    notify_advance(&f, MINUTE);
+    expect("3910 ops: passing web/a after 3780s\n");
+    notify_fixture_fini(&f);
+}
+
+static void stopping_the_instance_resolves_a_crash_loop(void **state)
+{
+    setup(OPS);
+    crash_repeatedly(3, 20000);
+    dns_fixture_remove(&f.dns, "web", "a");
+    notify_advance(&f, MINUTE);
+    notify_add(&f, "web", "a", 0);
+    notify_advance(&f, HOUR);
+    expect("50 ops: crashed web/a\n60 ops: removed web/a after 20s\n");
+    notify_fixture_fini(&f);
+}
+
+static void crash_loop_ends_if_the_clock_goes_back(void **state)
+{
+    setup(OPS);
+    f.wall_offset_us = UINT64_C(1000) * HOUR;
+    crash_repeatedly(3, 20000);
+    f.wall_offset_us = 0;
+    notify_advance(&f, 6 * MINUTE);
+    assert_int_equal(alert_latest(f.nodes[0].events, "web", "a")->kind, ALERT_PASSING);
     notify_fixture_fini(&f);
 }
 
@@ -352,6 +431,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(events_are_grouped_into_one_message),
         cmocka_unit_test(failure_within_group_wait_is_suppressed),
+        cmocka_unit_test(crash_loop_is_one_alert_until_the_instance_is_stable),
+        cmocka_unit_test(crashes_five_minutes_apart_are_no_loop),
+        cmocka_unit_test(crash_loop_has_reminders_until_the_instance_stays_down),
+        cmocka_unit_test(stopping_the_instance_resolves_a_crash_loop),
+        cmocka_unit_test(crash_loop_ends_if_the_clock_goes_back),
         cmocka_unit_test(mass_failure_sends_one_message_per_notifier),
         cmocka_unit_test(alertmanager_receives_every_event),
         cmocka_unit_test(failed_delivery_is_retried_in_order),
