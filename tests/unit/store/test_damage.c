@@ -405,6 +405,18 @@ static void test_damaged_structure(void **state)
     assert_true(counts[REPAIRED] > 0);
 }
 
+/* SQLite reports this as a plain error, not as corruption. */
+static void test_unknown_schema_format(void **state)
+{
+    const size_t format_at = 47; /* the low byte of the schema format number, which is at most 4 */
+    struct buf list = {0};
+    closed.parts[DATABASE].data[format_at] ^= 8;
+    enum outcome outcome = judge_start(&closed, &list);
+    closed.parts[DATABASE].data[format_at] ^= 8;
+    assert_true(outcome == REPAIRED || outcome == UNREADABLE);
+    buf_fini(&list);
+}
+
 static void test_outdated_page(void **state)
 {
     unsigned counts[N_OUTCOMES];
@@ -524,6 +536,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_flipped_bits),
         cmocka_unit_test(test_damaged_structure),
+        cmocka_unit_test(test_unknown_schema_format),
         cmocka_unit_test(test_outdated_page),
         cmocka_unit_test(test_truncated_file),
         cmocka_unit_test(test_flipped_bits_in_the_wal),
