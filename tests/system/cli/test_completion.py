@@ -25,7 +25,8 @@ LINES = [
     "export api we[b]", "export -f ng[inx]", "set --answer ba[lanced]", "import sample[.json]", "config di[ff]",
     "config apply sample[.json]", "config show sample[]", "token create ci read=web adm[in]", "notify t[est]",
     "doctor --root fol[der]", "run --port 1 -- rollcall-clu[ster]", "cluster inv[ite]",
-    "cluster invite --with[-ca-key]",
+    "cluster invite --with[-ca-key]", "cluster invite --ho[st]", "cluster ca sw[itch]", "status regis[try]",
+    "set web --answer=ba[lanced]", "run --service=we[b]",
 ]
 
 
