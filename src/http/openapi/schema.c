@@ -254,7 +254,7 @@ static const char *scalar_type(const struct field *f)
     case FIELD_STRING:
         return "string";
     case FIELD_NUMBER:
-        return "integer";
+        return "uint16";
     case FIELD_FLAG:
         return "boolean";
     case FIELD_DURATION:

@@ -322,7 +322,7 @@ def test_unsupported_members_are_rejected(api):
     for members in ({"Lease": "1h"}, {"Draining": True}, {"Node": "n"}, {"Client": "10.0.0.9"}, {"Nmae": "web"},
                     {"Connect": {"Native": True}}, {"SocketPath": "/x"}, {"Weights": {"Unknown": 1}},
                     {"Check": {"Args": ["true"]}}, {"Check": {"Script": "true"}}, {"Check": {"H2PING": "127.0.0.1:1"}},
-                    {"Weight": 0}, {"Check": {**CHECK, "Status": "ok"}},
+                    {"Weight": 0}, {"Weights": {"Passing": 65536}}, {"Check": {**CHECK, "Status": "ok"}},
                     {"Check": {**CHECK, "SuccessBeforePassing": 101}}):
         assert not validator.is_valid({"Name": "web", **members}), members
         api.send(REGISTER, {"Name": "web", **members}, 400)
