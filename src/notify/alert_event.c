@@ -183,8 +183,8 @@ uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
 
 /* ── crash loops ──
  *
- * If each restart comes within the grouping window, no single crash is reported. During a loop, the instance's
- * recoveries therefore do not resolve its alert. */
+ * If each restart comes within the grouping window, no single crash is reported. During a loop, only a removal
+ * of the instance therefore changes its alert. */
 
 static bool has_recent_crash(const struct alert *alert, uint64_t wall_us)
 {
@@ -318,13 +318,13 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
 {
     struct alert_table *table = &tracker->alerts;
     struct alert *alert = alerts_find(table, update->event.service, update->event.subject);
-    bool is_in_crash_loop = alert != NULL && alert_is_looping(alert);
-    if (is_in_crash_loop && update->event.kind == ALERT_PASSING) {
+    bool is_failure = alert_kind_is_failure(update->event.kind);
+    bool was_active = alert != NULL && alert_is_active(alert);
+    bool is_in_crash_loop = was_active && alert_is_looping(alert);
+    if (is_in_crash_loop && !update->is_unregistered) {
         alerts_set_unverified(table, alert, false); /* The end of the loop verifies it. */
         return;
     }
-    bool is_failure = alert_kind_is_failure(update->event.kind);
-    bool was_active = alert != NULL && alert_is_active(alert);
     if (!is_failure && !was_active) /* An event that resolves nothing stays out of the history. */
         update->skips_history = true;
 
@@ -636,6 +636,8 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
         const struct instance *i = instance_of(tracker, saved);
         update.event.kind = current_kind(i, saved->kind);
         update.is_unregistered = i == NULL;
+        if (alert_kind_is_failure(update.event.kind))
+            update.event.severity = SEVERITY_WARNING;
         if (i != NULL) {
             update.spec = i->spec;
             update.event.number = instance_event_number(i->revision);
@@ -681,7 +683,7 @@ static bool is_registered(const struct alert_tracker *tracker, const struct aler
 }
 
 /* Replays the last day's events of subjects that are not registered, oldest first. */
-void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
+static void recall_vanished(struct alert_tracker *tracker, uint64_t wall_us)
 {
     uint64_t changes_before = tracker->alerts.n_changes;
     for (uint32_t i = 0; i < tracker->n_events; i++) {
@@ -703,6 +705,25 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
             alerts_remove(&tracker->alerts, alert);
         }
     }
+}
+
+/* Counts the crashes in the history, so that a loop continues. Skips those that this process has counted. */
+static void recall_crashes(struct alert_tracker *tracker)
+{
+    for (uint32_t i = 0; i < tracker->n_events; i++) {
+        const struct alert_event *event = history_at(tracker, i);
+        if (event->kind != ALERT_CRASHED)
+            continue;
+        struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
+        if (alert != NULL && event->wall_us > alert->last_crash_us)
+            note_crash(&tracker->alerts, alert, event->wall_us);
+    }
+}
+
+void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    recall_vanished(tracker, wall_us);
+    recall_crashes(tracker);
 }
 
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id)

@@ -118,8 +118,8 @@ const struct service *alert_tracker_service(const struct alert_tracker *tracker,
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
 /* Rebuilds, after a restart, the alerts of unregistered instances that expired and of unregistered services that went
- * down. Uses the last day of the restored history, because the notifiers' saved state may lack these alerts. Adds no
- * events to the history. */
+ * down. Uses the last day of the restored history, because the notifiers' saved state may lack these alerts. Also
+ * resumes crash loops. Adds no events to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);

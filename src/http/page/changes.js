@@ -78,6 +78,8 @@ function failure_rows() {
     const previous = open.get(instance_key(a))
     const outcome = OUTCOMES[a.event]
     open.delete(instance_key(a))
+    const is_crash_loop = previous?.event === "crashed" && a.event === "crashed"
+    if (is_crash_loop) rows.splice(rows.indexOf(previous), 1) // the new event's reason counts the crashes
     if (previous) Object.assign(previous, {state: "warning", ended: a})
     if (previous && outcome) previous.text += `, ${outcome} after ${duration((a.time_us - previous.time_us) / 1000)}`
     if (outcome) continue

@@ -98,6 +98,14 @@ def test_changes_merge_steps_and_put_failures_first(page):
     b.wait(lambda: [re.sub(r"\d+ s", "N s", row) for row in changes(b)] == expected)
 
 
+def test_crash_loop_is_one_row(page):
+    b = page.page
+    for _ in range(6):
+        page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+        page.call("DEREGISTER", "web", "a", "CRASHED")
+    b.wait(lambda: [row for row in changes(b) if "in a row" in row] == ["web a crashed 6 times in a row"])
+
+
 def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
     """Later changes have also pushed the failure out of the stream's history."""
     s, b = server(options={"registry.history": 16}), chromium

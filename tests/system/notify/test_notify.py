@@ -122,7 +122,7 @@ def test_notifier_without_grouping_reports_every_crash(server):
 
 
 def test_crash_loop_is_reported_although_the_instance_is_served(server):
-    s = server(config=CONFIG + "events = crashed\n")
+    s = server(config=CONFIG + "events = crashed\n", options=SQLITE)
     registration = ("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "SOURCE", "container web1 on app1")
     s.call(*registration)
     for _ in range(3):
@@ -130,6 +130,10 @@ def test_crash_loop_is_reported_although_the_instance_is_served(server):
         s.call(*registration)
     wait_until(lambda: "container web1 on app1, 3 times in a row" in str(messages(s)), what="the loop is sent")
     assert re.search(r"is served, passing for \w+: it is in a crash loop", s.cli("explain", "web").stdout)
+    s.restart()
+    assert "it is in a crash loop" in s.cli("explain", "web").stdout
+    s.call("DEREGISTER", "web", "a", "CRASHED")
+    assert "4 times in a row" in s.cli("events", "web").stdout
 
 
 def test_crash_in_maintenance_raises_no_alert(server):

@@ -156,6 +156,24 @@ static void stopping_the_instance_resolves_a_crash_loop(void **state)
     notify_fixture_fini(&f);
 }
 
+static void health_and_drains_do_not_change_the_alert_of_a_crash_loop(void **state)
+{
+    setup(OPS);
+    crash_repeatedly(3, 1000);
+    set_critical("web", "a");
+    notify_advance(&f, MINUTE);
+    dns_fixture_event(&f.dns, &(struct event){.type = EVENT_DRAIN, .service = "web", .id = "a"});
+    notify_advance(&f, MINUTE);
+    crash_repeatedly(1, 1000);
+    set_critical("web", "a");
+    notify_advance(&f, HOUR);
+    expect("12 ops: crashed web/a\n");
+    const struct alert_event *latest = alert_latest(f.nodes[0].events, "web", "a");
+    assert_int_equal(latest->kind, ALERT_CRITICAL);
+    assert_int_equal(latest->severity, SEVERITY_WARNING);
+    notify_fixture_fini(&f);
+}
+
 static void crash_loop_ends_if_the_clock_goes_back(void **state)
 {
     setup(OPS);
@@ -435,6 +453,7 @@ int main(void)
         cmocka_unit_test(crashes_five_minutes_apart_are_no_loop),
         cmocka_unit_test(crash_loop_has_reminders_until_the_instance_stays_down),
         cmocka_unit_test(stopping_the_instance_resolves_a_crash_loop),
+        cmocka_unit_test(health_and_drains_do_not_change_the_alert_of_a_crash_loop),
         cmocka_unit_test(crash_loop_ends_if_the_clock_goes_back),
         cmocka_unit_test(mass_failure_sends_one_message_per_notifier),
         cmocka_unit_test(alertmanager_receives_every_event),
