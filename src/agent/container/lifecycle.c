@@ -173,7 +173,7 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
     if (l->state.is_paused) {
         v.output = "the container is paused";
     } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
-        v.output = "the container's port does not accept connections; if it is the wrong one, set rollcall.port";
+        v.output = "the container's port does not accept connections; check rollcall.port";
     } else if (l->state.health != CHECK_NONE) {
         v.health = l->state.health;
         v.output = l->state.health_text;
