@@ -206,6 +206,21 @@ def test_only_a_crash_raises_an_alert(host):
         assert (f"web{number}" in crashed) == is_crash, (option, command)
 
 
+def test_a_crash_loop_keeps_its_alert(host):
+    def crashes():
+        return [event["reason"] for event in host.rows("EVENTS", "web") if event["event"] == "crashed"]
+
+    script = "sh -c 'rm -f /crash; httpd -h /www; until test -e /crash; do sleep 0.1; done; exit 1'"
+    host.start_container("web1", f"{WEB} --restart always", script)
+    for count in (1, 2, 3):
+        wait_until(lambda: host.served("web"))
+        host.shell(f"{host.engine} exec web1 touch /crash", check=False)
+        wait_until(lambda: len(crashes()) == count)
+    assert crashes()[-1].endswith(", 3 times in a row")
+    wait_until(lambda: host.served("web"))
+    assert "it is in a crash loop" in host.rollcall("explain", "web")
+
+
 def test_a_killed_container_leaves_dns_at_once(host):
     """The time runs from the request to the engine, so it includes the engine's own work."""
     other = host.start_container("web0")
