@@ -134,6 +134,17 @@ def test_expired_service_stays_down_until_it_is_deregistered(server):
     assert passing(s) == {}
 
 
+def test_only_the_third_crash_is_a_loop(server):
+    s = server()
+    register(s, "web", "a")
+    for count in (1, 2, 3):
+        s.call("DEREGISTER", "web", "a", "CRASHED")
+        register(s, "web", "a")
+        assert ("crash loop" in explain(s, "web")[1]) == (count == 3)
+    events = [dict(zip(words[::2], words[1::2])) for words in s.call("EVENTS", "web")]
+    assert [event["reason"] or "" for event in events if event["event"] == "crashed"] == ["", "", "3 times in a row"]
+
+
 def test_client_retires_an_instance_that_has_left(cluster):
     c = cluster(nodes=2)
     register(c[0], "web", "a")

@@ -111,6 +111,7 @@ static void crash_loop_is_one_alert_until_the_instance_is_stable(void **state)
     setup(OPS);
     crash_repeatedly(2, 20000);
     expect("");
+    assert_string_equal(alert_history_next(f.nodes[0].events, 0)->reason, "");
     crash_repeatedly(10, 20000);
     expect("50 ops: crashed web/a\n");
     assert_string_equal(alert_latest(f.nodes[0].events, "web", "a")->reason, "12 times in a row");

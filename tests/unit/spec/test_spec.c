@@ -9,6 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "spec/address.h"
+#include "spec/attribute.h"
 #include "tests/lib/c/heap.h"
 
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
@@ -130,6 +132,20 @@ static void test_addresses(void **state)
         in.address = bad[i];
         assert_rejected(&in, ERR_BADARG, "address");
     }
+}
+
+static void test_ip_addresses_are_told_from_names(void **state)
+{
+    assert_true(address_is_ip("10.0.0.1"));
+    assert_true(address_is_ip("10.0.0.1,2001:db8::1"));
+    assert_false(address_is_ip("db.example.com"));
+    assert_false(address_is_ip(""));
+}
+
+static void test_source_origin(void **state)
+{
+    assert_string_equal(attribute_source_origin(SOURCE_STOPPING "container a on b"), "container a on b");
+    assert_string_equal(attribute_source_origin("container a on b"), "container a on b");
 }
 
 static void test_numbers(void **state)
@@ -444,6 +460,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_defaults),
         cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_ip_addresses_are_told_from_names),
+        cmocka_unit_test(test_source_origin),
         cmocka_unit_test(test_numbers),
         cmocka_unit_test(test_ids),
         cmocka_unit_test(test_service_names),
