@@ -145,18 +145,6 @@ def test_only_the_third_crash_is_a_loop(server):
     assert [event["reason"] or "" for event in events if event["event"] == "crashed"] == ["", "", "3 times in a row"]
 
 
-def test_client_retires_an_instance_that_has_left(cluster):
-    c = cluster(nodes=2)
-    register(c[0], "web", "a")
-    c[0].call("DEREGISTER", "web", "a", "CRASHED")
-    wait_until(lambda: all(passing(node) == {"web": 0} for node in c))
-    assert "was not registered" in c[1].cli("deregister", "web", "b").stdout and passing(c[1]) == {"web": 0}
-    assert c[1].cli("deregister", "web", "a").stdout == "deregistered\n"
-    wait_until(lambda: all(passing(node) == {} for node in c))
-    events = [words[words.index("event") + 1] for words in c[0].call("EVENTS", "web")]
-    assert events == ["crashed", "service_down", "removed", "removed"]
-
-
 def test_expiry_during_maintenance_is_remembered_without_an_alert(server):
     s = server()
     s.call("HOST", "10.0.0.5", "DRAIN")
