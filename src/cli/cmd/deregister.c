@@ -47,7 +47,10 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
-    status = print_result(cli, &instance, r.number != 0);
+    bool is_removed = r.number != 0;
+    if (hold != NULL && !is_removed)
+        (void)cli_fail(CLI_OK, "warning: --hold has no effect, because the instance was not registered");
+    status = print_result(cli, &instance, is_removed);
     reply_fini(&r);
     return status;
 }

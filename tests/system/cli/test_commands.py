@@ -60,8 +60,9 @@ def test_renew_and_deregister_of_known_and_unknown_instances(server):
 
 def test_hold_blocks_reregistration(server):
     s = server()
+    assert "--hold has no effect" in s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80").stderr
     s.cli("register", "web", "10.0.0.1", "80")
-    s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80")
+    assert s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80").stderr == ""
     done = s.cli("register", "web", "10.0.0.1", "80", check=False)
     assert done.returncode == REFUSED and 'BLOCKED id "10-0-0-1-80" is blocked from re-registering' in done.stderr
 
