@@ -208,11 +208,6 @@ static void warn_differences(const struct reply *nodes, void (*callback)(void *a
 
 /* ── text output ── */
 
-static int compare_names(const void *a, const void *b)
-{
-    return strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
-}
-
 static void write_nodes(const struct reply *nodes, struct buf *out)
 {
     static const char *const headers[] = {"NODE", "ADDRESS", "STATE", "INSTANCES", NULL};
@@ -223,7 +218,7 @@ static void write_nodes(const struct reply *nodes, struct buf *out)
         return;
     }
     memcpy(sorted, nodes->items, nodes->n * sizeof(*sorted));
-    qsort(sorted, nodes->n, sizeof(*sorted), compare_names);
+    qsort(sorted, nodes->n, sizeof(*sorted), reply_compare_names);
     screen_table_begin(&t, headers, false);
     for (const struct reply *node = sorted; node < sorted + nodes->n; node++) {
         char state[64];

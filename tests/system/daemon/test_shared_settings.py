@@ -195,6 +195,14 @@ def test_settings_are_in_effect_from_the_start(server):
     assert ttl(s, "shared.test") == 7 and s.log().count("event=shared_settings_loaded") == 3
 
 
+def test_nodes_are_reported_in_the_order_of_their_names(cluster):
+    c = cluster(nodes=0)
+    for name in "adcb":
+        c.add(name)
+    wait_until(lambda: len(c[0].call("NODES")) == 4)
+    assert [line[0] for line in apply(c[0], "[dns]\nttl = 7\n").stdout.splitlines()[-4:]] == list("abcd")
+
+
 def test_every_node_takes_the_settings_or_says_why_not(cluster, webhook):
     c = cluster(nodes=0, options=INSTALLED)
     a, b = (c.add(name, dev=False, config=config, registry=f"127.0.0.1:{port}", dns=f"127.0.0.1:{free_port()}",
