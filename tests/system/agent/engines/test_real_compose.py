@@ -112,6 +112,16 @@ def test_a_client_without_fallback_loses_no_request(host, compose):
     scale_and_replace(host, compose, f"{CURL} {first_address}", accepting_s=2)
 
 
+def drain_before_stop(host, names):
+    """Follows docs/application-hosts.md. Podman reports a container's end only when it removes its interface, and a
+    connection to that address then hangs instead of being refused."""
+    if host.engine != "podman":
+        return
+    for name in names:
+        (instance,) = [row for row in host.instances() if row["source"].split()[1] == name]
+        host.rollcall("drain", "web", instance["id"], "--wait")
+
+
 def scale_and_replace(host, compose, client, accepting_s):
     shutil.copy(source_path("tests/system/agent/engines/graceful_server.py"), host.path("/run"))
     write_project(host, web={"image": IMAGE, "command": f"/usr/bin/python3 /server.py {accepting_s}",
@@ -133,11 +143,13 @@ def scale_and_replace(host, compose, client, accepting_s):
             wait_until(lambda: len(errors) >= wanted)
 
         for count in (1, 5, 2):
+            drain_before_stop(host, sorted(replicas(host))[count:])
             compose(f"up -d --no-recreate --scale web={count}")
             settle(count)
         for old in replicas(host):  # as in docs/application-hosts.md
             compose("up -d --no-recreate --scale web=3")
             settle(3)
+            drain_before_stop(host, [old])
             host.cli(f"stop {old}")
             host.cli(f"rm {old}")
             settle(2)
