@@ -1,7 +1,6 @@
 ACLOCAL_AMFLAGS = -I m4
 
 ARFLAGS = cr
-# With -I, the headers in src/sys and src/net would hide system headers of the same name.
 AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) -fno-strict-aliasing -pthread \
 	$(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
@@ -24,42 +23,43 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first nine.
+# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first ten.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
-include src/spec/Makefile.inc
-include src/registry/Makefile.inc
-include src/access/Makefile.inc
-include src/config/Makefile.inc
-include src/net/Makefile.inc
-include src/servicefile/Makefile.inc
+include src/model/spec/Makefile.inc
+include src/model/registry/Makefile.inc
+include src/model/access/Makefile.inc
+include src/platform/config/Makefile.inc
+include src/platform/net/Makefile.inc
+include src/control/servicefile/Makefile.inc
+include src/client/Makefile.inc
 include src/cli/Makefile.inc
 if WITH_AGENT
-include src/sys/Makefile.inc
-include src/health/Makefile.inc
+include src/platform/sys/Makefile.inc
+include src/control/health/Makefile.inc
 include src/agent/Makefile.inc
 include src/agent/container/Makefile.inc
 endif
 if WITH_SERVER
-include src/etcd/Makefile.inc
-include src/store/Makefile.inc
-include src/querylog/Makefile.inc
-include src/answer/Makefile.inc
-include src/publish/Makefile.inc
-include src/resolver/Makefile.inc
-include src/forward/Makefile.inc
-include src/core/Makefile.inc
-include src/nameserver/Makefile.inc
-include src/notify/Makefile.inc
-include src/explain/Makefile.inc
-include src/render/Makefile.inc
-include src/protocol/Makefile.inc
-include src/http/Makefile.inc
+include src/platform/etcd/Makefile.inc
+include src/control/store/Makefile.inc
+include src/nameserver/querylog/Makefile.inc
+include src/nameserver/answer/Makefile.inc
+include src/nameserver/publish/Makefile.inc
+include src/nameserver/hostnames/Makefile.inc
+include src/nameserver/forward/Makefile.inc
+include src/control/core/Makefile.inc
+include src/nameserver/workers/Makefile.inc
+include src/control/notify/Makefile.inc
+include src/api/explain/Makefile.inc
+include src/api/render/Makefile.inc
+include src/api/resp/Makefile.inc
+include src/api/http/Makefile.inc
 include src/daemon/Makefile.inc
 endif
 if WITH_ETCD
 include src/cluster/Makefile.inc
-include src/etcdsync/Makefile.inc
+include src/control/etcdsync/Makefile.inc
 endif
 
 # Link order: a library precedes the libraries that it uses.
@@ -70,11 +70,11 @@ endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
-PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
-	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
+PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libresp.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
+	libforward.a libhostnames.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
-IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libprotocol_io.a libnotify_io.a \
-	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
+IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libresp_io.a libnotify_io.a \
+	libworkers.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libhostnames_io.a libpublish_io.a \
 	libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \

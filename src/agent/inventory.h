@@ -11,7 +11,7 @@
 
 #include "agent/manifest.h"
 #include "agent/source.h"
-#include "health/scheduler.h"
+#include "control/health/scheduler.h"
 
 struct inventory_options {
     const char *host_name;

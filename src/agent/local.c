@@ -10,8 +10,8 @@
 #include "base/arena.h"
 #include "base/hash.h"
 #include "base/minmax.h"
-#include "registry/check.h"
-#include "servicefile/file.h"
+#include "model/registry/check.h"
+#include "control/servicefile/file.h"
 
 #define ID_HASH_LEN 8   /* digits that stand for the end of an ID which leaves no room for the suffix */
 #define ORIGIN_MAX  120 /* With the host's name and SOURCE_STOPPING, it fits into SOURCE_MAX. */

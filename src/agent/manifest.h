@@ -7,8 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "spec/attribute.h"
-#include "spec/spec.h"
+#include "model/spec/attribute.h"
+#include "model/spec/spec.h"
 
 #define AGENT_SUFFIX_LEN 8
 #define SOURCE_CONTAINER "container " /* starts the origin of a container */

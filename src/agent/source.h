@@ -16,7 +16,7 @@
 #include <stddef.h>
 
 #include "base/err.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 #define SOURCE_HOST_ADDRESS "this-host.invalid" /* In a spec or check_address, stands for the host's address. */
 

@@ -2,15 +2,12 @@ noinst_LIBRARIES += libcli.a
 libcli_a_SOURCES = \
 	src/cli/args.c \
 	src/cli/args.h \
-	src/cli/backoff.h \
 	src/cli/backup/private_settings.c \
 	src/cli/backup/private_settings.h \
 	src/cli/child.c \
 	src/cli/child.h \
 	src/cli/cli.c \
 	src/cli/cli.h \
-	src/cli/client.c \
-	src/cli/client.h \
 	src/cli/cluster_status.c \
 	src/cli/cluster_status.h \
 	src/cli/cmd/backup.c \
@@ -91,8 +88,6 @@ libcli_a_SOURCES = \
 	src/cli/keepalive.h \
 	src/cli/overrides.c \
 	src/cli/overrides.h \
-	src/cli/own_address.c \
-	src/cli/own_address.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/rankings.c \
@@ -101,12 +96,8 @@ libcli_a_SOURCES = \
 	src/cli/registrar.h \
 	src/cli/registration.c \
 	src/cli/registration.h \
-	src/cli/reply.c \
-	src/cli/reply.h \
 	src/cli/screen.c \
 	src/cli/screen.h \
-	src/cli/server_info.c \
-	src/cli/server_info.h \
 	src/cli/signals.c \
 	src/cli/signals.h \
 	src/cli/stream.c \
@@ -116,7 +107,7 @@ libcli_a_SOURCES = \
 	src/cli/token/file.h \
 	src/cli/token/token.h
 # `rollcall` does not link libsys.a, which needs the event loop.
-libcli_a_SOURCES += src/sys/sd_notify.c
+libcli_a_SOURCES += src/platform/sys/sd_notify.c
 
 # Embed the files in contrib/resolver, which `rollcall doctor` prints as suggested fixes.
 snippet_files = \
@@ -136,6 +127,6 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-CLI_LIBS = libcli.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
+CLI_LIBS = libcli.a libclient.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
 rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
 	$(LDNS_LIBS) $(JANSSON_LIBS)

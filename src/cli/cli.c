@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "cli/backoff.h"
+#include "client/backoff.h"
 #include "cli/input/suggest.h"
 #include "cli/screen.h"
 

@@ -8,9 +8,9 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "cli/args.h"
-#include "cli/client.h"
-#include "cli/reply.h"
-#include "config/client.h"
+#include "client/client.h"
+#include "client/reply.h"
+#include "platform/config/client.h"
 
 #define CLI_TIMEOUT_MS 5000 /* default for --timeout */
 

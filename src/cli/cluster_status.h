@@ -7,7 +7,7 @@
 #include <stddef.h>
 
 #include "base/json.h"
-#include "cli/reply.h"
+#include "client/reply.h"
 
 #define INFO_ITEM_TEXT_MAX 256
 

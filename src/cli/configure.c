@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "config/io/file.h"
+#include "platform/config/io/file.h"
 
 /* Returns an environment variable, or NULL if it is unset or empty. */
 static const char *variable(const char *name)

@@ -3,7 +3,7 @@
 #define CLI_JSON_H
 
 #include "base/json.h"
-#include "cli/reply.h"
+#include "client/reply.h"
 
 /* Starts a one-line JSON object in `out`, and returns the writer for its members. Finish it with json_line_end. */
 struct json json_line(struct buf *out);

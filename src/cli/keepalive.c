@@ -16,7 +16,7 @@
 #include "base/io/clock.h"
 #include "cli/json.h"
 #include "cli/screen.h"
-#include "sys/sd_notify.h"
+#include "platform/sys/sd_notify.h"
 
 #define DEREGISTER_TIMEOUT_MS 1000  /* if deregistration times out, the lease is left to expire */
 #define PERMANENT_RENEW_MS    10000 /* interval for re-registering a permanent instance, in case the server lost it */

@@ -13,9 +13,9 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "cli/backoff.h"
-#include "cli/client.h"
-#include "cli/own_address.h"
+#include "client/backoff.h"
+#include "client/client.h"
+#include "client/own_address.h"
 #include "cli/registration.h"
 
 #define KEEPALIVE_ID_MAX 64

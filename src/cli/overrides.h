@@ -3,8 +3,8 @@
 #define CLI_OVERRIDES_H
 
 #include "base/buf.h"
-#include "cli/client.h"
-#include "registry/override/override.h"
+#include "client/client.h"
+#include "model/registry/override/override.h"
 
 struct override_list {
     struct override *items; /* release with free() */

@@ -3,7 +3,7 @@
 #define CLI_RANKINGS_H
 
 #include "base/buf.h"
-#include "cli/reply.h"
+#include "client/reply.h"
 
 #define RANKINGS_KINDS 3 /* names, clients and NXDOMAIN names */
 

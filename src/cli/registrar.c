@@ -13,7 +13,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "cli/overrides.h"
-#include "cli/own_address.h"
+#include "client/own_address.h"
 #include "cli/registration.h"
 #include "cli/screen.h"
 

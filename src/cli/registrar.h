@@ -5,9 +5,9 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "cli/backoff.h"
+#include "client/backoff.h"
 #include "cli/cli.h"
-#include "servicefile/file.h"
+#include "control/servicefile/file.h"
 
 struct registrar {
     struct cli *cli;

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 #define FIXED_ARGS 10 /* REGISTER service address port ID id TTL duration NODE "" */
 

@@ -7,7 +7,7 @@
 #include "cli/args.h"
 #include "cli/cli.h"
 #include "cli/input/endpoint.h"
-#include "spec/attribute.h"
+#include "model/spec/attribute.h"
 
 #define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
 

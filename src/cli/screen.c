@@ -10,7 +10,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/utf8.h"
-#include "spec/address.h"
+#include "model/spec/address.h"
 
 #define GREEN  "\x1b[32m"
 #define YELLOW "\x1b[33m"

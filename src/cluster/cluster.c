@@ -12,13 +12,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "access/access.h"
+#include "model/access/access.h"
 #include "cluster/context.h"
 #include "cluster/etcd_members.h"
 #include "cluster/health/health.h"
 #include "cluster/membership/membership.h"
 #include "cluster/store/store.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 struct cluster {
     struct cluster_context ctx;

@@ -1,6 +1,6 @@
 /* One cluster node: a store that several nodes share through etcd. This code uses no clock, socket or thread. It
- * reaches etcd and the other nodes through function tables (etcd/etcd.h, protocol/peer.h), so tests can run a whole
- * cluster in one process on virtual time. Control thread only.
+ * reaches etcd and the other nodes through function tables (platform/etcd/etcd.h, api/resp/peer.h), so tests can run a
+ * whole cluster in one process on virtual time. Control thread only.
  *
  *     registry ──► submit: one iteration's ops ──► one transaction, with a nested one per op ──► etcd
  *     registry ◄── poll: results and remote changes, in revision order ◄── watch of the prefix ◄──┘
@@ -25,9 +25,9 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "etcd/etcd.h"
-#include "protocol/peer.h"
-#include "registry/store.h"
+#include "platform/etcd/etcd.h"
+#include "api/resp/peer.h"
+#include "model/registry/store.h"
 
 struct cluster;
 struct core;
@@ -139,7 +139,8 @@ bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg);
  * ends. Returns 0, ERR_NOTFOUND, ERR_UNAVAILABLE or ERR_NOMEM. */
 int cluster_forget(struct cluster *c, const char *node, struct err *e) MUST_CHECK;
 
-/* Queues a write of this node's digest (config/digest.h), unless etcd has it or is unusable. Call it regularly. */
+/* Queues a write of this node's digest (platform/config/digest.h), unless etcd has it or is unusable. Call it
+ * regularly. */
 void cluster_publish_digest(struct cluster *c, const char *digest);
 
 /* ── status ── */

@@ -6,8 +6,8 @@
 
 #include "base/log.h"
 #include "daemon/server.h"
-#include "etcd/options.h"
-#include "net/hostnet/clients.h"
+#include "platform/etcd/options.h"
+#include "platform/net/hostnet/clients.h"
 
 /* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
 struct ns_addresses {

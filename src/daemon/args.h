@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "config/config.h"
+#include "platform/config/config.h"
 
 #define OPTIONS_OVERRIDES_MAX 128
 #define OPTIONS_ENV_PREFIX    "ROLLCALLD_OPT_" /* Kubernetes sets ROLLCALLD_* for a service named rollcalld. */

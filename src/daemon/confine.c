@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "notify/io/notifier.h"
-#include "notify/options.h"
-#include "sys/privileges.h"
-#include "sys/sandbox.h"
+#include "control/notify/io/notifier.h"
+#include "control/notify/options.h"
+#include "platform/sys/privileges.h"
+#include "platform/sys/sandbox.h"
 
 /* Switches to [server] user. If there is none, the process keeps its user, and warns if that is root outside --dev. */
 static int drop_privileges(const struct server *s, struct err *e)

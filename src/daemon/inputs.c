@@ -13,16 +13,16 @@
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "config/digest.h"
-#include "config/io/file.h"
-#include "config/shared.h"
+#include "platform/config/digest.h"
+#include "platform/config/io/file.h"
+#include "platform/config/shared.h"
 #include "daemon/server.h"
-#include "health/options.h"
-#include "net/tls.h"
-#include "notify/options.h"
-#include "sys/exec_table.h"
-#include "sys/privileges.h"
-#include "sys/secret.h"
+#include "control/health/options.h"
+#include "platform/net/tls.h"
+#include "control/notify/options.h"
+#include "platform/sys/exec_table.h"
+#include "platform/sys/privileges.h"
+#include "platform/sys/secret.h"
 
 #define TOKEN_FILE_MAX (1024 * 1024)
 

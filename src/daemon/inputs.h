@@ -3,10 +3,10 @@
 #ifndef DAEMON_INPUTS_H
 #define DAEMON_INPUTS_H
 
-#include "access/access.h"
-#include "config/config.h"
+#include "model/access/access.h"
+#include "platform/config/config.h"
 #include "daemon/modules.h"
-#include "publish/io/zones.h"
+#include "nameserver/publish/io/zones.h"
 
 struct inputs {
     struct config *config;

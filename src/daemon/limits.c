@@ -5,11 +5,11 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
-#include "forward/forward.h"
-#include "health/options.h"
-#include "http/options.h"
-#include "net/admission.h"
-#include "sys/privileges.h"
+#include "nameserver/forward/forward.h"
+#include "control/health/options.h"
+#include "api/http/options.h"
+#include "platform/net/admission.h"
+#include "platform/sys/privileges.h"
 
 #define FDS_PER_PROBE   2     /* descriptors per probe: a script's pipe and pidfd, or sockets for two addresses */
 #define IDLE_PROBES_MAX 16384 /* maximum number of connections kept open between probes */

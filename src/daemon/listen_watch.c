@@ -3,7 +3,7 @@
 #include "daemon/listen_watch.h"
 
 #include "base/log.h"
-#include "http/options.h"
+#include "api/http/options.h"
 
 #define MISSING_REASON "this host does not have the address; it will be served when it appears"
 

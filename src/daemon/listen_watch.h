@@ -1,13 +1,13 @@
 /* Reports the listen addresses that this host does not have. Their sockets are open and work as soon as the address
- * appears (net/listen.h), so these reports are the only sign of a mistyped address. Control thread only. */
+ * appears (platform/net/listen.h), so these reports are the only sign of a mistyped address. Control thread only. */
 #ifndef DAEMON_LISTEN_WATCH_H
 #define DAEMON_LISTEN_WATCH_H
 
 #include <stdio.h>
 
 #include "base/buf.h"
-#include "config/config.h"
-#include "net/sockets.h"
+#include "platform/config/config.h"
+#include "platform/net/sockets.h"
 
 #define LISTEN_WATCH_MAX (4 * CONFIG_LIST_MAX) /* DNS, the rollcall protocol, HTTP and HTTPS */
 

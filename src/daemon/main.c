@@ -9,12 +9,12 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "config/io/file.h"
+#include "platform/config/io/file.h"
 #include "daemon/args.h"
 #include "daemon/inputs.h"
 #include "daemon/server.h"
-#include "servicefile/io/module.h"
-#include "sys/daemonize.h"
+#include "control/servicefile/io/module.h"
+#include "platform/sys/daemonize.h"
 
 #define LAST_LINES_MS 500
 

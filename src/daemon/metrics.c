@@ -9,8 +9,8 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "daemon/server.h"
-#include "nameserver/module.h"
-#include "store/metrics.h"
+#include "nameserver/workers/module.h"
+#include "control/store/metrics.h"
 
 struct process_values {
     const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http, *missing;

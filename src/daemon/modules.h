@@ -1,8 +1,9 @@
-/* Calls the callbacks of all modules; sys/module.h describes each. Calls that can fail stop at the first error. */
+/* Calls the callbacks of all modules; platform/sys/module.h describes each. Calls that can fail stop at the first
+ * error. */
 #ifndef DAEMON_MODULES_H
 #define DAEMON_MODULES_H
 
-#include "sys/module.h"
+#include "platform/sys/module.h"
 
 #define MODULES_MAX 16
 

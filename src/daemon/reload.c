@@ -13,8 +13,8 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
-#include "sys/daemonize.h"
-#include "sys/sd_notify.h"
+#include "platform/sys/daemonize.h"
+#include "platform/sys/sd_notify.h"
 
 /* Applies `next`. After a failure, applies the current inputs again, frees `next` and returns the first error. If that
  * rollback also fails, it is logged and `next` is leaked. */

@@ -2,13 +2,13 @@
 
 #include "daemon/schema.h"
 
-#include "config/option.h"
-#include "etcd/options.h"
-#include "forward/options.h"
-#include "health/options.h"
-#include "http/options.h"
-#include "notify/options.h"
-#include "store/options.h"
+#include "platform/config/option.h"
+#include "platform/etcd/options.h"
+#include "nameserver/forward/options.h"
+#include "control/health/options.h"
+#include "api/http/options.h"
+#include "control/notify/options.h"
+#include "control/store/options.h"
 
 static const struct config_section *const sections[] = {
     &server_section, &dns_section,    &forward_section, &access_section, &registry_section,

@@ -2,7 +2,7 @@
 #ifndef DAEMON_SCHEMA_H
 #define DAEMON_SCHEMA_H
 
-#include "config/config.h"
+#include "platform/config/config.h"
 
 enum schema_part { SCHEMA_ETCD = 1 << 0, SCHEMA_HTTP = 1 << 1 };
 

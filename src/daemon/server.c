@@ -16,12 +16,12 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
-#include "core/io/log.h"
-#include "core/io/probes.h"
-#include "forward/io/module.h"
-#include "resolver/io/cares.h"
-#include "sys/random.h"
-#include "sys/sd_notify.h"
+#include "control/core/io/log.h"
+#include "control/core/io/probes.h"
+#include "nameserver/forward/io/module.h"
+#include "nameserver/hostnames/io/cares.h"
+#include "platform/sys/random.h"
+#include "platform/sys/sd_notify.h"
 
 #define HOST_NAME_MAX_LEN 256
 

@@ -1,4 +1,4 @@
-/* The server process. This header is private to daemon/; features use sys/module.h.
+/* The server process. This header is private to daemon/; features use platform/sys/module.h.
  *
  *     inputs ──► sockets ──► (privileges dropped, sandbox) ──► store, core, modules ──► workers ──► ready
  *
@@ -9,14 +9,14 @@
 #include <stdio.h>
 
 #include "cluster/io/module.h"
-#include "core/core.h"
+#include "control/core/core.h"
 #include "daemon/inputs.h"
 #include "daemon/listen_watch.h"
 #include "daemon/shared.h"
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
-#include "net/hostnet/module.h"
-#include "net/sockets.h"
+#include "platform/net/hostnet/module.h"
+#include "platform/net/sockets.h"
 
 struct server_tokens {
     struct access_tokens *current; /* NULL while the server is open */

@@ -10,7 +10,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
-#include "notify/io/module.h"
+#include "control/notify/io/module.h"
 
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e)

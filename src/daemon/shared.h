@@ -1,4 +1,4 @@
-/* The shared settings (config/shared.h) in the daemon.
+/* The shared settings (platform/config/shared.h) in the daemon.
  *
  *     SHARED APPLY ──► trial load ──► store ──► at every node: reload ──► copy in the state directory
  *
@@ -6,9 +6,9 @@
 #ifndef DAEMON_SHARED_H
 #define DAEMON_SHARED_H
 
-#include "config/shared.h"
-#include "protocol/command.h"
-#include "registry/setting/shared_config.h"
+#include "platform/config/shared.h"
+#include "api/resp/command.h"
+#include "model/registry/setting/shared_config.h"
 
 struct server;
 

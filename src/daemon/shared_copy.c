@@ -14,10 +14,10 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "config/io/file.h"
+#include "platform/config/io/file.h"
 #include "daemon/shared.h"
-#include "etcd/options.h"
-#include "store/options.h"
+#include "platform/etcd/options.h"
+#include "control/store/options.h"
 
 /* Writes the path of the copy. Nodes may have a state directory in common, so it includes a configured node name. A
  * node never uses the copy of a standalone server, which it could otherwise write to the cluster. */

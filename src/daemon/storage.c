@@ -1,7 +1,7 @@
 /* Selects and opens the server's store, and restores the registry from it.
  *
  * The server refuses to start if the file is inaccessible, contains an invalid instance, or has damage that could undo
- * a drain or a setting (store/io/sqlite_open.h). */
+ * a drain or a setting (control/store/io/sqlite_open.h). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/server.h"
@@ -18,13 +18,13 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
-#include "store/io/backends.h"
-#include "store/io/sqlite.h"
-#include "store/io/sqlite_open.h"
-#include "store/io/sqlite_repair.h"
-#include "store/options.h"
-#include "sys/mkdir.h"
-#include "sys/privileges.h"
+#include "control/store/io/backends.h"
+#include "control/store/io/sqlite.h"
+#include "control/store/io/sqlite_open.h"
+#include "control/store/io/sqlite_repair.h"
+#include "control/store/options.h"
+#include "platform/sys/mkdir.h"
+#include "platform/sys/privileges.h"
 
 #define TEMP_DIR_TEMPLATE "/tmp/rollcalld-XXXXXX"
 

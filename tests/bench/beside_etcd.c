@@ -27,7 +27,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "etcd/io/client.h"
+#include "platform/etcd/io/client.h"
 #include "tests/bench/latency.h"
 
 #define PREFIX         "/bench/"

@@ -11,11 +11,11 @@
 #include <string.h>
 #include <time.h>
 
-#include "answer/db/snapshot.h"
+#include "nameserver/answer/db/snapshot.h"
 #include "base/must.h"
 #include "base/rng.h"
 #include "dns/wire.h"
-#include "forward/forward.h"
+#include "nameserver/forward/forward.h"
 #include "tests/lib/c/dns_fixture.h"
 
 #define DEFAULT_SERVICE "user_service"

@@ -7,8 +7,8 @@
 #include <time.h>
 
 #include "base/must.h"
-#include "config/option.h"
-#include "notify/notify.h"
+#include "platform/config/option.h"
+#include "control/notify/notify.h"
 #include "tests/lib/c/dns_fixture.h"
 
 #define PER_SERVICE     10

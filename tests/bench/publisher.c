@@ -7,10 +7,10 @@
 #include <string.h>
 #include <time.h>
 
-#include "answer/answer.h"
+#include "nameserver/answer/answer.h"
 #include "base/must.h"
 #include "dns/wire.h"
-#include "publish/private.h"
+#include "nameserver/publish/private.h"
 
 #define PER_SERVICE 10
 #define BIG         50000

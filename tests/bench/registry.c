@@ -12,13 +12,13 @@
 
 #include "base/must.h"
 #include "base/rng.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 
 #define PER_SERVICE  10
 #define SESSION_SIZE 100000
 #define LEASE_MS     30000
 #define AHEAD        16
-#define EXPIRY_SLICE 256 /* Same value as in config/options.c. */
+#define EXPIRY_SLICE 256 /* Same value as in platform/config/options.c. */
 
 static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                 .lease_min_ms = 1000,

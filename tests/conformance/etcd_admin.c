@@ -7,7 +7,7 @@
 
 #include "base/buf.h"
 #include "base/must.h"
-#include "net/grpc.h"
+#include "platform/net/grpc.h"
 
 struct admin {
     struct grpc *grpc;

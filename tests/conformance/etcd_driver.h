@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "etcd/etcd.h"
+#include "platform/etcd/etcd.h"
 
 struct etcd_driver {
     const char *name;

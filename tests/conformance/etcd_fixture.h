@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "etcd/io/client.h"
+#include "platform/etcd/io/client.h"
 #include "tests/conformance/etcd_members.h"
 
 #define FIXTURE_SKIPPED (getenv("ROLLCALL_TESTS_REQUIRED") != NULL ? 1 : 77)

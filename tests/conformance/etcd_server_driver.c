@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "etcd/io/client.h"
+#include "platform/etcd/io/client.h"
 #include "tests/conformance/etcd_members.h"
 
 struct fixture {

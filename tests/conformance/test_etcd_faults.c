@@ -1,5 +1,5 @@
 /* Tests the etcd client against a real three-member cluster whose members crash, stall, restart and lose their quorum.
- * The expected behaviour is documented at the top of etcd/io/client.h. */
+ * The expected behaviour is documented at the top of platform/etcd/io/client.h. */
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>

@@ -10,9 +10,9 @@
 #include <cmocka.h>
 
 #include "base/buf.h"
-#include "registry/registry.h"
-#include "spec/spec.h"
-#include "store/io/backends.h"
+#include "model/registry/registry.h"
+#include "model/spec/spec.h"
+#include "control/store/io/backends.h"
 #include "tests/lib/c/heap.h"
 
 #define MANY      1000

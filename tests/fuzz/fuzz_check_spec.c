@@ -7,7 +7,7 @@
 
 #include "base/must.h"
 #include "base/text/quote.h"
-#include "spec/check_spec.h"
+#include "model/spec/check_spec.h"
 
 static void check_bounds(const struct check_spec *s)
 {

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "config/shared.h"
+#include "platform/config/shared.h"
 #include "daemon/schema.h"
 
 static void load_as_shared(const struct config_layer *layer)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "etcd/io/message.h"
+#include "platform/etcd/io/message.h"
 
 static volatile uint8_t sum;
 

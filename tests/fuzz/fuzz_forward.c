@@ -16,12 +16,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "answer/db/failover.h"
+#include "nameserver/answer/db/failover.h"
 #include "base/must.h"
 #include "dns/header.h"
 #include "dns/records.h"
 #include "dns/wire.h"
-#include "forward/forward.h"
+#include "nameserver/forward/forward.h"
 
 static const uint8_t client_query[] =
     "\x12\x34\1\0\0\1\0\0\0\0\0\1\3wWw\7eXample\0\0\1\0\1\0\0\x29\4\xd0\0\0\0\0\0\14\0\12\0\10"

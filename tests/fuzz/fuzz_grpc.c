@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "net/grpc_private.h"
+#include "platform/net/grpc_private.h"
 
 struct completion_count {
     unsigned n;

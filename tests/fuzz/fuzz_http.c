@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "http/consul/ids.h"
+#include "api/http/consul/ids.h"
 #include "tests/lib/c/http_fixture.h"
 
 #define TOKENS "ci 12345678 read=* write=web\n"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "protocol/peer_codec.h"
+#include "api/resp/peer_codec.h"
 
 static bool is_same(const struct proxy_reply *a, const struct proxy_reply *b)
 {

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "protocol/peer.h"
+#include "api/resp/peer.h"
 #include "tests/lib/c/protocol_fixture.h"
 
 static void check_counts(const struct protocol_fixture *w)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "servicefile/file.h"
+#include "control/servicefile/file.h"
 
 static const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 4, .checks = 4, .meta_bytes = 1024};
 

@@ -1,7 +1,7 @@
 /* Fuzzes the token file parser. No file grants rights to a client without a token. */
 #include "tests/fuzz/harness.h"
 
-#include "access/access.h"
+#include "model/access/access.h"
 #include "base/must.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -3,7 +3,7 @@
 #ifndef TESTS_SIM_ETCD_LOG_H
 #define TESTS_SIM_ETCD_LOG_H
 
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 #include "tests/lib/fakes/etcd_store.h"
 
 /* Finds the line "NAME VALUE" in a record's header, which ends at the first empty line. Copies VALUE, or "" if the

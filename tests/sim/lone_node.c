@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "answer/db/db.h"
+#include "nameserver/answer/db/db.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "tests/lib/c/heap.h"

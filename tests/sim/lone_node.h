@@ -7,7 +7,7 @@
 #define TESTS_SIM_LONE_NODE_H
 
 #include "cluster/cluster.h"
-#include "core/core.h"
+#include "control/core/core.h"
 #include "tests/sim/scripted_etcd.h"
 
 #define LONE_BOOT_MS     1000000 /* The node's clock at the start of a transcript. */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "answer/db/db.h"
+#include "nameserver/answer/db/db.h"
 #include "base/must.h"
 
 #define BOOT_MS          UINT64_C(5000000)

@@ -2,14 +2,14 @@
  * module, its own clock, and a simulated process that can be killed, stopped and restarted. The nodes share one etcd
  * model and exchange requests over a simulated network.
  *
- * A node imitates the control thread's event loop (sys/loop.h). The first event reads the clocks and begins an
+ * A node imitates the control thread's event loop (platform/sys/loop.h). The first event reads the clocks and begins an
  * iteration. Events that follow shortly after belong to the same iteration. Replies are sent when it ends. */
 #ifndef TESTS_SIM_NODE_H
 #define TESTS_SIM_NODE_H
 
 #include "base/clock.h"
 #include "cluster/cluster.h"
-#include "core/core.h"
+#include "control/core/core.h"
 #include "tests/lib/c/virtual_time.h"
 #include "tests/lib/fakes/etcd_model.h"
 

@@ -4,7 +4,7 @@
 #define TESTS_SIM_SHARED_STORE_H
 
 #include "base/rng.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 
 #define NODES            3
 #define IDS              4

@@ -11,12 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "answer/db/db.h"
+#include "nameserver/answer/db/db.h"
 #include "base/hash.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "cluster/store/relay.h"
-#include "registry/setting/setting.h"
+#include "model/registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
 #include "tests/sim/transcript.h"

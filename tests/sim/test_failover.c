@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "health/scheduler.h"
+#include "control/health/scheduler.h"
 
 #define BACKENDS_MAX 200
 #define TICK_MS      5   /* Also the time that the store takes to commit a write. */

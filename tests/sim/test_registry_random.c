@@ -25,7 +25,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/rng.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 
 #define SERVICES     2
 #define IDS          4

@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "spec/check_spec.h"
+#include "model/spec/check_spec.h"
 
 #define API_ID_SIZE 72 /* buffer size for "sha256:" and 64 digits */
 #define API_SIGINT  2

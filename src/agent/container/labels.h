@@ -6,7 +6,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 #define LABELS_LIST_MAX 64 /* tags, named ports or checks. spec_new applies the server's limits. */
 

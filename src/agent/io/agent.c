@@ -18,9 +18,9 @@
 #include "agent/io/uplink.h"
 #include "base/io/clock.h"
 #include "base/log.h"
-#include "registry/check.h"
-#include "sys/random.h"
-#include "sys/sd_notify.h"
+#include "model/registry/check.h"
+#include "platform/sys/random.h"
+#include "platform/sys/sd_notify.h"
 
 struct agent {
     struct cli cli;

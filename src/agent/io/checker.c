@@ -10,8 +10,8 @@
 #include "agent/container/io/containers.h"
 #include "base/io/clock.h"
 #include "base/log.h"
-#include "health/io/prober.h"
-#include "sys/random.h"
+#include "control/health/io/prober.h"
+#include "platform/sys/random.h"
 
 #define SCRIPT_USER_DEFAULT  "nobody"
 #define PROBE_BATCH          32 /* per iteration, because a probe may fork */

@@ -7,8 +7,8 @@
 
 #include "agent/inventory.h"
 #include "agent/io/options.h"
-#include "health/guard.h"
-#include "sys/exec_table.h"
+#include "control/health/guard.h"
+#include "platform/sys/exec_table.h"
 
 #define CHECKER_FIXED_PATHS 3 /* the token file, and the usual sockets of Docker and Podman */
 

@@ -17,7 +17,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
-#include "servicefile/merge.h"
+#include "control/servicefile/merge.h"
 
 #define COPIES_NAME "valid-services"
 

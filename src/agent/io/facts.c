@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 static int update_directory(struct agent_facts *f, struct client *c, struct err *e)
 {

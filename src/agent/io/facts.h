@@ -4,8 +4,8 @@
 
 #include <limits.h>
 
-#include "cli/own_address.h"
-#include "servicefile/io/watch.h"
+#include "client/own_address.h"
+#include "control/servicefile/io/watch.h"
 
 struct agent_facts {
     struct own_address own;                   /* `text` is "" until the first update */

@@ -19,7 +19,7 @@
 #include "base/text/ascii.h"
 #include "cli/keepalive.h"
 #include "cli/registration.h"
-#include "registry/check.h"
+#include "model/registry/check.h"
 
 /* The most requests for one instance. The server rejects one with more checks. */
 #define LEASE_REQUESTS_MAX (2 * UINT8_MAX + 3)

@@ -5,7 +5,7 @@
 
 #include "agent/manifest.h"
 #include "base/map.h"
-#include "cli/client.h"
+#include "client/client.h"
 
 #define LEASES_RENEW_MS 2500 /* the longest time between renewals; a quarter of RENEW_TIMEOUT_DEFAULT */
 

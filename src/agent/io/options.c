@@ -4,8 +4,8 @@
 #include <limits.h>
 #include <string.h>
 
-#include "config/option.h"
-#include "spec/address.h"
+#include "platform/config/option.h"
+#include "model/spec/address.h"
 
 #define SERVICES_DEFAULT "/etc/rollcall/services.d"
 

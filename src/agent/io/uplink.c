@@ -16,8 +16,8 @@
 #include "agent/io/leases.h"
 #include "base/clock.h"
 #include "base/log.h"
-#include "cli/backoff.h"
-#include "sys/thread.h"
+#include "client/backoff.h"
+#include "platform/sys/thread.h"
 
 #define SHARED_POLL_MS   200  /* how often to ask whether the server still loads the files that are left to it */
 #define LEAVE_TIMEOUT_MS 1000 /* If deregistration times out, the leases are left to expire. */

@@ -3,7 +3,7 @@
 #define CLI_BACKUP_PRIVATE_SETTINGS_H
 
 #include "cli/cli.h"
-#include "servicefile/file.h"
+#include "control/servicefile/file.h"
 
 /* Appends the members "tokens" and "settings" of a backup, each after a comma and only if the server has any. Returns
  * 0, an error of client_call, ERR_NOAUTH or ERR_UNAVAILABLE if the server rejects a request, or ERR_FORMAT. */

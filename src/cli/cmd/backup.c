@@ -14,9 +14,9 @@
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 #include "cli/signals.h"
-#include "servicefile/file.h"
+#include "control/servicefile/file.h"
 
 /* Replaces each byte that is not valid UTF-8 with '?', in place. JSON would replace it with three bytes, and `restore`
  * would then find the reason of a host drain too long. */

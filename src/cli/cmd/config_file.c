@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "config/shared.h"
+#include "platform/config/shared.h"
 
 #define TEXT_MAX (192 * 1024) /* fits in a request */
 #define SPACES   " \t"

@@ -5,8 +5,8 @@
 #include "base/buf.h"
 
 /* Appends the file, where "-" is standard input, to `out`. In a [notify] section, replaces the path in password_file
- * and secret_file with the secret (config/shared.h). A relative path starts at the file's directory. Comments become
- * empty lines, so the server's line numbers are those of the file. Returns 0, or an error with a message. */
+ * and secret_file with the secret (platform/config/shared.h). A relative path starts at the file's directory. Comments
+ * become empty lines, so the server's line numbers are those of the file. Returns 0, or an error with a message. */
 int config_file_read(const char *path, struct buf *out, struct err *e) MUST_CHECK;
 
 #endif

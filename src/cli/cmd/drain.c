@@ -7,7 +7,7 @@
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/instance.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_REASON };
 

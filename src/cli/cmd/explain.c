@@ -7,7 +7,7 @@
 #include "cli/input/instance.h"
 #include "cli/json.h"
 #include "cli/screen.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 static void write_line(const char *indent, const char *text, struct buf *out)
 {

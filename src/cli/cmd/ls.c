@@ -11,7 +11,7 @@
 #include "cli/json.h"
 #include "cli/owners.h"
 #include "cli/screen.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 enum { KEY_HOST = 1, KEY_OVERRIDES };
 

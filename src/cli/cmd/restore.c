@@ -17,7 +17,7 @@
 #include "cli/json.h"
 #include "cli/overrides.h"
 #include "cli/registrar.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 #define LISTED_MAX 20 /* skipped instances listed in text output; JSON output lists all */
 

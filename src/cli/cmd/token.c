@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "access/access.h"
+#include "model/access/access.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "cli/screen.h"

@@ -12,8 +12,8 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
-#include "spec/address.h"
-#include "spec/spec.h"
+#include "model/spec/address.h"
+#include "model/spec/spec.h"
 
 struct balance {
     struct doctor *d;

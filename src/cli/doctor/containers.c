@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "cli/doctor/engines.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 #define RESTART_CONTAINERS "# Containers that are already running need a restart.\n"
 

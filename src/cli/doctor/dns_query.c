@@ -14,7 +14,7 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
-#include "cli/client.h"
+#include "client/client.h"
 #include "dns/name.h"
 #include "dns/wire.h"
 

@@ -17,7 +17,7 @@
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
 #include "cli/screen.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8

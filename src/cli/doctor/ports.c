@@ -4,7 +4,7 @@
 
 #include <ldns/ldns.h>
 
-#include "registry/port_set.h"
+#include "model/registry/port_set.h"
 
 void doctor_ports(struct doctor *d)
 {

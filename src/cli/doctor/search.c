@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cluster_status.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 #define BLANKS          " \t"

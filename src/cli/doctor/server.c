@@ -9,7 +9,7 @@
 #include "base/minmax.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
-#include "cli/server_info.h"
+#include "client/server_info.h"
 
 /* ── server discovery through INFO ── */
 

@@ -9,8 +9,8 @@
 #include <stddef.h>
 
 #include "base/err.h"
-#include "cli/client.h"
-#include "registry/registry.h"
+#include "client/client.h"
+#include "model/registry/registry.h"
 
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */

@@ -17,7 +17,7 @@
 #include "base/clock.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
-#include "cli/backoff.h"
+#include "client/backoff.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"

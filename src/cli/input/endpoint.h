@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "spec/address.h"
+#include "model/spec/address.h"
 
 struct endpoint_operand {
     char address[HOST_NAME_LEN_MAX + 2]; /* as REGISTER takes it; "" for ":PORT" */

@@ -9,7 +9,7 @@
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
 #include "cli/screen.h"
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 #define CANDIDATES_MAX 20 /* listed in an error message */
 

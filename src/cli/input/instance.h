@@ -11,7 +11,7 @@
 #define CLI_INPUT_INSTANCE_H
 
 #include "cli/cli.h"
-#include "spec/address.h"
+#include "model/spec/address.h"
 
 #define INSTANCE_OPERANDS_MAX 3
 

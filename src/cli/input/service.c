@@ -5,8 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "cli/server_info.h"
-#include "spec/spec.h"
+#include "client/server_info.h"
+#include "model/spec/spec.h"
 
 bool service_is_registered(const struct cli *cli, const char *name)
 {

@@ -4,7 +4,7 @@
 #define CLI_INPUT_SERVICE_H
 
 #include "cli/cli.h"
-#include "spec/address.h"
+#include "model/spec/address.h"
 
 struct service_operand {
     char name[HOST_NAME_LEN_MAX + 1];  /* the service */

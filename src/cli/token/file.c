@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "access/access.h"
+#include "model/access/access.h"
 
 static int fail_write(const char *path)
 {

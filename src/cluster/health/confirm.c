@@ -18,8 +18,8 @@
 #include "base/fair.h"
 #include "base/hash.h"
 #include "base/minmax.h"
-#include "core/core.h"
-#include "registry/registry.h"
+#include "control/core/core.h"
+#include "model/registry/registry.h"
 #include "cluster/membership/messages.h"
 
 #define RUNNING_MAX     512  /* Concurrent confirmations of one owner. */

@@ -11,9 +11,9 @@
 #include "cluster/health/confirm.h"
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
-#include "core/core.h"
-#include "registry/cluster/host.h"
-#include "registry/registry.h"
+#include "control/core/core.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/registry.h"
 #include "cluster/membership/messages.h"
 
 #define SCAN_MS        250

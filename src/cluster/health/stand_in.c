@@ -10,10 +10,10 @@
 
 #include "base/fair.h"
 #include "base/minmax.h"
-#include "core/core.h"
-#include "health/budget.h"
-#include "publish/publish.h"
-#include "registry/registry.h"
+#include "control/core/core.h"
+#include "control/health/budget.h"
+#include "nameserver/publish/publish.h"
+#include "model/registry/registry.h"
 
 #define RATE_PERIOD_MS 1000000 /* Probe rates count the probes in this time. */
 #define BUDGET         ((uint64_t)BUDGET_COST_PER_S * RATE_PERIOD_MS / 1000)

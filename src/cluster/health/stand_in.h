@@ -4,7 +4,7 @@
 #define CLUSTER_HEALTH_STAND_IN_H
 
 #include "cluster/health/health.h"
-#include "registry/instance.h"
+#include "model/registry/instance.h"
 
 #define STAND_IN_RANKS 4 /* Classes of instances, which get their token's probe budget in ascending order. */
 

@@ -6,12 +6,12 @@
 #ifndef CLUSTER_IO_MODULE_H
 #define CLUSTER_IO_MODULE_H
 
-#include "core/core.h"
-#include "net/hostnet/hostnet.h"
-#include "net/sockets.h"
-#include "notify/io/module.h"
-#include "protocol/io/module.h"
-#include "sys/module.h"
+#include "control/core/core.h"
+#include "platform/net/hostnet/hostnet.h"
+#include "platform/net/sockets.h"
+#include "control/notify/io/module.h"
+#include "api/resp/io/module.h"
+#include "platform/sys/module.h"
 
 struct local_node;
 

@@ -28,11 +28,11 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/must.h"
-#include "net/dial.h"
-#include "net/listen.h"
-#include "net/sockopt.h"
-#include "net/tls.h"
-#include "protocol/peer_codec.h"
+#include "platform/net/dial.h"
+#include "platform/net/listen.h"
+#include "platform/net/sockopt.h"
+#include "platform/net/tls.h"
+#include "api/resp/peer_codec.h"
 
 #define SLOT_BITS      16
 #define SLOTS_RESERVED 8192

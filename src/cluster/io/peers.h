@@ -1,10 +1,10 @@
-/* Sends requests to other cluster nodes, multiplexed on one persistent connection per node. protocol/peer_codec.h
+/* Sends requests to other cluster nodes, multiplexed on one persistent connection per node. api/resp/peer_codec.h
  * defines the messages.
  *
  *     requests ──► buffered for one iteration ──► peers_flush: one send ──► node
  *     `done` callbacks ◄── replies, in any order ◄───────────────────────────┘
  *
- * The first request opens the connection, on which both processes authenticate with tokens (protocol/peer.h). For one
+ * The first request opens the connection, on which both processes authenticate with tokens (api/resp/peer.h). For one
  * second after a failure, requests to that node fail immediately, so that the caller can take over the leases.
  *
  * PEERS_REQUESTS_MAX and PEERS_OUTPUT_MAX bound the memory use. Control thread only. */
@@ -14,8 +14,8 @@
 #include <ev.h>
 
 #include "base/err.h"
-#include "core/core.h"
-#include "protocol/peer.h"
+#include "control/core/core.h"
+#include "api/resp/peer.h"
 
 #define PEERS_REQUESTS_MAX 65536 /* Maximum pending requests to all nodes together. */
 #define PEERS_PROXIED_MAX  49152 /* The part of them that clients may cause; see cluster_options.max_proxied. */

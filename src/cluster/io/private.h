@@ -6,16 +6,16 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "answer/db/db.h"
+#include "nameserver/answer/db/db.h"
 #include "base/arena.h"
 #include "cluster/cluster.h"
 #include "cluster/io/module.h"
 #include "cluster/io/peers.h"
-#include "etcd/io/client.h"
-#include "etcd/options.h"
-#include "net/listen.h"
-#include "protocol/command.h"
-#include "store/io/sqlite_copy.h"
+#include "platform/etcd/io/client.h"
+#include "platform/etcd/options.h"
+#include "platform/net/listen.h"
+#include "api/resp/command.h"
+#include "control/store/io/sqlite_copy.h"
 
 #define HOST_NAME_SIZE 256 /* Size of a host name, including the NUL. */
 
@@ -54,7 +54,7 @@ struct local_node {
     struct cluster_module_late_deps late; /* Zero until cluster_module_connect. */
     const struct config *server_config;   /* The whole configuration; a reload replaces it. */
     const struct config *initial_config;
-    struct buf digest; /* Of the settings in force (config/digest.h); empty if it must be computed. */
+    struct buf digest; /* Of the settings in force (platform/config/digest.h); empty if it must be computed. */
     struct cluster_role role;
     struct etcd *etcd;
     struct peers *peers;

@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "cluster/io/private.h"
-#include "notify/io/module.h"
-#include "registry/check.h"
+#include "control/notify/io/module.h"
+#include "model/registry/check.h"
 
 #define SUBJECT_MAX       256
 #define PROBE_TIMEOUT_MS  2000

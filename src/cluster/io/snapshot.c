@@ -14,7 +14,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "sys/thread.h"
+#include "platform/sys/thread.h"
 
 #define SLICE       5000
 #define INTERVAL_MS 1000 /* Minimum time between saves. Each instance adds 1 ms. */

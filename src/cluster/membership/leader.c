@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "spec/spec.h"
+#include "model/spec/spec.h"
 
 const struct node *leader_node(const struct membership *m)
 {

@@ -52,7 +52,7 @@ struct node {
     bool was_reached;       /* It has replied to such a ping, and the other nodes have not been informed yet. */
     char forget_mark[PEER_TOKEN_MAX]; /* See store/forget.c; "" if there is none. */
     bool is_forgotten;                /* By that mark, the node is gone on purpose, or its current process will go. */
-    char *digest;                     /* Its settings that should agree (config/digest.h), or NULL; owned. */
+    char *digest;                     /* Its settings that should agree (platform/config/digest.h), or NULL; owned. */
     struct heartbeat heartbeat;
     char name[];
 };

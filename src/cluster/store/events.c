@@ -15,7 +15,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
-#include "registry/setting/value.h"
+#include "model/registry/setting/value.h"
 
 /* State shared by the events of one etcd revision. A resync knows only the revision and the position. */
 struct transaction {

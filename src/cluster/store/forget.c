@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "notify/senders.h"
+#include "control/notify/senders.h"
 
 #define NO_PROCESS "-"
 #define RETRY_MS   5000

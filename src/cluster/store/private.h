@@ -49,7 +49,7 @@
 #include "cluster/store/updates.h"
 #include "cluster/store/transaction.h"
 #include "cluster/store/writes.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 
 struct adoption {
     uint64_t usable_ms;    /* When etcd was last usable. */
@@ -162,7 +162,7 @@ void forget_begin(struct cluster_store *s);
 
 /* ── kv.c ── */
 #define KV_REACHED KV_ANY_NODE_PREFIX "reached/" /* + NODE: a write shows that a peer has just reached that node. */
-#define KV_DIGEST  KV_ANY_NODE_PREFIX "digest/"  /* + NODE: the digest of that node's settings (config/digest.h). */
+#define KV_DIGEST  KV_ANY_NODE_PREFIX "digest/"  /* + NODE: its settings' digest (platform/config/digest.h). */
 
 bool cluster_kv_is_queued(const struct cluster_store *s, const char *key); /* This node has an uncommitted value. */
 int cluster_kv_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */

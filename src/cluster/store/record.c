@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "cluster/fields.h"
-#include "registry/cluster/host.h"
-#include "registry/registry.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/registry.h"
 
 #define NUMBER_SIZE sizeof("65535")
 #define VALUE_MAX   (1024 * 1024) /* Larger than any value that the highest configurable limits allow. */

@@ -9,7 +9,7 @@
  *     port 8080
  *     weight 5                defaults: weight 1, priority 0, no lease (permanent), draining 0, passed 0
  *     lease_ms 30000
- *                             an empty line, then the attributes as in spec/spec_text.h
+ *                             an empty line, then the attributes as in model/spec/spec_text.h
  *     tag blue
  *
  * A re-registration block (DEREGISTER ... HOLD) has no owner or address, but `blocked_until_ms` on the wall clock. */
@@ -21,9 +21,9 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "registry/store.h"
-#include "spec/spec.h"
-#include "spec/spec_text.h"
+#include "model/registry/store.h"
+#include "model/spec/spec.h"
+#include "model/spec/spec_text.h"
 
 #define RECORD_PATH_MAX (SERVICE_NAME_MAX + 1 + INSTANCE_ID_MAX + 1) /* Includes the NUL. */
 

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "registry/setting/value.h"
+#include "model/registry/setting/value.h"
 
 #define REWRITE_MS 1000 /* Interval between attempts to write a lost setting. */
 

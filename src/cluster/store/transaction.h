@@ -3,7 +3,7 @@
 #define CLUSTER_STORE_TRANSACTION_H
 
 #include "cluster/store/writes.h"
-#include "etcd/etcd.h"
+#include "platform/etcd/etcd.h"
 
 #define BATCH_OPS 100 /* Writes and barriers per transaction. With three more, must fit ETCD_TXN_OPS. */
 

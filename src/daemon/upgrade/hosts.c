@@ -21,7 +21,7 @@
 
 #include "base/log.h"
 #include "daemon/server.h"
-#include "forward/io/module.h"
+#include "nameserver/forward/io/module.h"
 
 #define FORMAT_NAME     "rollcall-resolver-cache"
 #define FORMAT_VERSION  1

@@ -15,9 +15,9 @@
 
 #include "base/log.h"
 #include "daemon/server.h"
-#include "http/options.h"
-#include "sys/privileges.h"
-#include "sys/sd_notify.h"
+#include "api/http/options.h"
+#include "platform/sys/privileges.h"
+#include "platform/sys/sd_notify.h"
 
 /* Waits for the next message. A refusal of the old process becomes an error with its reason. */
 static int receive_reply(struct incoming_upgrade *u, struct handover_message *m, struct err *e)

@@ -25,8 +25,8 @@
 #include "base/minmax.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
-#include "nameserver/module.h"
-#include "sys/sd_notify.h"
+#include "nameserver/workers/module.h"
+#include "platform/sys/sd_notify.h"
 
 #define TAKEOVER_TIMEOUT_MS 60000 /* long enough to load a million instances from a slow disk */
 #define DRAIN_TIMEOUT_MS    5000

@@ -19,7 +19,7 @@
 
 #include <ev.h>
 
-#include "registry/store.h"
+#include "model/registry/store.h"
 
 struct server;
 

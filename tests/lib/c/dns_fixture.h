@@ -12,9 +12,9 @@
 #ifndef TESTS_LIB_C_DNS_FIXTURE_H
 #define TESTS_LIB_C_DNS_FIXTURE_H
 
-#include "answer/answer.h"
-#include "publish/publish.h"
-#include "registry/registry.h"
+#include "nameserver/answer/answer.h"
+#include "nameserver/publish/publish.h"
+#include "model/registry/registry.h"
 
 #define DNS_FIXTURE_DOMAINS  4
 #define DNS_FIXTURE_START_MS 100000

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "http/cache.h"
-#include "http/consul/ids.h"
-#include "publish/private.h"
+#include "api/http/cache.h"
+#include "api/http/consul/ids.h"
+#include "nameserver/publish/private.h"
 
 #define REQUEST_ID 1
 

@@ -8,10 +8,10 @@
 #ifndef TESTS_LIB_C_HTTP_FIXTURE_H
 #define TESTS_LIB_C_HTTP_FIXTURE_H
 
-#include "querylog/querylog.h"
-#include "http/http.h"
-#include "http/waiters.h"
-#include "notify/alert_event.h"
+#include "nameserver/querylog/querylog.h"
+#include "api/http/http.h"
+#include "api/http/waiters.h"
+#include "control/notify/alert_event.h"
 
 struct http_fixture {
     struct registry_options options;

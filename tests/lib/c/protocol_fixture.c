@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "protocol/listing.h"
-#include "publish/resolve.h"
+#include "api/resp/listing.h"
+#include "nameserver/publish/resolve.h"
 
 #define STEP_MS        100
 #define LINE_MAX_BYTES 65536

@@ -8,12 +8,12 @@
 #ifndef TESTS_LIB_C_PROTOCOL_FIXTURE_H
 #define TESTS_LIB_C_PROTOCOL_FIXTURE_H
 
-#include "querylog/querylog.h"
-#include "notify/notify.h"
-#include "protocol/command.h"
-#include "protocol/reply_fifo.h"
-#include "protocol/watch.h"
-#include "resolver/instances.h"
+#include "nameserver/querylog/querylog.h"
+#include "control/notify/notify.h"
+#include "api/resp/command.h"
+#include "api/resp/reply_fifo.h"
+#include "api/resp/watch.h"
+#include "nameserver/hostnames/instances.h"
 
 struct protocol_fixture {
     struct registry_options options;

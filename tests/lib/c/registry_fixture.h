@@ -41,7 +41,7 @@
 #define TESTS_LIB_C_REGISTRY_FIXTURE_H
 
 #include "base/buf.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 
 #define REGISTRY_FIXTURE_SECTIONS 8
 #define REGISTRY_FIXTURE_OWNERS   4
@@ -69,7 +69,7 @@ struct registry_fixture {
     struct owner owners[REGISTRY_FIXTURE_OWNERS]; /* The other nodes, in cluster mode. */
     int owner_code; /* Result that other nodes return for proxied requests; ERR_UNAVAILABLE makes them unreachable. */
     struct effects effects;
-    void (*change)(const struct effect *change); /* Optional callback for each registry change, as in core/core.h. */
+    void (*change)(const struct effect *change); /* Optional; gets each registry change, as in control/core/core.h. */
     struct buf out;
     bool is_quiet;
     /* If set, each registry step is repeated with successive allocations failing until it succeeds. Requires

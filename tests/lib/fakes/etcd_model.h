@@ -1,7 +1,7 @@
 /* A simulated etcd v3 cluster on virtual time, with multiple clients and fault injection. It implements struct
- * etcd_vtable (etcd/etcd.h), and the same conformance tests run against it and a real etcd. Each request and response
- * has its own random delay and may be lost. A write can therefore commit without the client learning of it, or seconds
- * after the client has timed out.
+ * etcd_vtable (platform/etcd/etcd.h), and the same conformance tests run against it and a real etcd. Each request and
+ * response has its own random delay and may be lost. A write can therefore commit without the client learning of it, or
+ * seconds after the client has timed out.
  *
  *     struct etcd_model *m = etcd_model_new(&time, 3, seed);
  *     struct etcd *e = etcd_model_connect(m, &host);      // one client per simulated process
@@ -12,7 +12,7 @@
 #ifndef TESTS_LIB_FAKES_ETCD_MODEL_H
 #define TESTS_LIB_FAKES_ETCD_MODEL_H
 
-#include "etcd/etcd.h"
+#include "platform/etcd/etcd.h"
 #include "tests/lib/c/virtual_time.h"
 #include "tests/lib/fakes/etcd_store.h"
 

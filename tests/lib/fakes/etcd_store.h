@@ -5,7 +5,7 @@
 #define TESTS_LIB_FAKES_ETCD_STORE_H
 
 #include "base/arena.h"
-#include "etcd/etcd.h"
+#include "platform/etcd/etcd.h"
 
 struct etcd_change {
     struct etcd_kv kv; /* For a delete, only the key and mod_revision are set. */

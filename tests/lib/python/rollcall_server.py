@@ -56,7 +56,7 @@ class Server:
             self.write(name, text)
         if config is not None:
             self.write("rollcalld.conf", config.replace("{directory}", self.directory))
-        # In strict mode, a system call that src/sys/sandbox.c does not allow is logged and terminates the server.
+        # In strict mode, a system call that the sandbox does not allow is logged and terminates the server.
         wanted = {"server.sandbox": "strict",
                   "registry.lease_default": f"{LEASE_S}s"}
         uses_sqlite = (options or {}).get("store.type") == "sqlite"

@@ -1,5 +1,5 @@
 """Edits the SQLite file of a stopped server such that its checksums and totals stay valid. This is a second
-implementation of src/store/io/sqlite_table.c, so the tests that use it also notice a change of the format."""
+implementation of src/control/store/io/sqlite_table.c, so the tests that use it also notice a change of the format."""
 
 import contextlib
 import sqlite3

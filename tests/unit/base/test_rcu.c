@@ -1,6 +1,6 @@
 /* Tests RCU grace periods: a retired object is freed exactly when no reader can still reference it, and a stalled
- * reader pins only a bounded amount of memory. Readers are simulated on one thread; tests/unit/publish/test_threads.c
- * uses real threads. */
+ * reader pins only a bounded amount of memory. Readers are simulated on one thread;
+ * tests/unit/nameserver/publish/test_threads.c uses real threads. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "registry/registry.h"
-#include "spec/spec.h"
+#include "model/registry/registry.h"
+#include "model/spec/spec.h"
 #include "tests/lib/c/heap.h"
 
 #define BOOT_MS 1000

@@ -4,7 +4,7 @@
 #ifndef TESTS_UNIT_CLUSTER_ETCD_SHIM_H
 #define TESTS_UNIT_CLUSTER_ETCD_SHIM_H
 
-#include "etcd/etcd.h"
+#include "platform/etcd/etcd.h"
 
 struct etcd_shim {
     struct etcd etcd; /* The interface passed to the node. Must be the first member. */

@@ -19,7 +19,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "cluster/io/peers.h"
-#include "registry/check.h"
+#include "model/registry/check.h"
 #include "tests/lib/c/heap.h"
 
 #define LOCAL_TOKEN "0123456789abcdef0123456789abcdef"

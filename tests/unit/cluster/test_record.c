@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "cluster/store/record.h"
-#include "registry/registry.h"
+#include "model/registry/registry.h"
 #include "tests/lib/c/heap.h"
 
 #define WALL_MS UINT64_C(1700000000000)

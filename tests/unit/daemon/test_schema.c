@@ -8,11 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "config/option.h"
+#include "platform/config/option.h"
 #include "daemon/schema.h"
-#include "etcd/options.h"
-#include "http/options.h"
-#include "store/options.h"
+#include "platform/etcd/options.h"
+#include "api/http/options.h"
+#include "control/store/options.h"
 #include "tests/lib/c/source_file.h"
 
 #define BUILT_WITH "not available, because rollcalld was built with "

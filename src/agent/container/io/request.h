@@ -3,7 +3,7 @@
 #define AGENT_CONTAINER_IO_REQUEST_H
 
 #include "agent/container/objects.h"
-#include "net/curl_loop.h"
+#include "platform/net/curl_loop.h"
 
 #define ENGINE_PATH_MAX 768
 

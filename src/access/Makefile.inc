@@ -1,2 +1,0 @@
-noinst_LIBRARIES += libaccess.a
-libaccess_a_SOURCES = src/access/access.h src/access/tokens.c

@@ -1,0 +1,612 @@
+/* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it.
+ *
+ * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
+ * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */
+#include "api/explain/explain.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/duration.h"
+#include "base/minmax.h"
+#include "base/text/nearest.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/port_set.h"
+
+#define AGE_TEXT_MAX   (sizeof("for at least ") + DURATION_TEXT_MAX)
+#define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
+#define CANDIDATES_MAX 10000             /* names compared with a mistyped one */
+#define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
+
+struct explanation {
+    const struct explain_request *rq;
+    struct writer *w;
+    struct publish_lookup match;
+    const struct service *service;              /* also set if only the tag or instance ID is unknown */
+    unsigned n_registered, n_served, n_expired; /* instances of the name */
+    unsigned lowest_priority;                   /* the lowest value among the served instances */
+    bool serves_all;                            /* The name returns its instances whatever their state. */
+};
+
+/* One element of the member "instances". */
+struct explain_row {
+    const char *id, *state;
+    const char *reason; /* may be "" */
+    const char *source; /* NULL if unknown */
+    bool is_served;
+    uint64_t since_us;
+    bool is_exact;     /* false if the state may have begun before since_us */
+    bool has_vanished; /* `state` names the event that removed the instance */
+};
+
+/* ── instances ── */
+
+/* Returns true if an adaptive health check of the instance is failing, but may not remove it quickly, because too few
+ * other instances would remain. */
+static bool is_kept_despite_failures(const struct instance *i)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_spec *spec = &i->checks->specs[k];
+        const struct check_state *c = &i->checks->states[k];
+        bool is_failing = spec->is_adaptive && !spec->has_tag && c->fall > 0;
+        if (is_failing && !instance_may_fail_fast(i, check_failure_kind(c->output)))
+            return true;
+    }
+    return false;
+}
+
+/* Says why a drained instance is drained, if that is because of its host. Otherwise returns "". */
+static const char *drain_reason_of(const struct instance *i, char buffer[TEXT_MAX])
+{
+    const char *reason = instance_drain_reason(i);
+    if (reason == NULL)
+        return "";
+    if (reason[0] == '\0')
+        reason = "no reason given";
+    snprintf(buffer, TEXT_MAX, "its host is drained; %s", reason);
+    return buffer;
+}
+
+/* Says why the instance's host name has no address. The result may point into `buffer`. */
+static const char *unresolved_reason_of(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
+{
+    const char *error = host_instances_error(x->rq->host_instances, i);
+    if (error == NULL)
+        return "its host name has no address";
+    snprintf(buffer, TEXT_MAX, "its host name has no address; %s", error);
+    return buffer;
+}
+
+/* Says which limit the search for an alias's addresses has reached. Returns `buffer`. */
+static const char *incomplete_reason_of(const char *limit, char buffer[TEXT_MAX])
+{
+    snprintf(buffer, TEXT_MAX, "its addresses may be incomplete; %s", limit);
+    return buffer;
+}
+
+static bool is_active_alert(const struct alert_event *alert)
+{
+    return alert != NULL && alert_kind_is_failure(alert->kind);
+}
+
+/* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
+ * `buffer`. */
+static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
+                             char buffer[TEXT_MAX])
+{
+    if (i->state == STATE_HELD)
+        return "its health changes too often";
+    if (i->state == STATE_LOST)
+        return "its lease was not renewed";
+    if (i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE)
+        return drain_reason_of(i, buffer);
+    if (i->is_unresolved)
+        return unresolved_reason_of(x, i, buffer);
+    if (i->state == STATE_STARTING)
+        return "its checks have not passed yet";
+    bool is_standby = instance_is_healthy(i) && instance_priority(i) > x->lowest_priority;
+    if (is_standby && !x->match.is_peers)
+        return "standby, because another instance has a lower priority value";
+    if (is_kept_despite_failures(i))
+        return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
+    if (instance_has_lost_address(i, i->spec))
+        return LOST_ADDRESS_REASON;
+    const char *limit = host_instances_limit(x->rq->host_instances, i);
+    if (limit != NULL && i->state == STATE_PASSING)
+        return incomplete_reason_of(limit, buffer);
+    if (i->state == STATE_PASSING && is_active_alert(alert))
+        return "it is in a crash loop, so its alert remains until five minutes after the last crash";
+    /* If another node runs the checks, only the alert has their output. */
+    bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
+    if (!has_results && alert != NULL)
+        return alert->reason;
+    return checks_reason(i->checks, buffer);
+}
+
+/* Writes when the row's state began, such as "for at least 5m" or "40s ago". */
+static void format_age(const struct explanation *x, const struct explain_row *row, char out[AGE_TEXT_MAX])
+{
+    uint64_t age_ms = 0;
+    if (x->rq->time->wall_us > row->since_us)
+        age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
+    char duration[DURATION_TEXT_MAX];
+    duration_format_approx(age_ms, duration);
+    if (row->has_vanished)
+        snprintf(out, AGE_TEXT_MAX, "%s ago", duration);
+    else if (row->is_exact)
+        snprintf(out, AGE_TEXT_MAX, "for %s", duration);
+    else
+        snprintf(out, AGE_TEXT_MAX, "for at least %s", duration);
+}
+
+/* Writes a row, with a text such as "web-1 is excluded, critical for at least 5m: connection refused". */
+static void write_row(struct explanation *x, const struct explain_row *row)
+{
+    char subject[INSTANCE_ID_MAX + SOURCE_MAX + sizeof(" ()")];
+    if (row->source != NULL)
+        snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
+    else
+        snprintf(subject, sizeof(subject), "%s", row->id);
+    char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
+    format_age(x, row, age);
+    const char *verdict = row->is_served ? "served" : "excluded";
+    const char *colon = row->reason[0] != '\0' ? ": " : "";
+    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.160s", subject, verdict, row->state, age, colon, row->reason);
+    writer_open_map(x->w, NULL);
+    writer_text(x->w, "id", row->id);
+    writer_text(x->w, "state", row->state);
+    writer_bool(x->w, "served", row->is_served);
+    writer_number(x->w, "since_us", row->since_us);
+    writer_text(x->w, "source", row->source);
+    writer_text(x->w, "text", text);
+    writer_close_map(x->w);
+}
+
+/* Returns true if DNS responses for the name include the instance. They never do if static zone data shadows the name.
+ * A name that ignores health (serves_all) includes every instance that has an address. */
+static bool is_in_responses(const struct explanation *x, const struct instance *i)
+{
+    if (x->match.is_static)
+        return false;
+    if (x->serves_all)
+        return !i->is_unresolved;
+    return instance_is_served(i);
+}
+
+/* Returns true if the change, which may be NULL, concerns this instance. */
+static bool is_about(const struct change *change, const struct instance *i)
+{
+    if (change == NULL || change->setting != NULL)
+        return false;
+    return label_equal(change->service, i->service->name) && label_equal(change->id, i->spec->id);
+}
+
+/* Writes the row of a registered instance, with the time at which its state began. That is the time of its active
+ * alert, or else of its latest change, or else of its registration. If the change log has dropped that change, the time
+ * of the log's next entry is shown as a lower bound of the age. */
+static void write_instance(struct explanation *x, const struct instance *i)
+{
+    const struct loop_time *time = x->rq->time;
+    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
+    const struct change *change = changelog_after(x->rq->changelog, i->revision - 1);
+    char reason[TEXT_MAX], source[SOURCE_MAX + 1];
+    struct explain_row row = {
+        .id = i->spec->id,
+        .state = instance_state_name(i->state),
+        .reason = reason_of(x, i, alert, reason),
+        .source = registry_source(x->rq->registry, i, source),
+        .is_served = is_in_responses(x, i),
+        .is_exact = is_about(change, i) && change->old_state != i->state,
+    };
+    bool has_failed = i->state != STATE_STARTING && !instance_state_is_served(i->state);
+    if (has_failed && is_active_alert(alert))
+        row.since_us = alert->wall_us;
+    else if (change != NULL)
+        row.since_us = change->wall_us;
+    else
+        row.since_us = time->wall_us - (time->now_ms - i->registered_ms) * 1000;
+    write_row(x, &row);
+}
+
+/* Sets n_registered, n_served, lowest_priority and serves_all in `x` from the instances of the name. Returns the number
+ * of healthy instances. */
+static unsigned count_instances(struct explanation *x)
+{
+    unsigned n_healthy = 0;
+    struct publish_lookup at = x->match;
+    for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at)) {
+        x->n_registered++;
+        if (instance_is_healthy(i))
+            n_healthy++;
+        if (!instance_is_served(i))
+            continue;
+        x->n_served++;
+        if (instance_priority(i) < x->lowest_priority)
+            x->lowest_priority = instance_priority(i);
+    }
+    bool has_none_to_serve = x->n_registered > 0 && x->n_served == 0;
+    bool is_fallback = has_none_to_serve && x->service->policy.on_empty == ON_EMPTY_ALL;
+    x->serves_all = x->match.is_id || x->match.is_peers || is_fallback;
+    return n_healthy;
+}
+
+/* Writes the first `count` healthy or unhealthy instances of the name. */
+static void write_by_health(struct explanation *x, bool is_healthy, unsigned count)
+{
+    struct publish_lookup at = x->match;
+    while (count > 0) {
+        const struct instance *i = publish_lookup_next(&at);
+        if (i == NULL)
+            return;
+        if (instance_is_healthy(i) == is_healthy) {
+            write_instance(x, i);
+            count--;
+        }
+    }
+}
+
+/* Says why an instance left the registry without deregistering, given its latest event. */
+static const char *vanishing_reason(const struct alert_event *event)
+{
+    if (event->kind == ALERT_EXPIRED)
+        return "its lease was not renewed";
+    if (event->kind == ALERT_CRASHED)
+        return "its process ended unexpectedly";
+    if (event->reason[0] != '\0')
+        return event->reason;
+    return "its checks failed for too long";
+}
+
+/* Writes a row for each of the first ROWS_MAX instances of the service that left the registry without deregistering,
+ * and counts all of them in x->n_expired. Does nothing if the name has no service label (match.owner). */
+static void write_vanished(struct explanation *x)
+{
+    if (x->match.owner[0] == '\0')
+        return;
+    struct alert *at = NULL;
+    for (;;) {
+        const struct alert_event *event = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at);
+        if (event == NULL)
+            return;
+        x->n_expired++;
+        if (x->n_expired > ROWS_MAX)
+            continue;
+        const struct explain_row row = {.id = event->subject,
+                                        .state = alert_kind_name(event->kind),
+                                        .reason = vanishing_reason(event),
+                                        .since_us = event->wall_us,
+                                        .has_vanished = true};
+        write_row(x, &row);
+    }
+}
+
+/* Writes the member "instances", and sets the counts in `x`. Unhealthy instances come first, so that the limit does not
+ * hide them. */
+static void write_instances(struct explanation *x)
+{
+    unsigned n_healthy = count_instances(x);
+    unsigned n_unhealthy_rows = MIN(x->n_registered - n_healthy, ROWS_MAX);
+    unsigned n_healthy_rows = MIN(n_healthy, ROWS_MAX - n_unhealthy_rows);
+    writer_open_array(x->w, "instances");
+    write_by_health(x, false, n_unhealthy_rows);
+    write_by_health(x, true, n_healthy_rows);
+    write_vanished(x);
+    writer_close_array(x->w);
+}
+
+/* ── sentences ── */
+
+static void add_sentence(struct explanation *x, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Appends a formatted sentence to the open array "explanation". */
+static void add_sentence(struct explanation *x, const char *fmt, ...)
+{
+    char text[TEXT_MAX];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof(text), fmt, args);
+    va_end(args);
+    writer_text(x->w, NULL, text);
+}
+
+/* Returns a service that the client may read and whose name is similar to the one asked for, or NULL. Also considers
+ * services whose last instance left without deregistering. */
+static const char *find_similar_service(const struct explanation *x)
+{
+    const struct explain_request *rq = x->rq;
+    if (x->match.owner[0] == '\0')
+        return NULL;
+    struct nearest near;
+    nearest_init(&near, x->match.owner);
+    size_t n_candidates = 0;
+    for (const struct service *s = registry_each(rq->registry, NULL); s != NULL; s = registry_each(rq->registry, s)) {
+        if (!access_allows(rq->client, RIGHT_READ, s->name))
+            continue;
+        nearest_offer(&near, s->name);
+        n_candidates++;
+        if (n_candidates == CANDIDATES_MAX)
+            break;
+    }
+    struct alert *at = NULL;
+    for (;;) {
+        const struct alert_event *down = alert_next_vanished(rq->alerts, rq->client, NULL, &at);
+        if (down == NULL)
+            break;
+        nearest_offer(&near, down->service);
+    }
+    return nearest_best(&near);
+}
+
+/* Returns true if the service or any of its instances has a check with tag=, which decides a tag instead of health. */
+static bool has_tag_check(const struct service *s)
+{
+    if (s->policy.check != NULL && s->policy.check->has_tag)
+        return true;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        for (size_t k = 0; k < i->spec->n_checks; k++)
+            if (i->spec->more->checks[k].has_tag)
+                return true;
+    return false;
+}
+
+/* Explains a name whose service exists, but whose tag, instance ID or port name matches no instance. */
+static void describe_unknown_label(struct explanation *x)
+{
+    const char *name = x->service->name;
+    add_sentence(x, "The service %s has no instance with this tag, ID or port name.", name);
+    if (has_tag_check(x->service))
+        add_sentence(x, "A check with tag= gives its tag only while it passes; `rollcall ls %s` shows the results.",
+                     name);
+}
+
+/* Returns true if the name has a service, but static data or a dot in the service's name keeps it out of DNS. */
+static bool is_unpublished(const struct explanation *x)
+{
+    if (x->service == NULL)
+        return false;
+    return x->service->is_hidden || (x->match.is_static && x->n_registered > 0);
+}
+
+static bool has_only_expired_instances(const struct explanation *x)
+{
+    return x->n_expired > 0 && (x->service == NULL || x->service->n_registered == 0);
+}
+
+/* Adds a sentence that says what the name refers to. `name` is that of the service, which may not exist. */
+static void describe_match(struct explanation *x, const char *name)
+{
+    const char *label = x->match.label;
+    const char *plural = x->n_registered == 1 ? "" : "s";
+    const char *with = label[0] != '\0' ? " with " : "";
+    if (!x->match.is_local)
+        add_sentence(x, "The name is outside this server's domains.");
+    else if (is_unpublished(x) && strchr(name, '.') != NULL)
+        add_sentence(x, "This name of the service %s is not published, because the service's name contains a dot.",
+                     name);
+    else if (is_unpublished(x))
+        add_sentence(x, "This name of the service %s is not published, because the zone file shadows it.", name);
+    else if (x->match.is_static)
+        add_sentence(x, "The name is defined by static zone data.");
+    else if (has_only_expired_instances(x))
+        add_sentence(x, "The service %s is down: no instance is registered, and %u expired or crashed.", name,
+                     x->n_expired);
+    else if (x->match.is_id)
+        add_sentence(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label,
+                     name);
+    else if (x->match.is_peers)
+        add_sentence(x,
+                     "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
+                     x->n_registered, plural, name, with, label);
+    else if (x->serves_all)
+        add_sentence(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
+    else if (x->match.service != NULL)
+        add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n_registered, plural, name,
+                     with, label, x->n_served);
+    else if (x->service != NULL)
+        describe_unknown_label(x);
+    else if (!access_allows(x->rq->client, RIGHT_READ, x->match.owner))
+        add_sentence(x,
+                     "No static record has this name, but a wildcard, delegation or DNAME may cover it, or a service "
+                     "that the token may not read.");
+    else if (x->match.may_be_covered)
+        add_sentence(
+            x,
+            "No registered instance or static record has this name, but a wildcard, delegation or DNAME may cover it.");
+    else
+        add_sentence(x, "No registered instance or static record has this name.");
+}
+
+/* Adds the sentences for any name except the reverse name of a registered address: what it refers to, and then a
+ * similar name if it may be mistyped, or a note if the service is in protection mode. */
+static void describe_name(struct explanation *x)
+{
+    if (x->service == NULL) {
+        describe_match(x, x->match.owner);
+        if (x->match.is_static || x->n_expired > 0)
+            return;
+        const char *similar = find_similar_service(x);
+        if (similar != NULL)
+            add_sentence(x, "Did you mean %s?", similar);
+        return;
+    }
+    describe_match(x, x->service->name);
+    bool depends_on_health = !x->match.is_id && !x->match.is_peers;
+    if (x->service->is_protected && depends_on_health)
+        add_sentence(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
+}
+
+/* Adds sentences that say why responses omit addresses, and that all.NAME has them all. */
+static void describe_balancing(struct explanation *x, const char *name)
+{
+    enum answer_mode mode = service_answer_mode(x->service);
+    if (mode == ANSWER_AUTO)
+        add_sentence(x, "The weights are unequal, so A and AAAA responses omit addresses to keep the shares.");
+    else
+        add_sentence(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
+                     answer_mode_names[mode]);
+    add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
+}
+
+/* Says where the data comes from on a cluster node that has lost etcd. */
+static void describe_outage(struct explanation *x)
+{
+    const struct node_list *nodes = x->rq->nodes;
+    if (nodes == NULL || !nodes->lacks_etcd)
+        return;
+    if (nodes->relay != NULL)
+        add_sentence(x, "This node cannot use etcd, and receives changes through the node %s.", nodes->relay->name);
+    else
+        add_sentence(x, "This node cannot use etcd and has found no peer that can, so its data may be out of date.");
+}
+
+/* Writes the member "explanation". Needs the counts from write_instances. */
+static void write_sentences(struct explanation *x, const char *full_name, const char *const notes[2])
+{
+    writer_open_array(x->w, "explanation");
+    for (size_t k = 0; k < x->match.n_at_address; k++) {
+        const struct instance *i = x->match.at_address[k];
+        add_sentence(x, "The instance %s of %s is registered at this address.", i->spec->id, i->service->name);
+    }
+    if (x->match.n_at_address == 0)
+        describe_name(x);
+    if (x->match.is_balanced)
+        describe_balancing(x, full_name);
+    if (x->n_registered > ROWS_MAX || x->n_expired > ROWS_MAX)
+        add_sentence(x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
+    describe_outage(x);
+    for (size_t k = 0; k < 2; k++)
+        if (notes[k] != NULL)
+            writer_text(x->w, NULL, notes[k]);
+    writer_close_array(x->w);
+}
+
+/* ── the whole explanation ── */
+
+/* Returns the service with this name if it exists and the client may read it, or else NULL. */
+static const struct service *readable_service(const struct explain_request *rq, const char *name)
+{
+    if (!access_allows(rq->client, RIGHT_READ, name))
+        return NULL;
+    return registry_service(rq->registry, name);
+}
+
+/* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
+ * or ends with a service that is registered or has an alert. Only services that the client may read count. */
+static bool is_relative(const struct explain_request *rq, const char *text)
+{
+    const char *dot = strrchr(text, '.');
+    if (dot == NULL || readable_service(rq, text) != NULL)
+        return true;
+    const char *last_label = dot + 1;
+    if (last_label[0] == '_' || readable_service(rq, last_label) != NULL)
+        return true;
+    if (!access_allows(rq->client, RIGHT_READ, last_label))
+        return false;
+    return service_name_check(last_label, NULL) == 0 && alert_latest(rq->alerts, last_label, NULL) != NULL;
+}
+
+/* Sets x->match for `name`, the parsed form of `text`. If the name is relative and outside the local domains, appends
+ * the first domain to `name` and looks that up instead. Returns 0 or ERR_NOMEM. */
+static int look_up(struct explanation *x, const char *text, struct dns_name *name)
+{
+    int rc = publish_lookup(x->rq->publisher, name, &x->match);
+    if (x->match.is_local || !is_relative(x->rq, text))
+        return rc;
+    const struct dns_name *apex = publish_domain_at(x->rq->publisher, 0);
+    if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
+        return rc;
+    memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
+    name->len += apex->len - 1;
+    return publish_lookup(x->rq->publisher, name, &x->match);
+}
+
+/* Removes from the match all that depends on services that the client may not read. */
+static void hide_unreadable(const struct access_client *c, struct publish_lookup *match)
+{
+    size_t n_readable = 0;
+    for (size_t i = 0; i < match->n_at_address; i++)
+        if (access_allows(c, RIGHT_READ, match->at_address[i]->service->name))
+            match->at_address[n_readable++] = match->at_address[i];
+    match->n_at_address = n_readable;
+    if (match->service != NULL && !access_allows(c, RIGHT_READ, match->service->name))
+        publish_lookup_drop_service(match);
+}
+
+/* Returns the service that the name matches, or else the one called `text`, or else the one in the name's service label
+ * (match.owner), as when only the tag or instance ID is unknown. Returns NULL if there is none to read. */
+static const struct service *find_service(const struct explanation *x, const char *text)
+{
+    if (x->match.service != NULL)
+        return x->match.service;
+    const struct service *named = readable_service(x->rq, text);
+    if (named != NULL)
+        return named;
+    return readable_service(x->rq, x->match.owner);
+}
+
+/* Writes the member "warnings". It has one entry if the name has address records of instances whose ports differ, and
+ * is otherwise empty. */
+static void write_warnings(struct explanation *x, const struct dns_name *name)
+{
+    bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';
+    writer_open_array(x->w, "warnings");
+    if (x->match.service != NULL && !x->match.is_static && !is_srv_only) {
+        struct port_set ports = {.n = 0};
+        struct publish_lookup at = x->match;
+        for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at))
+            port_set_add(&ports, i->spec->port);
+        char warning[PORT_SET_TEXT_MAX];
+        if (port_set_warning(&ports, x->match.service->name, warning))
+            writer_text(x->w, NULL, warning);
+    }
+    writer_close_array(x->w);
+}
+
+/* Returns true if the name is in the client's scope or belongs to the zone data. Needs hide_unreadable first. */
+static bool may_explain(const struct explanation *x)
+{
+    if (x->service != NULL || x->match.n_at_address > 0)
+        return true;
+    if (x->match.is_static || x->match.has_static_owner)
+        return true;
+    bool has_owner = x->match.owner[0] != '\0';
+    return access_allows(x->rq->client, RIGHT_READ, has_owner ? x->match.owner : NULL);
+}
+
+/* Returns ERR_NOPERM with a message for the name `text`, which may be a mistyped name in the client's scope. */
+static int deny(const struct explanation *x, const char *text, struct err *e)
+{
+    const char *token = access_name(x->rq->client);
+    const char *similar = find_similar_service(x);
+    if (similar != NULL)
+        return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; did you mean %s?", token, text, similar);
+    return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\": it is not a name of the token's services",
+                   token, text);
+}
+
+int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
+                 struct err *e)
+{
+    struct dns_name name;
+    if (dns_name_parse(text, &name, e) != 0)
+        return ERR_BADARG;
+    dns_name_fold_exact(&name);
+    struct explanation x = {.rq = rq, .w = w, .lowest_priority = UINT16_MAX};
+    (void)publish_strip_own_subdomain(rq->publisher, &name);
+    if (look_up(&x, text, &name) != 0)
+        w->out->failed = true;
+    hide_unreadable(rq->client, &x.match);
+    x.service = find_service(&x, text);
+    if (!may_explain(&x))
+        return deny(&x, text, e);
+
+    char full_name[DNS_NAME_TEXT_MAX];
+    writer_text(w, "name", dns_name_text(name.wire, full_name));
+    writer_bool(w, "balanced", x.match.is_balanced);
+    write_instances(&x);
+    write_sentences(&x, full_name, notes);
+    write_warnings(&x, &name);
+    writer_close_map(w);
+    if (w->out->failed)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
+}

@@ -1,0 +1,222 @@
+/* GET /v1/agent/...: reports the instances that were registered at this node. Each node of a cluster acts as a
+ * separate Consul agent. */
+#include "api/http/consul/consul.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/hash.h"
+#include "api/http/consul/handlers.h"
+
+/* ── services ── */
+
+static void write_service_members(struct json *j, const struct instance *i)
+{
+    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    json_text(j, "ID", http_service_id(i, id));
+    json_text(j, "Service", i->service->name);
+    consul_write_tags(j, "Tags", i);
+    consul_write_meta(j, "Meta", i, false);
+    json_uint(j, "Port", i->spec->port);
+    /* Nomad registers a service without a port again and again unless its address is empty. */
+    if (spec_meta(i->spec, META_NO_ADDRESS) != NULL)
+        json_text(j, "Address", "");
+    else
+        json_text(j, "Address", consul_address(i, address));
+    consul_write_tagged_addresses(j, "TaggedAddresses", i);
+    consul_write_weights(j, "Weights", i);
+    consul_write_locality(j, i);
+    json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
+}
+
+static void write_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)
+{
+    json_open(j, key, '{');
+    write_service_members(j, i);
+    json_text(j, "Datacenter", call->server->datacenter);
+    json_close(j, '}');
+}
+
+/* Writes the instance under its ServiceID, if it was registered at this node and passes ?filter. */
+static void list_service(struct http_call *call, struct json *j, struct instance *i)
+{
+    char id[HTTP_ID_MAX];
+    if (!http_is_on_agent(call->server, i))
+        return;
+    struct http_mark mark = http_filter_mark(j);
+    json_name(j, http_service_id(i, id));
+    write_service(call, j, NULL, i);
+    consul_keep_if_matching(call, j, &mark);
+}
+
+enum http_outcome consul_agent_services(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '{', .instance = list_service};
+    return consul_list(call, 0, &kind);
+}
+
+/* GET /v1/agent/service/ID: responds with one instance and a hash of its members. With ?hash, the request blocks until
+ * the instance's ContentHash differs from that value. */
+enum http_outcome consul_agent_service(struct http_call *call)
+{
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
+    if (i == NULL)
+        return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
+    if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+        return consul_deny(call);
+    struct json j;
+    if (!consul_begin(call, 0, &j))
+        return HTTP_RESPONDED;
+
+    const struct buf *body = &call->response->body;
+    json_open(&j, NULL, '{');
+    size_t members_start = body->len;
+    write_service_members(&j, i);
+    char hash[sizeof("0123456789abcdef")];
+    snprintf(hash, sizeof(hash), "%016" PRIx64, hash_bytes(body->data + members_start, body->len - members_start, 1));
+
+    const char *client_hash = http_param(call, "hash");
+    if (client_hash != NULL && strcmp(client_hash, hash) == 0) {
+        bool must_wait = http_prepare_wait(call, TOPIC_SERVICE, i->service->name);
+        if (must_wait)
+            return HTTP_WAIT;
+    }
+    json_text(&j, "ContentHash", hash);
+    json_text(&j, "Datacenter", call->server->datacenter);
+    json_close(&j, '}');
+    http_response_header(call->response, "X-Consul-Contenthash", "%s", hash);
+    return HTTP_RESPONDED;
+}
+
+/* ── checks ── */
+
+/* Writes each check that passes ?filter under its CheckID, if the instance was registered at this node. */
+static void list_checks(struct http_call *call, struct json *j, struct instance *i)
+{
+    struct consul_check check;
+    if (!http_is_on_agent(call->server, i))
+        return;
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
+        struct http_mark mark = http_filter_mark(j);
+        consul_write_check(j, check.id, call, i, &check, 0);
+        consul_keep_if_matching(call, j, &mark);
+    }
+}
+
+enum http_outcome consul_agent_checks(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '{', .instance = list_checks};
+    return consul_list(call, 0, &kind);
+}
+
+/* ── health endpoints for load balancers that use only the HTTP status ── */
+
+static uint16_t http_status_of(enum check_status worst)
+{
+    if (worst == CHECK_PASSING)
+        return 200;
+    if (worst == CHECK_WARNING)
+        return 429;
+    return 503;
+}
+
+static void write_health_entry(struct json *j, const struct http_call *call, const struct instance *i)
+{
+    struct consul_check check;
+    json_open(j, NULL, '{');
+    json_text(j, "AggregatedStatus", consul_status(consul_instance_status(i)));
+    write_service(call, j, "Service", i);
+    json_open(j, "Checks", '[');
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
+        consul_write_check(j, NULL, call, i, &check, 0);
+    json_close(j, ']');
+    json_close(j, '}');
+}
+
+/* Returns true if ?format or the Accept header requests plain text instead of JSON. */
+static bool wants_text(const struct http_call *call)
+{
+    const char *format = http_param(call, "format");
+    if (format != NULL && strcmp(format, "text") == 0)
+        return true;
+    const char *accept = call->request->accept;
+    return accept != NULL && strncmp(accept, "text/plain", strlen("text/plain")) == 0;
+}
+
+/* Starts a response whose HTTP status reflects `worst`. Returns true if the caller must write the JSON body. With
+ * ?format=text, the body is just the status name. */
+static bool health_begin(struct http_call *call, enum check_status worst, struct json *j)
+{
+    if (!consul_begin(call, 0, j))
+        return false;
+    call->response->status = http_status_of(worst);
+    http_response_header(call->response, "X-Consul-Reason", "%s", consul_status(worst));
+    if (!wants_text(call))
+        return true;
+    call->response->type = "text/plain";
+    buf_puts(&call->response->body, consul_status(worst));
+    return false;
+}
+
+/* Responds with 404. The body is JSON null or, in plain text, `what` and the name from the path. */
+static enum http_outcome respond_not_found(struct http_call *call, const char *what)
+{
+    struct json j;
+    if (wants_text(call))
+        return http_fail(call, 404, "%s %.200s", what, call->args[0]);
+    if (consul_begin(call, 0, &j)) {
+        call->response->status = 404;
+        json_text(&j, NULL, NULL);
+    }
+    return HTTP_RESPONDED;
+}
+
+static void list_health(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (http_is_on_agent(call->server, i))
+        write_health_entry(j, call, i);
+}
+
+/* Returns the worst status among the instances of `s` that were registered at this node, or CHECK_NONE without any. */
+static enum check_status worst_status_on_agent(const struct http_server *server, const struct service *s)
+{
+    enum check_status worst = CHECK_NONE;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+        enum check_status status = consul_instance_status(i);
+        if (status > worst && http_is_on_agent(server, i))
+            worst = status;
+    }
+    return worst;
+}
+
+/* GET /v1/agent/health/service/name/NAME: lists the service's instances that were registered at this node. The HTTP
+ * status reflects the worst of them, and is 404 if there are none. */
+enum http_outcome consul_agent_health_name(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
+    struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    enum check_status worst = CHECK_NONE;
+    if (s != NULL)
+        worst = worst_status_on_agent(call->server, s);
+    if (worst == CHECK_NONE)
+        return respond_not_found(call, "ServiceName");
+    struct json j;
+    if (!health_begin(call, worst, &j))
+        return HTTP_RESPONDED;
+    return http_list_service(call, &kind, s);
+}
+
+/* GET /v1/agent/health/service/id/ID: responds with one instance and its checks. The HTTP status reflects its
+ * health. */
+enum http_outcome consul_agent_health_id(struct http_call *call)
+{
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
+    if (i == NULL)
+        return respond_not_found(call, "ServiceId");
+    if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+        return consul_deny(call);
+    struct json j;
+    if (health_begin(call, consul_instance_status(i), &j))
+        write_health_entry(&j, call, i);
+    return HTTP_RESPONDED;
+}

@@ -1,0 +1,280 @@
+/* GET /v1/catalog/...: reports the services, instances and nodes of the whole cluster. */
+#include "base/minmax.h"
+#include "api/http/consul/consul.h"
+#include "api/http/consul/draft.h"
+#include "api/http/consul/handlers.h"
+
+/* ── instances of one service ── */
+
+/* Writes an instance as an element of catalog/service. Returns false, and writes nothing, if ?filter excludes it. */
+static bool write_entry(struct http_call *call, struct json *j, struct instance *i)
+{
+    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    struct http_mark mark = http_filter_mark(j);
+    json_open(j, NULL, '{');
+    consul_write_node_members(j, call->server, i, NULL);
+    consul_write_node_meta(j, "NodeMeta", i);
+    json_text(j, "ServiceKind", "");
+    json_text(j, "ServiceID", http_service_id(i, id));
+    json_text(j, "ServiceName", i->service->name);
+    consul_write_tags(j, "ServiceTags", i);
+    json_text(j, "ServiceAddress", consul_address(i, address));
+    consul_write_tagged_addresses(j, "ServiceTaggedAddresses", i);
+    consul_write_weights(j, "ServiceWeights", i);
+    consul_write_meta(j, "ServiceMeta", i, false);
+    json_uint(j, "ServicePort", i->spec->port);
+    json_text(j, "ServiceSocketPath", "");
+    json_bool(j, "ServiceEnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
+    consul_write_proxy(j, "ServiceProxy", "ServiceConnect");
+    json_uint(j, "CreateIndex", http_index(call->server, i->revision));
+    json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
+    json_close(j, '}');
+    return consul_keep_if_matching(call, j, &mark);
+}
+
+/* Writes the instance if it passes ?tag, ?node-meta and ?filter, and belongs to the current pass of ?near. */
+static void list_instance(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
+        write_entry(call, j, i);
+}
+
+enum http_outcome consul_catalog_service(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_instance, .next = consul_next_pass};
+    return consul_list_instances(call, &kind);
+}
+
+/* ── services: their names, and the tags of all their instances ── */
+
+/* Returns true if the instance passes ?node-meta and ?filter. The filter applies to the instance's catalog entry, which
+ * is not part of this response, so the entry is written and then discarded. */
+static bool is_selected(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (!consul_has_node_meta(call, i))
+        return false;
+    const char *filter = http_param(call, "filter");
+    if (filter == NULL || filter[0] == '\0')
+        return true;
+    struct http_mark mark = http_filter_mark(j);
+    bool is_match = write_entry(call, j, i);
+    http_filter_rewind(j, &mark);
+    return is_match;
+}
+
+/* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
+ * open, call->state is a JSON object whose keys are the tags written so far. */
+static void list_tags(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (!is_selected(call, j, i))
+        return;
+    if (call->state == NULL) {
+        call->state = json_object();
+        call->free_state = consul_free_json;
+        if (call->state == NULL)
+            j->out->failed = true;
+        json_name(j, i->service->name);
+        json_open(j, NULL, '[');
+    }
+    json_t *written = call->state;
+    for (uint16_t k = 0; k < i->spec->n_tags; k++) {
+        const char *tag = i->spec->more->tags[k];
+        if (json_object_get(written, tag) != NULL)
+            continue;
+        json_text(j, NULL, tag);
+        if (json_object_set_new_nocheck(written, tag, json_null()) != 0)
+            j->out->failed = true;
+    }
+}
+
+/* Closes the array of tags that list_tags has opened, if any, and frees the set of written tags in call->state. */
+static void close_tags(struct http_call *call, struct json *j)
+{
+    if (call->state != NULL)
+        json_close(j, ']');
+    json_decref(call->state);
+    call->state = NULL;
+}
+
+/* Called before the instances of each service, to end the tags of the previous one. */
+static void next_service(struct http_call *call, struct json *j, struct service *s)
+{
+    close_tags(call, j);
+}
+
+/* GET /v1/catalog/services: maps each service's name to the tags of its instances. Supports blocking queries. */
+enum http_outcome consul_catalog_services(struct http_call *call)
+{
+    static const struct http_list_kind kind = {
+        .bracket = '{', .service = next_service, .instance = list_tags, .last = close_tags};
+    uint64_t index = http_index(call->server, call->server->catalog_revision);
+    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
+        return HTTP_WAIT;
+    return consul_list(call, index, &kind);
+}
+
+/* ── nodes ── */
+
+/* Writes the node of `i` or, if `i` is NULL, the server called `name`, unless ?node-meta or ?filter excludes it. */
+static void write_node(struct http_call *call, struct json *j, const struct instance *i, const char *name)
+{
+    if (!consul_has_node_meta(call, i))
+        return;
+    struct http_mark mark = http_filter_mark(j);
+    consul_write_node(j, NULL, call->server, i, name);
+    consul_keep_if_matching(call, j, &mark);
+}
+
+static bool is_server(const struct http_server *s, const char *node)
+{
+    return consul_names_node(node, s->node) || consul_cluster_node(s, node) != NULL;
+}
+
+/* Returns the instance whose metadata describes an external node to this client: the newest that it may read, and a
+ * guest only if there is no other. Returns NULL if the node does not exist for this client. */
+static const struct instance *find_node_description(const struct http_call *call, const char *node)
+{
+    struct http_ids *ids = call->server->ids;
+    const struct instance *guest = NULL;
+    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i)) {
+        if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+            continue;
+        if (spec_meta(i->spec, META_NODE_GUEST) == NULL)
+            return i;
+        if (guest == NULL)
+            guest = i;
+    }
+    return guest;
+}
+
+/* Adds the node of `newest`, its newest instance, to the JSON object in call->state. Returns false if the node was
+ * there already, or if memory runs out, which fails the output. */
+static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
+{
+    const char *node = spec_meta(newest->spec, META_NODE);
+    if (call->state == NULL) {
+        call->state = json_object();
+        call->free_state = consul_free_json;
+    }
+    if (json_object_get(call->state, node) != NULL)
+        return false;
+    if (json_object_set_new_nocheck(call->state, node, json_null()) == 0)
+        return true;
+    j->out->failed = true;
+    return false;
+}
+
+/* Writes the instance's external node (from catalog/register), unless a server has that name. Such nodes exist only in
+ * instance metadata, so each is written once, at the first of its instances in the list. */
+static void list_node(struct http_call *call, struct json *j, struct instance *i)
+{
+    const char *node = spec_meta(i->spec, META_NODE);
+    if (node == NULL || is_server(call->server, node))
+        return;
+    const struct instance *newest = http_ids_node_instance(call->server->ids, node);
+    if (newest == NULL || !mark_as_listed(call, j, newest))
+        return;
+    const struct instance *description = find_node_description(call, node);
+    if (description != NULL)
+        write_node(call, j, description, NULL);
+}
+
+static void write_server(struct http_call *call, struct json *j, const struct owner *node)
+{
+    write_node(call, j, NULL, node->name);
+}
+
+static void list_servers(struct http_call *call, struct json *j)
+{
+    consul_each_node(call, j, write_server);
+}
+
+/* GET /v1/catalog/nodes: lists the rollcall servers and then the external nodes. Supports blocking queries. */
+enum http_outcome consul_catalog_nodes(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
+    const struct http_server *s = call->server;
+    uint64_t revision = s->catalog_revision;
+    if (s->nodes != NULL)
+        revision = MAX(revision, s->nodes->revision);
+    uint64_t index = http_index(s, revision);
+    if (http_wait_if_unchanged(call, TOPIC_CATALOG, NULL, index))
+        return HTTP_WAIT;
+    return consul_list(call, index, &kind);
+}
+
+/* catalog/node-services has an array of services where catalog/node has an object. */
+static bool lists_services_in_array(const struct http_call *call)
+{
+    return strstr(call->route->pattern, "node-services") != NULL;
+}
+
+/* Writes the instance if it is on the node that the path names and passes ?filter. */
+static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
+{
+    char id[HTTP_ID_MAX];
+    if (!consul_is_on_node(call->server, i, call->args[0]))
+        return;
+    struct http_mark mark = http_filter_mark(j);
+    if (!lists_services_in_array(call))
+        json_name(j, http_service_id(i, id));
+    consul_write_service(j, NULL, call->server, i);
+    consul_keep_if_matching(call, j, &mark);
+}
+
+/* Writes the node that the path names, and opens its list of services. */
+static void open_node(struct http_call *call, struct json *j)
+{
+    const struct http_server *s = call->server;
+    const struct owner *member = consul_cluster_node(s, call->args[0]);
+    if (member != NULL)
+        consul_write_node(j, "Node", s, NULL, member->name);
+    else if (is_server(s, call->args[0]))
+        consul_write_node(j, "Node", s, NULL, s->node);
+    else
+        consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), s->node);
+    json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
+}
+
+static void close_services(struct http_call *call, struct json *j)
+{
+    json_close(j, lists_services_in_array(call) ? ']' : '}');
+}
+
+/* Returns true for this server, a cluster node, or an external node with an instance that the client may read. */
+static bool node_exists(const struct http_call *call, const char *name)
+{
+    return is_server(call->server, name) || find_node_description(call, name) != NULL;
+}
+
+/* GET /v1/catalog/node/NODE and node-services/NODE: responds with a node and its instances. An unknown node yields null
+ * values with status 200. Supports blocking queries. */
+enum http_outcome consul_catalog_node(struct http_call *call)
+{
+    static const struct http_list_kind kind = {
+        .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
+    uint64_t index = http_latest_index(call->server);
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
+        return HTTP_WAIT;
+    if (node_exists(call, call->args[0]))
+        return consul_list(call, index, &kind);
+    struct json j;
+    if (!consul_begin(call, index, &j))
+        return HTTP_RESPONDED;
+    if (lists_services_in_array(call))
+        buf_puts(j.out, "{\"Node\":null,\"Services\":null}");
+    else
+        buf_puts(j.out, "null");
+    return HTTP_RESPONDED;
+}
+
+enum http_outcome consul_catalog_datacenters(struct http_call *call)
+{
+    struct json j;
+    if (consul_begin(call, 0, &j)) {
+        json_open(&j, NULL, '[');
+        json_text(&j, NULL, call->server->datacenter);
+        json_close(&j, ']');
+    }
+    return HTTP_RESPONDED;
+}

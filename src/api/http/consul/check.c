@@ -1,0 +1,176 @@
+/* Presents health checks in Consul's format. Consul clients derive health from checks alone. Any other reason for
+ * excluding an instance from DNS (draining, flap suppression, lease expiry) therefore appears as an extra critical
+ * check. */
+#include "api/http/consul/consul.h"
+
+#include <stdio.h>
+
+#include "base/minmax.h"
+
+/* Returns the status to show for check `k`. One without a result takes the instance's status. One that only controls a
+ * tag always passes, because clients would otherwise drop every instance that lacks the tag. */
+static enum check_status status_at(const struct instance *i, uint16_t k)
+{
+    if (http_check_spec(i, k)->has_tag)
+        return CHECK_PASSING;
+    enum check_status status;
+    if (k < instance_n_checks(i))
+        status = i->checks->states[k].status;
+    else /* This node does not run the check. A catalog check has its status in the metadata. */
+        status = check_status_parse(spec_check_meta(i->spec, META_RESULT, k));
+    if (status == CHECK_NONE)
+        return consul_instance_status(i);
+    return status;
+}
+
+/* Returns the output of check `k`: that of its last run here, else the one that catalog/register stored, else "". */
+static const char *output_at(const struct instance *i, uint16_t k)
+{
+    if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
+        return i->checks->states[k].output;
+    const char *stored = spec_check_meta(i->spec, META_OUTPUT, k);
+    return stored != NULL ? stored : "";
+}
+
+/* Consul has no separate types for checks with TLS. */
+static const char *consul_type_name(enum check_type type)
+{
+    switch (type) {
+    case CHECK_HTTPS:
+        return "http";
+    case CHECK_TLS:
+        return "tcp";
+    case CHECK_GRPCS:
+        return "grpc";
+    default:
+        return check_type_name(type);
+    }
+}
+
+/* Describes the instance's configured check `k`, as opposed to a synthetic one. `out` borrows from the instance. */
+static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
+{
+    const char *name = spec_check_meta(i->spec, META_CHECKNAME, k);
+    const char *notes = spec_check_meta(i->spec, META_NOTES, k);
+    http_check_id(i, k, out->id);
+    if (name != NULL)
+        snprintf(out->name, sizeof(out->name), "%s", name);
+    else
+        snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
+    out->status = status_at(i, k);
+    out->output = output_at(i, k);
+    out->notes = notes != NULL ? notes : "";
+    out->type = consul_type_name(http_check_spec(i, k)->type);
+}
+
+/* Builds the synthetic critical check for an instance state that the real checks do not explain. */
+static void fill_synthetic(const struct instance *i, struct consul_check *out)
+{
+    char id[HTTP_ID_MAX];
+    http_service_id(i, id);
+    if (i->is_draining || i->state == STATE_MAINTENANCE) {
+        snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
+        snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
+        out->notes = "Maintenance mode is enabled for this service, but no reason was provided.";
+        out->type = "maintenance";
+    } else {
+        snprintf(out->id, sizeof(out->id), "_service_state:%.512s", id);
+        snprintf(out->name, sizeof(out->name), "Service State");
+        out->notes = "";
+        out->type = "state";
+    }
+    if (i->is_host_drained)
+        out->notes = instance_drain_reason(i);
+    out->status = CHECK_CRITICAL;
+    out->output = instance_state_name(i->state);
+}
+
+/* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
+static bool needs_synthetic_check(const struct instance *i)
+{
+    if (i->is_draining || i->is_host_drained)
+        return true;
+    enum check_status worst = CHECK_PASSING;
+    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+        enum check_status status = status_at(i, k);
+        worst = MAX(worst, status);
+    }
+    return consul_instance_status(i) > worst;
+}
+
+bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out)
+{
+    uint16_t n_real = http_n_checks(i);
+    if (k < n_real) {
+        fill_real(i, k, out);
+        return true;
+    }
+    if (k == n_real && needs_synthetic_check(i)) {
+        fill_synthetic(i, out);
+        return true;
+    }
+    return false;
+}
+
+/* ── JSON ── */
+
+/* Writes the first members of a check into the object that the caller has opened. */
+static void write_head(struct json *j, const char *node, const struct consul_check *c)
+{
+    json_text(j, "Node", node);
+    json_text(j, "CheckID", c->id);
+    json_text(j, "Name", c->name);
+    json_text(j, "Status", consul_status(c->status));
+    json_text(j, "Notes", c->notes);
+    json_text(j, "Output", c->output);
+}
+
+/* Writes the last members of a check, mostly placeholders, and closes its object. */
+static void write_tail(struct json *j, const char *type, uint64_t index)
+{
+    json_text(j, "Type", type);
+    json_text(j, "Interval", "");
+    json_text(j, "Timeout", "");
+    json_uint(j, "ExposedPort", 0);
+    json_open(j, "Definition", '{');
+    json_close(j, '}');
+    json_uint(j, "CreateIndex", index);
+    json_uint(j, "ModifyIndex", index);
+    json_close(j, '}');
+}
+
+void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
+                        const struct consul_check *c, uint64_t index)
+{
+    char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
+    struct consul_check shown = *c;
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        shown.output = check_output_public(c->output, output);
+    if (key != NULL)
+        json_name(j, key);
+    json_open(j, NULL, '{');
+    write_head(j, consul_node_name(call->server, i), &shown);
+    json_text(j, "ServiceID", http_service_id(i, id));
+    json_text(j, "ServiceName", i->service->name);
+    consul_write_tags(j, "ServiceTags", i);
+    write_tail(j, c->type, index);
+}
+
+void consul_write_node_check(struct json *j, const char *node, bool is_down)
+{
+    struct consul_check check = {.id = "serfHealth", .name = "Serf Health Status", .notes = ""};
+    if (is_down) {
+        check.status = CHECK_CRITICAL;
+        check.output = "Agent not live or unreachable";
+    } else {
+        check.status = CHECK_PASSING;
+        check.output = "Agent alive and reachable";
+    }
+    json_open(j, NULL, '{');
+    write_head(j, node, &check);
+    json_text(j, "ServiceID", "");
+    json_text(j, "ServiceName", "");
+    json_open(j, "ServiceTags", '[');
+    json_close(j, ']');
+    write_tail(j, "", 1);
+}

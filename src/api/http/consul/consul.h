@@ -1,0 +1,112 @@
+/* Helpers of the Consul-compatible API that read its parameters and write its headers and JSON objects. A `key`
+ * parameter is the JSON member name, or NULL inside an array. Private to http/. */
+#ifndef API_HTTP_CONSUL_CONSUL_H
+#define API_HTTP_CONSUL_CONSUL_H
+
+#include "base/json.h"
+#include "api/http/consul/filter.h"
+#include "api/http/consul/ids.h"
+#include "api/http/http.h"
+#include "api/http/list.h"
+
+#define CONSUL_NODE_ID_MAX 37
+
+/* ── write.c: JSON fragments ── */
+
+/* Starts a JSON response. A nonzero `index` adds X-Consul-Index and the related headers. Returns false if out of
+ * memory; the handler must then return HTTP_RESPONDED. */
+bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_CHECK;
+enum http_outcome consul_deny(struct http_call *call); /* responds with Consul's 403 */
+/* Starts a response like consul_begin and streams a list as its body. */
+enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
+/* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
+ * queries and caches the response. */
+enum http_outcome consul_list_instances(struct http_call *call, const struct http_list_kind *kind);
+/* The `next` callback for a list of a service's instances. With ?near, the list takes two passes: the named node's
+ * instances, then the rest. Returns the service again after the first of these, and otherwise NULL. */
+struct service *consul_next_pass(struct http_call *call, struct json *j);
+/* Returns true if the current pass must list the instance. Without ?near, that is every instance. */
+bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
+/* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
+ * mode ends, because that reduces the served instances without a new revision. */
+uint64_t consul_index(const struct http_server *s, const struct service *service);
+const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
+/* Maps the instance's state to passing, warning or critical. */
+enum check_status consul_instance_status(const struct instance *i);
+
+/* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
+bool consul_names_node(const char *wanted, const char *node_name);
+/* Returns the listed cluster node with this name or ID, or NULL. */
+const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
+/* Calls `each` for all listed cluster nodes, or for a standalone server itself. */
+typedef void consul_node_fn(struct http_call *call, struct json *j, const struct owner *node);
+void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each);
+char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
+/* Adds a node's ID, name, addresses and datacenter to an open object. The node is that of `i` or, if `i` is NULL, the
+ * server called `name`. */
+void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name);
+/* Writes the metadata of the instance's node, or of a server if `i` is NULL. It is null for an external node (from
+ * catalog/register) that has none. */
+void consul_write_node_meta(struct json *j, const char *key, const struct instance *i);
+/* Writes a complete node object: that of `i` or, if `i` is NULL, that of the server called `name`. */
+void consul_write_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+                       const char *name);
+
+/* Returns the address of an instance's external node. The string points into the spec or `buffer`. */
+const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
+/* Formats the instance's first address, because Consul supports only one. Returns `out`. */
+char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
+/* Writes an instance's tags as an array. */
+void consul_write_tags(struct json *j, const char *key, const struct instance *i);
+/* Writes an instance's TaggedAddresses: those that the client registered, and its IP addresses as the default LAN and
+ * WAN entries. */
+void consul_write_tagged_addresses(struct json *j, const char *key, const struct instance *i);
+/* Writes an instance's metadata as an object, without the keys that rollcall reserves for itself. */
+void consul_write_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty);
+/* Writes an instance's weights for the passing and the warning state, with any override applied. The warning weight
+ * defaults to 1. */
+void consul_write_weights(struct json *j, const char *key, const struct instance *i);
+void consul_write_locality(struct json *j, const struct instance *i); /* writes nothing without a region or zone */
+/* Writes placeholder service mesh objects under the two given keys. */
+void consul_write_proxy(struct json *j, const char *proxy, const char *connect);
+/* Writes an instance as the service object of the catalog and health endpoints. */
+void consul_write_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i);
+
+/* ── params.c: request parameters ── */
+
+/* Validates the parameters and headers that all routes share. Returns true after setting an error response. */
+bool consul_reject(struct http_call *call);
+/* Returns true if the instance has every tag that the request names with ?tag. */
+bool consul_has_tags(const struct http_call *call, const struct instance *i);
+/* Returns true if the instance's node has every pair that the request names with ?node-meta. A NULL instance stands for
+ * this server's node. */
+bool consul_has_node_meta(const struct http_call *call, const struct instance *i);
+/* Returns true if `node` is the name or the ID of the instance's node. A NULL instance stands for this server's
+ * node. */
+bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
+/* Applies ?filter to the element written since `mark`: returns true if it is kept, or discards it and returns false.
+ * Adds the effort to call->filter_cost, which shortens the current slice of the list. */
+bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark);
+
+/* ── unsupported.c ── */
+
+/* Returns a route that explains why the Consul feature at `path` is unavailable, or NULL for any other path. */
+const struct http_route *consul_unsupported_route(const char *path);
+
+/* ── check.c ── */
+
+struct consul_check {
+    char id[HTTP_ID_MAX], name[HTTP_ID_MAX];
+    enum check_status status;
+    const char *notes, *output, *type;
+};
+/* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
+bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
+/* Writes a check object. `key` is its member name, or NULL inside an array. A client that may not write the service
+ * sees only the public part of the output. */
+void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
+                        const struct consul_check *c, uint64_t index);
+/* Writes serfHealth, the check with which Consul reports whether a node is alive. */
+void consul_write_node_check(struct json *j, const char *node, bool is_down);
+
+#endif

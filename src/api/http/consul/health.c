@@ -1,0 +1,157 @@
+/* GET /v1/health/...: lists instances and their health checks. */
+#include "api/http/consul/consul.h"
+#include "api/http/consul/handlers.h"
+
+/* ── the instances of a service ── */
+
+/* For ?passing: returns true for a passing instance, and for one that DNS serves (as in protection mode) unless it is
+ * in the warning state. */
+static bool is_passing(const struct instance *i)
+{
+    return i->state == STATE_PASSING || (instance_is_served(i) && i->state != STATE_WARNING);
+}
+
+/* Applies ?passing, ?tag, ?node-meta and ?near. */
+static bool is_selected(const struct http_call *call, const struct instance *i)
+{
+    const char *passing = http_param(call, "passing");
+    bool must_pass = passing != NULL && http_parse_bool(passing) != 0; /* An empty value means true. */
+    if (must_pass && !is_passing(i))
+        return false;
+    return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
+}
+
+/* Writes an instance as an element of health/service, with its node and checks, unless the request excludes it. The
+ * node's serfHealth check comes first; an external node has none. */
+static void write_entry(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (!is_selected(call, i))
+        return;
+    struct http_mark mark = http_filter_mark(j);
+    json_open(j, NULL, '{');
+    consul_write_node(j, "Node", call->server, i, NULL);
+    consul_write_service(j, "Service", call->server, i);
+    json_open(j, "Checks", '[');
+    bool has_agent = spec_meta(i->spec, META_NODE) == NULL;
+    if (has_agent) {
+        bool is_owner_down = i->owner != NULL && !i->owner->is_live;
+        consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
+    }
+    struct consul_check check;
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
+        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+    json_close(j, ']');
+    json_close(j, '}');
+    consul_keep_if_matching(call, j, &mark);
+}
+
+/* GET /v1/health/service/NAME: lists the selected instances with their nodes and checks. Supports blocking queries. */
+enum http_outcome consul_health_service(struct http_call *call)
+{
+    const char *passing = http_param(call, "passing");
+    if (passing != NULL && passing[0] != '\0' && http_parse_bool(passing) < 0)
+        return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = consul_next_pass};
+    return consul_list_instances(call, &kind);
+}
+
+/* ── checks ── */
+
+static bool matches_state(const char *state, enum check_status status)
+{
+    return strcmp(state, "any") == 0 || strcmp(state, consul_status(status)) == 0;
+}
+
+/* Writes the checks of an instance that have the status `state`, or all of them if `state` is "any". */
+static void write_checks(struct http_call *call, struct json *j, struct instance *i, const char *state)
+{
+    struct consul_check check;
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
+        if (!matches_state(state, check.status))
+            continue;
+        struct http_mark mark = http_filter_mark(j);
+        consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
+        consul_keep_if_matching(call, j, &mark);
+    }
+}
+
+/* Writes the instance's checks that pass ?filter, if it passes ?node-meta and belongs to the current pass of ?near. */
+static void write_all_checks(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
+        write_checks(call, j, i, "any");
+}
+
+enum http_outcome consul_health_checks(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_all_checks, .next = consul_next_pass};
+    return consul_list_instances(call, &kind);
+}
+
+/* Writes the serfHealth check of the node `name`, unless ?filter excludes it. */
+static void write_node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
+{
+    struct http_mark mark = http_filter_mark(j);
+    consul_write_node_check(j, name, is_down);
+    consul_keep_if_matching(call, j, &mark);
+}
+
+/* Writes the serfHealth check of a node if it has the status that the path names. */
+static void node_in_state(struct http_call *call, struct json *j, const struct owner *node)
+{
+    /* Clients drop all instances of a critical node, so a node whose instances were all adopted is omitted. */
+    if (node->is_down && node->n_instances == 0)
+        return;
+    enum check_status status = node->is_down ? CHECK_CRITICAL : CHECK_PASSING;
+    if (matches_state(call->args[0], status))
+        write_node_check(call, j, node->name, node->is_down);
+}
+
+/* Writes the serfHealth checks of the servers that have the status in the path, unless ?node-meta excludes servers. */
+static void nodes_in_state(struct http_call *call, struct json *j)
+{
+    if (consul_has_node_meta(call, NULL))
+        consul_each_node(call, j, node_in_state);
+}
+
+/* Writes the serfHealth check of the node that the path names. An external node has none. */
+static void check_of_node(struct http_call *call, struct json *j)
+{
+    const struct owner *node = consul_cluster_node(call->server, call->args[0]);
+    if (node != NULL)
+        write_node_check(call, j, node->name, node->is_down);
+    else if (consul_names_node(call->args[0], call->server->node))
+        write_node_check(call, j, call->server->node, false);
+}
+
+/* Writes the instance's checks that have the status in the path, unless ?node-meta excludes its node. */
+static void list_in_state(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (consul_has_node_meta(call, i))
+        write_checks(call, j, i, call->args[0]);
+}
+
+enum http_outcome consul_health_state(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
+    uint64_t index = http_latest_index(call->server);
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
+        return HTTP_WAIT;
+    return consul_list(call, index, &kind);
+}
+
+/* Writes the instance's checks if it is on the node that the path names. */
+static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (consul_is_on_node(call->server, i, call->args[0]))
+        write_checks(call, j, i, "any");
+}
+
+enum http_outcome consul_health_node(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .first = check_of_node, .instance = list_of_node};
+    uint64_t index = http_latest_index(call->server);
+    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
+        return HTTP_WAIT;
+    return consul_list(call, index, &kind);
+}

@@ -1,0 +1,570 @@
+/* The index has an entry for each ServiceID, CheckID and node name found in metadata. Entries borrow their strings from
+ * the instance spec and are replaced when the spec changes.
+ *
+ *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
+ *
+ * Thousands of entries can share a string, such as a node name. Only the newest is in by_text, and the others are
+ * linked to it.
+ *
+ * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
+#include "api/http/consul/ids.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/hash.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "base/text/ascii.h"
+
+enum entry_kind {
+    ENTRY_SERVICE, /* the text is a ServiceID */
+    ENTRY_CHECK,   /* a CheckID other than the default */
+    ENTRY_NODE,    /* the name of an external node */
+    ENTRY_AGENT,   /* the name of the cluster node on whose host the instance runs */
+};
+
+struct consul_id_entry {
+    struct map_node by_text; /* in the map only if is_newest */
+    struct map_node by_instance;
+    struct list duplicates; /* ring of entries with the same kind and text, newest first */
+    struct instance *instance;
+    const char *text; /* borrowed from the instance spec */
+    uint8_t kind;
+    bool is_newest;
+};
+
+struct http_ids {
+    struct registry *registry;
+    struct map by_text, by_instance;
+    uint64_t key;
+    bool is_partial; /* an allocation failed, so the index must be rebuilt */
+};
+
+/* ── metadata ── */
+
+bool http_meta_is_reserved(const char *key)
+{
+    return ascii_has_prefix(key, META_CONSUL);
+}
+
+const char *consul_node_meta_name(const char *key)
+{
+    if (!ascii_has_prefix(key, META_NODE_META))
+        return NULL;
+    return key + strlen(META_NODE_META);
+}
+
+/* Classifies a metadata pair. Returns false if its key is not indexed. */
+static bool kind_of(const struct meta *m, uint8_t *kind)
+{
+    if (strcmp(m->key, META_ID) == 0)
+        *kind = ENTRY_SERVICE;
+    else if (strcmp(m->key, META_NODE) == 0)
+        *kind = ENTRY_NODE;
+    else if (ascii_has_prefix(m->key, META_CHECK))
+        *kind = ENTRY_CHECK;
+    else
+        return false;
+    return true;
+}
+
+/* ── entries ── */
+
+static uint64_t hash_of(const struct http_ids *ids, uint8_t kind, const char *text)
+{
+    if (kind != ENTRY_NODE)
+        return hash_bytes(text, strlen(text), ids->key + kind);
+    char lower[CONSUL_ID_MAX];
+    size_t len = strnlen(text, sizeof(lower));
+    for (size_t k = 0; k < len; k++)
+        lower[k] = (char)tolower((unsigned char)text[k]);
+    return hash_bytes(lower, len, ids->key + kind);
+}
+
+static bool entry_matches(const struct consul_id_entry *e, uint8_t kind, const char *text)
+{
+    if (e->kind != kind)
+        return false;
+    if (kind == ENTRY_NODE)
+        return strcasecmp(e->text, text) == 0;
+    return strcmp(e->text, text) == 0;
+}
+
+static uint64_t hash_of_instance(const struct http_ids *ids, const struct instance *i)
+{
+    return hash_mix((uintptr_t)i ^ HASH_C1, ids->key ^ HASH_C2);
+}
+
+/* Returns the newest entry with this kind and text, or NULL. */
+static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_text, by_text, hash_of(ids, kind, text))
+        if (entry_matches(e, kind, text))
+            return e;
+    return NULL;
+}
+
+/* Returns the next older entry with the same kind and text, or NULL. */
+static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
+{
+    struct consul_id_entry *next = CONTAINER_OF(e->duplicates.next, struct consul_id_entry, duplicates);
+    return next->is_newest ? NULL : next;
+}
+
+/* Returns any entry of the instance, or NULL. */
+static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i)
+            return e;
+    return NULL;
+}
+
+/* Adds the entry to both maps as the newest with its kind and text. The previous newest one remains only in the ring of
+ * duplicates. */
+static void insert(struct http_ids *ids, struct consul_id_entry *e)
+{
+    struct consul_id_entry *before = first_entry(ids, e->kind, e->text);
+    list_init(&e->duplicates);
+    if (before != NULL) {
+        map_remove(&ids->by_text, &before->by_text);
+        before->is_newest = false;
+        list_push(&before->duplicates, &e->duplicates);
+    }
+    e->is_newest = true;
+    map_insert(&ids->by_text, &e->by_text, hash_of(ids, e->kind, e->text));
+    map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
+}
+
+/* Removes an entry from the index and frees it. If it was the newest with its text, the next older one takes its place.
+ * Must not read the text of any entry, because the spec that owns it may already have been freed. */
+static void drop(struct http_ids *ids, struct consul_id_entry *e)
+{
+    struct consul_id_entry *next = next_entry(e);
+    if (e->is_newest) {
+        map_remove(&ids->by_text, &e->by_text);
+        if (next != NULL) {
+            next->is_newest = true;
+            map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
+        }
+    }
+    list_remove(&e->duplicates);
+    map_remove(&ids->by_instance, &e->by_instance);
+    free(e);
+}
+
+/* Indexes the instance under `text`, which is borrowed. If memory runs out, the next lookup rebuilds the index. */
+static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
+{
+    struct consul_id_entry *e = malloc(sizeof(*e));
+    if (e == NULL) {
+        ids->is_partial = true;
+        return;
+    }
+    *e = (struct consul_id_entry){.instance = i, .text = text, .kind = kind};
+    insert(ids, e);
+}
+
+/* Adds entries for the ServiceID, the CheckIDs and the external node in the instance's metadata, and for the cluster
+ * node on whose host it runs. */
+static void index_instance(struct http_ids *ids, struct instance *i)
+{
+    const struct instance_spec *spec = i->spec;
+    if (spec == NULL)
+        return;
+    for (uint16_t k = 0; k < spec->n_meta; k++) {
+        const struct meta *m = &spec->more->meta[k];
+        uint8_t kind;
+        if (kind_of(m, &kind))
+            add_entry(ids, i, kind, m->value);
+    }
+    const char *node = spec_local_node(spec);
+    if (node != NULL)
+        add_entry(ids, i, ENTRY_AGENT, node);
+}
+
+static void clear(struct http_ids *ids)
+{
+    MAP_FOR_EACH_SAFE (struct consul_id_entry, entry, &ids->by_instance, by_instance)
+        drop(ids, entry);
+}
+
+/* Indexes all instances of the registry. The index must be empty. */
+static void fill(struct http_ids *ids)
+{
+    ids->is_partial = false;
+    for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
+        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+            index_instance(ids, instance);
+}
+
+int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
+{
+    struct http_ids *ids = calloc(1, sizeof(*ids));
+    if (ids == NULL)
+        return ERR_NOMEM;
+    int rc = map_init(&ids->by_text);
+    if (rc == 0)
+        rc = map_init(&ids->by_instance);
+    if (rc != 0) {
+        map_fini(&ids->by_text);
+        free(ids);
+        return ERR_NOMEM;
+    }
+    ids->registry = registry;
+    ids->key = key;
+    fill(ids);
+    *out = ids;
+    return 0;
+}
+
+void http_ids_free(struct http_ids *ids)
+{
+    if (ids == NULL)
+        return;
+    clear(ids);
+    map_fini(&ids->by_text);
+    map_fini(&ids->by_instance);
+    free(ids);
+}
+
+void http_ids_change(struct http_ids *ids, const struct effect *change)
+{
+    struct instance *i = change->u.change.instance;
+    bool is_removed = change->u.change.is_removed;
+    bool has_new_spec = change->u.change.old_spec != change->u.change.new_spec;
+    if (i == NULL || (!has_new_spec && !is_removed))
+        return;
+    for (struct consul_id_entry *e = entry_of(ids, i); e != NULL; e = entry_of(ids, i))
+        drop(ids, e);
+    if (!is_removed)
+        index_instance(ids, i);
+}
+
+/* ── lookup ── */
+
+/* Returns the newest entry with this kind and text, or NULL. First rebuilds the index if a failed allocation has left
+ * it incomplete. */
+static struct consul_id_entry *rebuild_and_find(struct http_ids *ids, uint8_t kind, const char *text)
+{
+    if (ids->is_partial) {
+        clear(ids);
+        fill(ids);
+    }
+    return first_entry(ids, kind, text);
+}
+
+/* Finds an instance without META_ID by its implicit ServiceID, such as "web:10-0-0-5-8080". */
+static struct instance *find_implicit(const struct http_ids *ids, const char *text)
+{
+    char name[SERVICE_NAME_MAX + 1];
+    size_t len = strcspn(text, ":");
+    if (text[len] == '\0' || len > SERVICE_NAME_MAX || strlen(text + len + 1) > INSTANCE_ID_MAX)
+        return NULL;
+    memcpy(name, text, len);
+    name[len] = '\0';
+    struct instance *i = registry_find(ids->registry, name, text + len + 1);
+    if (i == NULL || spec_meta(i->spec, META_ID) != NULL)
+        return NULL;
+    return i;
+}
+
+bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
+{
+    *check = 0;
+    if (i == NULL)
+        return false;
+    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+        char id[HTTP_ID_MAX];
+        if (strcmp(http_check_id(i, k, id), check_id) == 0) {
+            *check = k;
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *consul_node_name(const struct http_server *s, const struct instance *i)
+{
+    if (i == NULL)
+        return s->node;
+    const char *external = spec_meta(i->spec, META_NODE);
+    if (external != NULL)
+        return external;
+    if (s->nodes != NULL) {
+        const char *registered_at = attribute_text(i->spec, ATTRIBUTE_NODE);
+        if (registered_at != NULL)
+            return registered_at;
+    }
+    if (i->owner != NULL)
+        return i->owner->name;
+    return s->node;
+}
+
+bool http_is_on_agent(const struct http_server *s, const struct instance *i)
+{
+    return spec_meta(i->spec, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
+}
+
+/* Copies the first address of an X-Forwarded-For header. Returns false if the header does not start with one. */
+static bool parse_forwarded_for(const char *header, char out[IP_ADDRESS_TEXT_MAX])
+{
+    if (header[0] == '[')
+        header++;
+    if (sscanf(header, "%45[0-9a-fA-F.:]", out) != 1)
+        return false;
+    char *dot = strchr(out, '.');
+    if (dot != NULL) /* Some load balancers append the port to an IPv4 address. */
+        dot[strcspn(dot, ":")] = '\0';
+    return true;
+}
+
+const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX])
+{
+    const struct http_request *request = call->request;
+    if (call->server->nodes == NULL)
+        return NULL;
+    if (request->forwarded_for != NULL) {
+        if (parse_forwarded_for(request->forwarded_for, out))
+            return out;
+    }
+    if (request->peer == NULL)
+        return NULL;
+    return strcpy(out, request->peer);
+}
+
+/* How well an instance matches a request, best first. */
+enum id_rank {
+    RANK_OWN_HERE,       /* this remote client registered it at this node */
+    RANK_OWN_OTHER_NODE, /* this remote client registered it at another node */
+    RANK_HERE,           /* it is on this node, or on the node that the search names */
+    RANK_NO_NODE,        /* it records no node, as after restoring a standalone server's backup into a cluster */
+    RANK_READ_ONLY,      /* any of the above, but the client may not write its service */
+    RANK_FORBIDDEN,      /* likewise, and the client may not read it either */
+    RANK_NONE,           /* it does not match */
+};
+
+struct id_search {
+    const struct http_call *call;
+    const char *node, *check_id;      /* each may be NULL */
+    struct instance *best[RANK_NONE]; /* the best candidate of each rank, or NULL */
+    bool is_ambiguous[RANK_NONE];     /* several instances of a service have this rank, so none of them can be chosen */
+};
+
+/* Returns true if the request comes from the remote client that registered the instance. */
+static bool is_from_registrant(const struct http_call *call, const struct instance *i)
+{
+    const char *registrant = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    if (registrant == NULL)
+        return false;
+    char buffer[IP_ADDRESS_TEXT_MAX];
+    const char *client = http_remote_client(call, buffer);
+    return client != NULL && strcmp(client, registrant) == 0;
+}
+
+/* Ranks an instance by where it was registered, without regard to the client's rights. */
+static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
+{
+    const struct http_server *server = s->call->server;
+    if (s->node != NULL) {
+        bool is_on_node = strcmp(consul_node_name(server, i), s->node) == 0;
+        return is_on_node ? RANK_HERE : RANK_NONE;
+    }
+    bool is_own = is_from_registrant(s->call, i);
+    if (http_is_on_agent(server, i))
+        return is_own ? RANK_OWN_HERE : RANK_HERE;
+    bool has_node = attribute_count(i->spec, ATTRIBUTE_NODE) > 0 || spec_meta(i->spec, META_NODE) != NULL;
+    if (has_node)
+        return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
+    /* A plain native instance never records its node. It belongs to the agent of its owner. */
+    bool is_plain = i->spec->n_checks == 0 && spec_meta(i->spec, META_ID) == NULL;
+    return is_plain ? RANK_NONE : RANK_NO_NODE;
+}
+
+/* Returns true if `i` wins over `rival`, an instance of another service with the same ID. The client's own instance
+ * wins, and otherwise the older one, so that one token cannot capture the ID of another. */
+static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
+{
+    bool is_author = access_is_author(c, i->spec);
+    if (is_author != access_is_author(c, rival->spec))
+        return is_author;
+    return i->order < rival->order;
+}
+
+/* Records `i` as the best candidate of its rank, unless it does not match the search. Among equals, the first one
+ * (the newest) wins, except that takes_precedence decides between services if tokens are in use. A second instance of
+ * the same service can mark the rank as ambiguous. */
+static void consider_candidate(struct id_search *s, struct instance *i)
+{
+    const struct http_call *call = s->call;
+    enum id_rank rank = rank_of(s, i);
+    if (rank == RANK_NONE)
+        return;
+    uint16_t ignored;
+    if (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored))
+        return;
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name)) {
+        bool may_read = http_is_allowed(call, RIGHT_READ, i->service->name);
+        rank = may_read ? RANK_READ_ONLY : RANK_FORBIDDEN;
+    }
+
+    const struct instance *rival = s->best[rank];
+    if (rival == NULL) {
+        s->best[rank] = i;
+    } else if (rival->service != i->service) {
+        if (call->server->tokens != NULL && takes_precedence(&call->access, i, rival))
+            s->best[rank] = i;
+    } else if (rival != i) {
+        /* A ServiceID is unique only per node, and these two ranks span several nodes. */
+        s->is_ambiguous[rank] = rank == RANK_OWN_OTHER_NODE || rank == RANK_NO_NODE;
+    }
+}
+
+/* Considers every instance that has this ServiceID or CheckID. */
+static void consider_all(struct id_search *s, uint8_t kind, const char *text)
+{
+    struct http_ids *ids = s->call->server->ids;
+    for (struct consul_id_entry *e = rebuild_and_find(ids, kind, text); e != NULL; e = next_entry(e))
+        consider_candidate(s, e->instance);
+    if (kind != ENTRY_SERVICE)
+        return;
+    struct instance *implicit = find_implicit(ids, text);
+    if (implicit != NULL)
+        consider_candidate(s, implicit);
+}
+
+/* Returns the candidate of the best rank that is not ambiguous, or NULL. */
+static struct instance *best_candidate(const struct id_search *s)
+{
+    for (enum id_rank rank = 0; rank < RANK_NONE; rank++)
+        if (s->best[rank] != NULL && !s->is_ambiguous[rank])
+            return s->best[rank];
+    return NULL;
+}
+
+struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id)
+{
+    struct id_search s = {.call = call, .node = node};
+    consider_all(&s, ENTRY_SERVICE, service_id);
+    return best_candidate(&s);
+}
+
+/* Default CheckIDs are not indexed, because they contain the ServiceID. */
+struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
+{
+    struct id_search s = {.call = call, .node = node, .check_id = check_id};
+    consider_all(&s, ENTRY_CHECK, check_id);
+    char service_id[HTTP_ID_MAX];
+    if (ascii_has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
+        strcpy(service_id, check_id + strlen("service:"));
+        consider_all(&s, ENTRY_SERVICE, service_id);
+        /* The part after the last colon may be the number of the check, not a part of the ServiceID. */
+        char *last_colon = strrchr(service_id, ':');
+        if (last_colon != NULL) {
+            *last_colon = '\0';
+            consider_all(&s, ENTRY_SERVICE, service_id);
+        }
+    }
+    struct instance *best = best_candidate(&s);
+    if (!http_has_check(best, check_id, check))
+        return NULL;
+    return best;
+}
+
+struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
+{
+    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_AGENT, node);
+    return e != NULL ? e->instance : NULL;
+}
+
+struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
+{
+    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_NODE, node);
+    return e != NULL ? e->instance : NULL;
+}
+
+struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE && next_entry(e) != NULL)
+            return next_entry(e)->instance;
+    return NULL;
+}
+
+/* ── ID formatting ── */
+
+uint16_t http_n_checks(const struct instance *i)
+{
+    if (i->spec->n_checks > 0)
+        return i->spec->n_checks;
+    return instance_n_checks(i);
+}
+
+char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
+{
+    const char *id = spec_meta(i->spec, META_ID);
+    if (id != NULL)
+        snprintf(out, HTTP_ID_MAX, "%s", id);
+    else
+        snprintf(out, HTTP_ID_MAX, "%s:%s", i->service->name, i->spec->id);
+    return out;
+}
+
+const struct check_spec *http_check_spec(const struct instance *i, uint16_t check)
+{
+    if (i->spec->n_checks > 0)
+        return &i->spec->more->checks[check];
+    return &i->checks->specs[check];
+}
+
+char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
+{
+    char service_id[HTTP_ID_MAX];
+    const char *id = spec_check_meta(i->spec, META_CHECK, check);
+    if (id == NULL)
+        return check_default_id(http_service_id(i, service_id), check, http_n_checks(i), out);
+    snprintf(out, HTTP_ID_MAX, "%s", id);
+    return out;
+}
+
+/* Returns the instance ID in a ServiceID of the form SERVICE:ID, as http_service_id writes it, or NULL. */
+static const char *implicit_instance_id(const char *service, const char *service_id)
+{
+    size_t len = strlen(service);
+    if (strncmp(service, service_id, len) != 0 || service_id[len] != ':')
+        return NULL;
+    const char *id = service_id + len + 1;
+    if (strchr(id, '_') != NULL || instance_id_check(id, NULL) != 0)
+        return NULL;
+    return id;
+}
+
+const char *http_instance_id(const char *service, const char *service_id, const char *node,
+                             char out[INSTANCE_ID_MAX + 1], const char **meta_id)
+{
+    if (service_id == NULL || service_id[0] == '\0')
+        service_id = service;
+    *meta_id = service_id;
+    if (strlen(service_id) >= HTTP_ID_MAX || strlen(service) >= HTTP_ID_MAX)
+        return NULL; /* the caller rejects the overlong value */
+    char folded_service[HTTP_ID_MAX], folded_id[HTTP_ID_MAX];
+    if (strcmp(label_fold(service, folded_service), label_fold(service_id, folded_id)) == 0)
+        return NULL;
+    if (node != NULL) { /* include the node name, because another node may use the same ServiceID */
+        char qualified[2 * HTTP_ID_MAX];
+        snprintf(qualified, sizeof(qualified), "%s:%.*s", service_id, CONSUL_ID_MAX, node);
+        return instance_id_derive(qualified, out);
+    }
+    const char *implicit = implicit_instance_id(service, service_id);
+    if (implicit != NULL) {
+        *meta_id = NULL;
+        return strcpy(out, implicit);
+    }
+    if (instance_id_check(service_id, NULL) == 0)
+        return strcpy(out, service_id);
+    return instance_id_derive(service_id, out);
+}

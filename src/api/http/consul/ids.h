@@ -1,0 +1,75 @@
+/* Maps Consul IDs to instances. A rollcall instance ID is a DNS label that is unique per service. A Consul ServiceID or
+ * CheckID is an arbitrary string that is unique per agent, so the original is stored in the instance's metadata.
+ *
+ *     ServiceID                      instance ID                  metadata
+ *     demo-1                         demo-1                       consul-id=demo-1
+ *     host:web:8080                  host-web-8080-5f0c1a2b3c4d   consul-id=host:web:8080
+ *     (none, or the service name)    from address and port        consul-id=web
+ *     web:10-0-0-5-8080 in web       10-0-0-5-8080                none; natively registered instances use this form
+ *
+ * The default CheckID is service:SERVICEID, followed by :1, :2, ... if there are several checks; consul-check-N
+ * overrides it. The metadata is stored and replicated with the instance. This index finds an ID in O(1). */
+#ifndef API_HTTP_CONSUL_IDS_H
+#define API_HTTP_CONSUL_IDS_H
+
+#include "control/core/core.h"
+#include "api/http/http.h"
+#include "model/registry/registry.h"
+
+#define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
+#define META_NODE_ADDRESS "consul-node-address" /* the address of META_NODE, if the instance has another */
+#define META_NODE_GUEST   "consul-node-guest"   /* That node is another token's; this instance does not describe it. */
+#define META_NODE_META    "consul-node-meta-"   /* key prefix for that node's metadata */
+
+struct http_ids;
+
+/* Indexes all registered instances. `key` is a random hash seed. Returns 0 or ERR_NOMEM. */
+int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
+void http_ids_free(struct http_ids *ids); /* accepts NULL */
+/* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
+void http_ids_change(struct http_ids *ids, const struct effect *change);
+
+/* Returns the instance's Consul node: its external node (from catalog/register), else the node at which it was
+ * registered, else its owner. A NULL instance selects this server. */
+const char *consul_node_name(const struct http_server *s, const struct instance *i);
+/* Returns true if the instance's Consul node is this server, and not another cluster node or an external node. */
+bool http_is_on_agent(const struct http_server *s, const struct instance *i);
+/* Copies the client's IP address to `out`, preferring the one in X-Forwarded-For, and returns `out`. Returns NULL on a
+ * standalone server, and for a client on this machine without a usable X-Forwarded-For. */
+const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX]);
+/* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means this agent, and a remote client's own
+ * registrations at other nodes. Services that the client may write take precedence, but the caller must still check its
+ * rights. */
+struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id);
+/* Returns the instance on `node` that has this CheckID and sets *check to the check's index, or returns NULL. A NULL
+ * node means this agent, and a remote client's own registrations at other nodes. The caller must check the client's
+ * rights. */
+struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
+/* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
+struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
+/* Returns the newest instance of an external node (META_NODE), or NULL. As in Consul, its name ignores case. */
+struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
+/* Returns the next older instance of the same external node, or NULL. */
+struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i);
+
+/* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
+uint16_t http_n_checks(const struct instance *i);
+const struct check_spec *http_check_spec(const struct instance *i, uint16_t check); /* check < http_n_checks */
+/* Returns whether `i`, which may be NULL, has this CheckID, and sets *check to the index of that check. */
+bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check);
+/* Formats the instance's Consul ServiceID: the one in its metadata, or else SERVICE:ID. Returns `out`. */
+char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
+/* Formats the Consul CheckID of the check with this index: the one in the metadata, or else the default. Returns
+ * `out`. */
+char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX]);
+/* Derives an instance ID from the ServiceID and the external node; both may be NULL. Returns `out`, or NULL to select
+ * the default ID. Sets *meta_id to the value for META_ID, or to NULL if none is needed. */
+const char *http_instance_id(const char *service, const char *service_id, const char *node,
+                             char out[INSTANCE_ID_MAX + 1], const char **meta_id);
+
+/* Returns true for keys that start with META_CONSUL, which Consul clients cannot set or see. */
+bool http_meta_is_reserved(const char *key);
+/* Returns the rest of a metadata key that starts with META_NODE_META, or NULL for any other key. */
+const char *consul_node_meta_name(const char *key);
+
+#endif

@@ -1,0 +1,74 @@
+/* GET /v1/history: returns recent alerts and recoveries, like the EVENTS command in rollcall-protocol(7). Omits
+ * services that the token may not read. GET /v1/queries: reads the query log, like QUERIES. */
+#include <stdlib.h>
+
+#include "api/http/native/native.h"
+#include "nameserver/querylog/querylog.h"
+#include "api/render/event_cursor.h"
+
+#define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
+
+/* GET /v1/history: responds with the latest ?count alerts and recoveries that the client may read, oldest first. */
+enum http_outcome api_history(struct http_call *call)
+{
+    const struct render_context context = api_context(call);
+    const char *service = http_param(call, "service");
+    const char *count_text = http_param(call, "count");
+    uint64_t count = COUNT_DEFAULT;
+    struct event_cursor events;
+    struct json j;
+    struct err e;
+    if (service != NULL) {
+        if (service_name_check(service, &e) != 0)
+            return http_fail(call, 400, "%s", e.text);
+        if (!http_is_allowed(call, RIGHT_READ, service))
+            return http_fail(call, 403, "Permission denied");
+    }
+    if (count_text != NULL) {
+        size_t n_digits = strspn(count_text, "0123456789");
+        if (n_digits == 0 || count_text[n_digits] != '\0')
+            return http_fail(call, 400, "invalid count: expected a number");
+        count = strtoull(count_text, NULL, 10);
+    }
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    struct writer w = writer_json(&j);
+    event_cursor_init(&events, service, false);
+    (void)event_cursor_seek_latest(&events, &context, count);
+    writer_open_array(&w, NULL);
+    while (event_cursor_next(&events, &context))
+        event_cursor_write(&events, &w);
+    writer_close_array(&w);
+    return HTTP_RESPONDED;
+}
+
+/* GET /v1/queries: polls the DNS query log for ?name. Without ?cursor, creates a reader that collects matching queries,
+ * which may evict another reader. Responds with the reader's cursor and either its entries, which are thereby consumed,
+ * or with ?top its rankings. */
+enum http_outcome api_queries(struct http_call *call)
+{
+    const char *name = http_param(call, "name");
+    const char *top = http_param(call, "top");
+    const struct querylog_request request = {.name = name != NULL ? name : "*",
+                                             .is_top = top != NULL,
+                                             .cursor = http_param(call, "cursor"),
+                                             .client = &call->access,
+                                             .now_ms = call->server->time->mono_ms};
+    struct json j;
+    struct err e;
+    if (top != NULL && top[0] != '\0')
+        return http_fail(call, 400, "the top parameter takes no value");
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    struct writer w = writer_json(&j);
+    switch (querylog_poll(call->server->querylog, &request, &w, &e)) {
+    case 0:
+        return HTTP_RESPONDED;
+    case ERR_NOMEM:
+        return http_fail(call, 503, "%s", e.text);
+    case ERR_NOPERM:
+        return http_fail(call, 403, "%s", e.text);
+    default:
+        return http_fail(call, 400, "%s", e.text);
+    }
+}

@@ -1,0 +1,232 @@
+/* The types of the native API. They follow the functions in src/api/render and src/api/http/native that write these
+ * objects. */
+#include "api/http/openapi/schema.h"
+#include "control/notify/options.h"
+#include "model/registry/instance.h"
+
+#define TIME     "Microseconds since 1970."
+#define REVISION "The registry's revision at the last change."
+
+/* clang-format off */
+#define COUNTS \
+    {"registered", "integer", "The service's number of instances."}, \
+    {"served", "integer", "The number of them that DNS returns."}, \
+    {"states", "map of integer", "Their number in each state that occurs."}
+/* clang-format on */
+
+static const struct api_member service[] = {
+    {"name", "string", NULL},
+    COUNTS,
+    {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
+    {"revision", "integer", REVISION},
+    {"protection_ms", "integer", "The maximum remaining time in protection mode, or 0."},
+    {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
+    {"override_answer", "optional AnswerMode", NULL},
+    {0},
+};
+
+static const struct api_member instance[] = {
+    {"id", "string", NULL},
+    {"address", "string", "A host name, an IP address, or an IPv4 and an IPv6 address separated by a comma."},
+    {"port", "uint16", NULL},
+    {"state", "InstanceState", NULL},
+    {"served", "boolean", "Whether DNS returns the instance."},
+    {"draining", "boolean", NULL},
+    {"state_remaining_ms", "integer", "The time until the state held or lost ends, or 0."},
+    {"lease_ms", "integer", "The lease duration; 0 for a permanent instance."},
+    {"owner", "null or string", "The cluster node that holds the lease, unless it is this one."},
+    {"remaining_ms", "null or integer", "The time until the lease expires, if this node holds it."},
+    {"registered_ms", "integer", "The time since the registration."},
+    {"revision", "integer", REVISION},
+    {"file", "null or string", "The service file that defines the instance."},
+    {"in_region", "null or string", "The configured region to which the server assigns the instance."},
+    {"override_weight override_priority", "optional uint16", "The value in effect under an override."},
+    {"host_drain", "optional string", "The reason for the drain of the host."},
+    {"overdue", "optional string", "A message while renew_timeout makes the instance critical."},
+    {"address_lost", "optional string", "A message while the node lacks the instance's address."},
+    {"resolved", "optional array of string", "The addresses of the host name."},
+    {"unresolved", "optional null or string", "The error of the latest lookup of the host name."},
+    {"incomplete", "optional string", "The limit because of which an alias may lack addresses."},
+    {"source", "null or string", "What defines the instance, such as a file or a container."},
+    {"ports", "array of NamedPort", NULL},
+    {"check_tags", "optional array of string", "The tags that passing checks have added."},
+    {"checks", "array of Check", NULL},
+    {0},
+};
+
+static const struct api_member override[] = {
+    {"host", "optional string", "The drained host."},
+    {"service id reason", "optional string", NULL},
+    {"weight priority", "optional uint16", NULL},
+    {"answer", "optional AnswerMode", NULL},
+    {0},
+};
+
+static const struct api_member change[] = {
+    {"revision", "integer", NULL},
+    {"kind", "string", "What happened, such as registered, state or expired."},
+    {"service id address", "string", NULL},
+    {"old new", "InstanceState", NULL},
+    {"port", "uint16", NULL},
+    {"time_us", "integer", TIME},
+    {"check_tags", "optional array of string", "The tags that passing checks have added."},
+    {0},
+};
+
+static const struct api_member explanation[] = {
+    {"name", "string", "The absolute DNS name."},
+    {"balanced", "boolean", "Whether the responses are balanced by weight."},
+    {"instances", "array of ExplainedInstance", NULL},
+    {"explanation warnings", "array of string", NULL},
+    {0},
+};
+
+static const struct api_member revision[] = {{"revision", "integer", NULL}, {0}};
+
+/* clang-format off */
+const struct api_type api_native_types[] = {
+    {"InstanceState", "The state none occurs only in changes.", .words = instance_state_names},
+    {"AnswerMode", "Which addresses an A or AAAA response has.", .words = answer_mode_names},
+    {"AlertKind", .words = config_event_words},
+    {"Severity", .words = config_severity_words},
+
+    /* services and instances */
+    {"Service", .shared = service},
+    {"ServiceDetail", .shared = service, .members = API_MEMBERS(
+        {"instances", "array of Instance", NULL},
+        {"regions", "array of Region", NULL})},
+    {"Instance", .shared = instance, .has_attributes = true},
+    {"HostInstance", .shared = instance, .has_attributes = true, .members = API_MEMBERS(
+        {"service", "string", NULL})},
+    {"NamedPort", .members = API_MEMBERS(
+        {"name", "string", NULL},
+        {"number", "uint16", NULL},
+        {"protocol", "one of tcp udp", NULL})},
+    {"Check", .members = API_MEMBERS(
+        {"check", "string", "The check spec without secrets; see rollcall-protocol(7)."},
+        {"tag", "optional string", "The tag that the check controls."},
+        {"from", "one of instance service", "What defines the check."},
+        {"status", "one of none passing warning critical", NULL},
+        {"since_ms", "integer", "The time in this status."},
+        {"output", "string", NULL})},
+    {"Region", "The instances of a service in a region, and the routing of the region's clients.",
+     .members = API_MEMBERS(
+        {"region", "string", NULL},
+        {"served registered expected", "integer", NULL},
+        {"answered_by", "map of integer", "The percentage of clients that each region serves."})},
+    {"Override", "An override of a service or an instance, or the drain of a host.", .shared = override},
+    {"WriteResult", .members = API_MEMBERS(
+        {"safe_s", "optional integer", "After a drain: the seconds until it is safe to stop."},
+        {"removed", "optional boolean", "Otherwise: whether the request removed something."})},
+
+    /* events */
+    {"ResetEvent", "A snapshot follows.", .shared = revision},
+    {"PresentEvent", "An instance of the snapshot.", .shared = change},
+    {"LiveEvent", "The client is up to date.", .shared = revision},
+    {"ChangeEvent", .shared = change, .members = API_MEMBERS(
+        COUNTS)},
+    {"OverrideEvent", .shared = override, .members = API_MEMBERS(
+        {"revision", "integer", NULL},
+        {"kind", "one of override_set override_reset host_drained host_undrained", NULL},
+        {"time_us", "integer", TIME},
+        {"token client interface", "null or string", "Identifies the client that made the change."})},
+    {"ProtectionEvent", .members = API_MEMBERS(
+        {"service", "string", NULL},
+        {"protected", "boolean", NULL},
+        COUNTS)},
+    {"Alert", "An alert or a recovery.", .members = API_MEMBERS(
+        {"severity", "Severity", NULL},
+        {"event", "AlertKind", NULL},
+        {"service", "null or string", "Null for an event about the server."},
+        {"id", "null or string", "The instance or the server component."},
+        {"reason", "string", NULL},
+        {"number", "integer", "An increasing event number."},
+        {"time_us", "integer", TIME},
+        {"served registered", "integer", NULL},
+        {"duration_ms", "null or integer", "The duration of the alert that this event ends."})},
+
+    /* DNS queries */
+    {"Explanation", .shared = explanation},
+    {"ExplainedInstance", .members = API_MEMBERS(
+        {"id state text", "string", NULL},
+        {"served", "boolean", NULL},
+        {"since_us", "integer", TIME},
+        {"source", "null or string", NULL})},
+    {"QueryResult", .shared = explanation, .members = API_MEMBERS(
+        {"type", "string", NULL},
+        {"status", "string", "The response code, such as NOERROR."},
+        {"answers", "integer", "The number of records in the answer section."},
+        {"extended_error", "string", NULL},
+        {"text", "string", "The response in presentation format."})},
+    {"QueryLog", "Has queries and backlog or, with the parameter top, the three rankings.", .members = API_MEMBERS(
+        {"cursor", "string", "Identifies the reader in the next request."},
+        {"total dropped", "integer", NULL},
+        {"queries", "optional array of LoggedQuery", NULL},
+        {"backlog", "optional integer", "The number of queries that remain to be read."},
+        {"names clients nxdomains", "optional array of QueryCount", NULL})},
+    {"LoggedQuery", .members = API_MEMBERS(
+        {"time_us", "integer", TIME},
+        {"client name type rcode", "string", NULL},
+        {"port", "uint16", NULL},
+        {"transport", "one of udp tcp", NULL},
+        {"answer_count", "integer", NULL},
+        {"answer", "array of string", NULL})},
+    {"QueryCount", .members = API_MEMBERS(
+        {"name client", "optional string", NULL},
+        {"count", "integer", NULL})},
+
+    /* the server */
+    {"Server", .members = API_MEMBERS(
+        {"node version", "string", NULL},
+        {"not_ready_reason", "null or string", NULL},
+        {"tokens", "boolean", "Whether access control is enabled."},
+        {"time_us", "integer", TIME},
+        {"domains", "array of string", NULL},
+        {"nodes", "array of Node", "Empty on a standalone server."},
+        {"silences", "array of Silence", NULL})},
+    {"Node", .members = API_MEMBERS(
+        {"name", "string", NULL},
+        {"address", "null or string", NULL},
+        {"state", "one of live disconnected down leaving", NULL},
+        {"leader self", "boolean", NULL},
+        {"instances", "integer", NULL},
+        {"differences", "array of string", "The settings in which the node differs."},
+        {"differs_from", "null or string", "The node with the most common settings."})},
+    {"Silence", .members = API_MEMBERS(
+        {"service", "string", "A name or a pattern."},
+        {"until_us", "integer", TIME},
+        {"remaining_ms", "integer", NULL},
+        {"note", "string", NULL})},
+    {"OpenAPIDocument", .members = API_MEMBERS(
+        {"openapi", "string", NULL})},
+
+    /* Prometheus and Envoy */
+    {"PrometheusTarget", .members = API_MEMBERS(
+        {"targets", "array of string", NULL},
+        {"labels", "map of string", NULL})},
+    {"EnvoyRequest", .members = API_MEMBERS(
+        {"resource_names", "array of string", "The names of services."},
+        {"version_info", "optional string", "The version that Envoy has."})},
+    {"EnvoyResponse", .members = API_MEMBERS(
+        {"version_info type_url", "string", NULL},
+        {"resources", "array of EnvoyAssignment", NULL})},
+    {"EnvoyAssignment", .members = API_MEMBERS(
+        {"@type cluster_name", "string", NULL},
+        {"endpoints", "array of EnvoyPriority", NULL})},
+    {"EnvoyPriority", .members = API_MEMBERS(
+        {"priority", "integer", NULL},
+        {"lb_endpoints", "array of EnvoyLbEndpoint", NULL})},
+    {"EnvoyLbEndpoint", .members = API_MEMBERS(
+        {"endpoint", "EnvoyEndpoint", NULL},
+        {"health_status", "one of HEALTHY DEGRADED DRAINING UNHEALTHY", NULL},
+        {"load_balancing_weight", "uint16", NULL})},
+    {"EnvoyEndpoint", .members = API_MEMBERS(
+        {"address", "EnvoyAddress", NULL})},
+    {"EnvoyAddress", .members = API_MEMBERS(
+        {"socket_address", "EnvoySocketAddress", NULL})},
+    {"EnvoySocketAddress", .members = API_MEMBERS(
+        {"address", "string", NULL},
+        {"port_value", "uint16", NULL})},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,60 @@
+/* Updates the shared state in struct http_server when the registry changes, and converts revisions to indexes. */
+#include <string.h>
+
+#include "base/minmax.h"
+#include "api/http/consul/ids.h"
+#include "api/http/http.h"
+
+#define US_PER_INDEX   16
+#define INDEX_BASE_MAX UINT64_C(90000000000000) /* leaves 10^13 indexes for the changes after the first revision */
+
+/* Only the first revision, a time in microseconds, is scaled down. See "Indexes" in docs/design/http.md. */
+uint64_t http_index(const struct http_server *s, uint64_t revision)
+{
+    const struct core_deps *deps = s->deps;
+    uint64_t first = deps->first_revision;
+    if (deps->store_vtable->first_revision != NULL)
+        first = deps->store_vtable->first_revision(deps->store);
+    uint64_t base = first / US_PER_INDEX % INDEX_BASE_MAX;
+    uint64_t n_revisions = MAX(revision, first) - first;
+    /* The step of 2 leaves a value below each index for protection mode (consul_index). The 1 keeps it positive. */
+    return base + 2 * n_revisions + 1;
+}
+
+uint64_t http_latest_index(const struct http_server *s)
+{
+    uint64_t revision = registry_revision(s->deps->registry);
+    if (s->nodes != NULL)
+        revision = MAX(revision, s->nodes->revision);
+    return http_index(s, revision);
+}
+
+/* Raises *index to `revision` if it is lower. A cluster resync delivers revisions out of order, but an index must never
+ * decrease. */
+static void raise_to(uint64_t *index, uint64_t revision)
+{
+    *index = MAX(*index, revision);
+}
+
+/* Logs that the service has entered or left protection mode. A full ring loses its oldest entry. */
+static void record_protection(struct http_protection_log *g, const struct service *s)
+{
+    char *name = g->services[g->n++ % HTTP_PROTECTION_LOG_LEN];
+    memcpy(name, s->name, strlen(s->name) + 1);
+}
+
+bool http_server_changed(struct http_server *s, const struct effect *x)
+{
+    enum change_kind kind = x->u.change.kind;
+    bool has_new_spec =
+        kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || kind == CHANGE_TAGS || kind == CHANGE_OVERRIDDEN;
+    bool is_catalog = has_new_spec || x->u.change.is_removed;
+    if (kind == CHANGE_PROTECTION_STARTED || kind == CHANGE_PROTECTION_ENDED)
+        record_protection(&s->protection_log, x->u.change.service);
+    if (is_catalog)
+        raise_to(&s->catalog_revision, x->u.change.revision);
+    if (x->u.change.is_removed && x->u.change.service->n_registered == 0)
+        raise_to(&s->removal_revision, x->u.change.revision);
+    http_ids_change(s->ids, x);
+    return is_catalog;
+}

@@ -1,0 +1,204 @@
+/* Describes instances with their health checks, and overrides. */
+#include "base/minmax.h"
+#include "nameserver/publish/publish.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/override/override.h"
+#include "api/render/render.h"
+#include "nameserver/hostnames/instances.h"
+#include "model/spec/spec_text.h"
+
+static uint64_t elapsed_ms(const struct render_context *context, uint64_t since_ms)
+{
+    uint64_t now_ms = context->time->now_ms;
+
+    return now_ms > since_ms ? now_ms - since_ms : 0;
+}
+
+/* Returns a check's definition, in which only an admin who requested them sees the secrets. */
+static const char *check_definition(const struct render_context *context, const struct check_spec *check,
+                                    char buffer[CHECK_SPEC_TEXT_MAX])
+{
+    if (context->wants_secrets && access_allows(context->client, RIGHT_ADMIN, NULL))
+        return check->text;
+    return check_redact(check, buffer);
+}
+
+/* Returns a check's output, in which only a client that may write the service sees the response body. */
+static const char *check_output(const struct render_context *context, const struct instance *i, const char *output,
+                                char buffer[CHECK_SPEC_TEXT_MAX])
+{
+    if (output == NULL)
+        return "";
+    if (access_allows(context->client, RIGHT_WRITE, i->service->name))
+        return output;
+    return check_output_public(output, buffer);
+}
+
+/* Writes a check's definition and latest result, and whether it is the instance's own or inherited from its service. */
+static void write_check(struct writer *w, const struct render_context *context, const struct instance *i,
+                        const struct check_spec *check, const struct check_state *state)
+{
+    char buffer[CHECK_SPEC_TEXT_MAX];
+
+    writer_open_map(w, NULL);
+    writer_text(w, "check", check_definition(context, check, buffer));
+    if (check->has_tag)
+        writer_text(w, "tag", check_tag(check, buffer));
+    writer_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
+    writer_text(w, "status", check_status_name(state->status));
+    writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
+    writer_text(w, "output", check_output(context, i, state->output, buffer));
+    writer_close_map(w);
+}
+
+/* Writes the array "checks". The checks that another node runs are listed too, without results, because backups are
+ * built from this list. */
+static void write_checks(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    const struct check_state unknown = {.since_ms = context->time->now_ms};
+    size_t n_running_here = instance_n_checks(i);
+
+    writer_open_array(w, "checks");
+    if (n_running_here > 0)
+        for (size_t k = 0; k < n_running_here; k++)
+            write_check(w, context, i, &i->checks->specs[k], &i->checks->states[k]);
+    else
+        for (size_t k = 0; k < i->spec->n_checks; k++)
+            write_check(w, context, i, &i->spec->more->checks[k], &unknown);
+    writer_close_array(w);
+}
+
+static void write_ports(struct writer *w, const struct instance_spec *spec)
+{
+    writer_open_array(w, "ports");
+    for (size_t k = 0; k < spec->n_ports; k++) {
+        const struct named_port *port = &spec->more->ports[k];
+        writer_open_map(w, NULL);
+        writer_text(w, "name", port->name);
+        writer_number(w, "number", port->number);
+        writer_text(w, "protocol", port->is_udp ? "udp" : "tcp");
+        writer_close_map(w);
+    }
+    writer_close_array(w);
+}
+
+/* Writes the field "check_tags": the tags that health checks have added to those that were registered. */
+static void write_check_tags(struct writer *w, const struct instance_spec *spec)
+{
+    writer_open_array(w, "check_tags");
+    for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
+        writer_text(w, NULL, spec->more->tags[k]);
+    writer_close_array(w);
+}
+
+/* Writes the attributes except the checks, which are listed with their state. */
+static void write_attributes(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    const struct instance_spec *spec = i->spec;
+    char source[SOURCE_MAX + 1];
+
+    ATTRIBUTE_FOREACH (id)
+        if (id == ATTRIBUTE_PORT)
+            write_ports(w, spec);
+        else if (id == ATTRIBUTE_SOURCE)
+            writer_text(w, "source", registry_source(context->registry, i, source));
+        else if (id != ATTRIBUTE_CHECK)
+            attribute_write(w, spec, id);
+    if (spec->n_check_tags > 0)
+        write_check_tags(w, spec);
+}
+
+/* Writes the lease's duration, its owner if that is another node, and its remaining time or null. Only the node that
+ * owns a lease knows its remaining time. The time is capped at the lease duration, because a cluster node expires a
+ * lease slightly later than it granted. */
+static void write_lease(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    bool is_owned_elsewhere = i->owner != NULL;
+    uint64_t remaining_ms = render_remaining_ms(context, i->deadline_ms);
+
+    writer_number(w, "lease_ms", i->spec->lease_ms);
+    writer_text(w, "owner", is_owned_elsewhere ? i->owner->name : NULL);
+    if (is_owned_elsewhere || i->deadline_ms == UINT64_MAX)
+        writer_null(w, "remaining_ms");
+    else
+        writer_number(w, "remaining_ms", MIN(remaining_ms, i->spec->lease_ms));
+}
+
+/* Writes the addresses of the instance's host name, the error of the latest lookup, and any limit reached. */
+static void write_resolution(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    const struct address_set *addresses = registry_addresses(context->registry, i);
+    char text[IP_ADDRESS_TEXT_MAX];
+
+    writer_open_array(w, "resolved");
+    for (unsigned k = 0; addresses != NULL && address_set_text(addresses, k, text) != NULL; k++)
+        writer_text(w, NULL, text);
+    writer_close_array(w);
+    writer_text(w, "unresolved", host_instances_error(context->host_instances, i));
+    const char *limit = host_instances_limit(context->host_instances, i);
+    if (limit != NULL)
+        writer_text(w, "incomplete", limit);
+}
+
+/* Writes the fields that appear only if they apply: an override, a host drain, an overdue check, and the addresses of a
+ * host name. */
+static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    char reason[CHECKS_REASON_MAX];
+
+    if (i->has_override) {
+        writer_number(w, "override_weight", instance_weight(i));
+        writer_number(w, "override_priority", instance_priority(i));
+    }
+    if (i->is_host_drained)
+        writer_text(w, "host_drain", instance_drain_reason(i));
+    if (instance_is_overdue(i))
+        writer_text(w, "overdue", checks_reason(i->checks, reason));
+    if (instance_has_lost_address(i, i->spec))
+        writer_text(w, "address_lost", LOST_ADDRESS_REASON);
+    if (i->spec->has_host)
+        write_resolution(w, context, i);
+}
+
+static void write_instance_fields(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX];
+
+    writer_text(w, "id", i->spec->id);
+    writer_text(w, "address", spec_address(i->spec, address));
+    writer_number(w, "port", i->spec->port);
+    writer_text(w, "state", instance_state_name(i->state));
+    writer_bool(w, "served", instance_is_served(i));
+    writer_bool(w, "draining", i->is_draining);
+    writer_number(w, "state_remaining_ms", render_remaining_ms(context, instance_state_end_ms(i)));
+    write_lease(w, context, i);
+    writer_number(w, "registered_ms", elapsed_ms(context, i->registered_ms));
+    writer_number(w, "revision", i->revision);
+    writer_text(w, "file", registry_file(context->registry, i));
+    writer_text(w, "in_region", publish_region_of(context->publisher, i));
+    write_rare_fields(w, context, i);
+    write_attributes(w, context, i);
+    write_checks(w, context, i);
+}
+
+void render_instance(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    writer_open_map(w, NULL);
+    write_instance_fields(w, context, i);
+    writer_close_map(w);
+}
+
+void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    writer_open_map(w, NULL);
+    writer_text(w, "service", i->service->name);
+    write_instance_fields(w, context, i);
+    writer_close_map(w);
+}
+
+void render_override(struct writer *w, const struct override *o)
+{
+    writer_open_map(w, NULL);
+    override_write_fields(w, o);
+    writer_close_map(w);
+}

@@ -1,0 +1,84 @@
+/* The one description of each object that clients see. The rollcall protocol and the native HTTP API pass their own
+ * writer, and `rollcall --json` prints the RESP3 types as JSON, so all three have the same fields, names and types.
+ * rollcall-protocol(7) documents the fields. A duration or time has its unit in its name.
+ *
+ * A function whose name ends in _fields adds members to a map that the caller has opened. The others write one value.
+ * Unless a function says it filters, the caller checks that the client may read the object. Control thread only. */
+#ifndef API_RENDER_RENDER_H
+#define API_RENDER_RENDER_H
+
+#include "model/access/access.h"
+#include "base/writer.h"
+#include "control/core/core.h"
+#include "model/registry/changelog.h"
+
+struct alert_tracker;
+struct notify;
+
+/* The server's state, and the client to which it is shown. All pointers are borrowed. */
+struct render_context {
+    struct registry *registry;
+    struct publisher *publisher;
+    const struct host_instances *host_instances; /* NULL if host names are not resolved */
+    const struct changelog *changelog;
+    const struct alert_tracker *alerts;
+    const struct notify *notify; /* may be NULL */
+    const struct loop_time *time;
+    const struct access_client *client;
+    bool wants_secrets; /* checks are shown without redaction, if the client is an admin */
+};
+
+/* Returns the time until `end_ms` on the lease clock, or 0 if it has passed or is UINT64_MAX (never). */
+static inline uint64_t render_remaining_ms(const struct render_context *context, uint64_t end_ms)
+{
+    if (end_ms == UINT64_MAX || end_ms <= context->time->now_ms)
+        return 0;
+    return end_ms - context->time->now_ms;
+}
+
+/* ── service.c ── */
+
+/* Writes a service's instance counts: registered, served and by state. `s` is NULL for a service without instances. */
+void render_count_fields(struct writer *w, const struct service *s);
+/* Adds the summary of the service `name` to an open map. `s` is NULL if it is not registered. */
+void render_service_fields(struct writer *w, const struct render_context *context, const char *name,
+                           const struct service *s);
+void render_service(struct writer *w, const struct render_context *context, const struct service *s);
+/* Writes one map, into an open array, for each readable service that vanished because its last instance failed. */
+void render_vanished_services(struct writer *w, const struct render_context *context);
+/* Writes an array with the routing of each region's clients. It is empty if `s` is NULL. */
+void render_regions(struct writer *w, const char *key, const struct render_context *context, const struct service *s);
+
+/* ── instance.c ── */
+
+void render_instance(struct writer *w, const struct render_context *context, const struct instance *i);
+/* Like render_instance, with the name of the service as the first field. */
+void render_host_instance(struct writer *w, const struct render_context *context, const struct instance *i);
+void render_override(struct writer *w, const struct override *o);
+
+/* ── change.c ── */
+
+/* Writes an instance's change with the current instance counts of its service. */
+void render_change(struct writer *w, const struct render_context *context, const struct change *c);
+/* Writes a change of an override, with its actor. */
+void render_override_change(struct writer *w, const struct change *c);
+/* Writes an instance of a snapshot, as a change of the kind "present". */
+void render_present(struct writer *w, const struct render_context *context, const struct instance *i);
+/* Writes a change that a client requested as an entry of the audit trail. `number` is the position from which a client
+ * can resume; see event_cursor_number. */
+void render_audit(struct writer *w, const struct change *c, uint64_t number);
+
+/* ── node.c ── */
+
+/* Writes an array of the cluster's nodes, with the settings in which they differ. It is empty on a standalone
+ * server, where `nodes` is NULL. */
+void render_nodes(struct writer *w, const char *key, const struct node_list *nodes, const struct access_client *client);
+
+/* ── alerts.c; an alert event is described in notify, which also sends it to webhooks ── */
+
+/* Writes an array of the silences that the client may read. */
+void render_silences(struct writer *w, const char *key, const struct render_context *context);
+/* Writes an array with the delivery status of each notifier. */
+void render_notifiers(struct writer *w, const struct render_context *context);
+
+#endif

@@ -1,0 +1,115 @@
+/* Describes services and their routing by region. */
+#include "control/notify/alerts.h"
+#include "nameserver/publish/publish.h"
+#include "api/render/render.h"
+
+/* Returns the number of instances that would be served if their host names had addresses. `s` may be NULL. */
+static uint32_t count_unresolved(const struct service *s)
+{
+    if (s == NULL)
+        return 0;
+    uint32_t n_in_service = 0;
+    for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
+        if (instance_state_is_served(state))
+            n_in_service += s->by_state[state];
+    return n_in_service - s->n_served;
+}
+
+void render_count_fields(struct writer *w, const struct service *s)
+{
+    writer_number(w, "registered", s != NULL ? s->n_registered : 0);
+    writer_number(w, "served", s != NULL ? service_served_count(s) : 0);
+    writer_open_map(w, "states");
+    for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
+        if (s->by_state[state] > 0)
+            writer_number(w, instance_state_name(state), s->by_state[state]);
+    writer_close_map(w);
+}
+
+/* Lists the regions whose clients also receive instances from other regions. `s` may be NULL. */
+static void write_spillover(struct writer *w, const struct publisher *p, const struct service *s)
+{
+    writer_open_array(w, "spillover");
+    for (size_t i = 0; s != NULL && publish_region_name(p, i) != NULL; i++)
+        if (publish_has_spillover(s, i))
+            writer_text(w, NULL, publish_region_name(p, i));
+    writer_close_array(w);
+}
+
+void render_service_fields(struct writer *w, const struct render_context *context, const char *name,
+                           const struct service *s)
+{
+    uint64_t revision = 0;
+    uint64_t protection_ms = 0;
+
+    if (s != NULL) {
+        revision = s->revision;
+        protection_ms = render_remaining_ms(context, service_protection_end_ms(s));
+    }
+    writer_text(w, "name", name);
+    render_count_fields(w, s);
+    uint32_t n_unresolved = count_unresolved(s);
+    if (n_unresolved > 0)
+        writer_number(w, "unresolved", n_unresolved);
+    writer_number(w, "revision", revision);
+    writer_number(w, "protection_ms", protection_ms);
+    write_spillover(w, context->publisher, s);
+    const struct override *o = registry_service_override(context->registry, name);
+    if (o != NULL)
+        writer_text(w, "override_answer", answer_mode_names[o->answer]);
+}
+
+void render_service(struct writer *w, const struct render_context *context, const struct service *s)
+{
+    writer_open_map(w, NULL);
+    render_service_fields(w, context, s->name, s);
+    writer_close_map(w);
+}
+
+void render_vanished_services(struct writer *w, const struct render_context *context)
+{
+    struct alert *position = NULL;
+    const struct alert_event *down;
+
+    while ((down = alert_next_vanished(context->alerts, context->client, NULL, &position)) != NULL) {
+        writer_open_map(w, NULL);
+        render_service_fields(w, context, down->service, NULL);
+        writer_close_map(w);
+    }
+}
+
+/* Writes the percentage of the clients of region `from` that each region serves, starting with `from` itself. The map
+ * is empty if the service is not routed by region. */
+static void write_answered_by(struct writer *w, const struct publisher *p, const struct publish_shares *regions,
+                              size_t from)
+{
+    writer_open_map(w, "answered_by");
+    for (size_t i = 0; regions->is_regional && i < regions->n; i++) {
+        size_t to = (from + i) % regions->n;
+        uint8_t share = regions->shares[from * regions->n + to];
+        if (share == 0)
+            continue;
+        writer_key(w, publish_region_name(p, to));
+        writer_number(w, NULL, spillover_percent(share));
+    }
+    writer_close_map(w);
+}
+
+void render_regions(struct writer *w, const char *key, const struct render_context *context, const struct service *s)
+{
+    struct publish_shares regions = {.n = 0};
+
+    if (s != NULL)
+        publish_shares(context->publisher, s, &regions);
+    writer_open_array(w, key);
+    for (size_t i = 0; i < regions.n; i++) {
+        writer_open_map(w, NULL);
+        writer_text(w, "region", publish_region_name(context->publisher, i));
+        writer_number(w, "served", regions.served[i]);
+        writer_number(w, "registered", regions.present[i]);
+        writer_number(w, "expected", regions.expected[i]);
+        write_answered_by(w, context->publisher, &regions, i);
+        writer_close_map(w);
+    }
+    writer_close_array(w);
+}

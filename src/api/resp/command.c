@@ -1,0 +1,344 @@
+/* Command dispatch: looks up the command, checks authorisation and the argument count, and calls the handler. The
+ * handlers are in command_*.c, one file per group.
+ *
+ * Errors suggest a fix: the closest name for an unknown command, or the usage for a wrong argument count. An HTTP
+ * request closes the connection, so that a web page cannot register services by making a browser POST to a loopback
+ * port. */
+#include "api/resp/command.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/text/nearest.h"
+#include "api/resp/command_private.h"
+#include "api/resp/listing.h"
+#include "api/resp/watch.h"
+
+#define ANY_NUMBER 0
+
+#define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
+#define USAGE_MANY(keyword, name, usage, ...) " [" usage "]..."
+
+/* The table is searched linearly, so RENEW, the most frequent command, comes first. Commands that change the client's
+ * identity have COMMAND_READS, so that batched renewals keep their actor. */
+static const struct command table[] = {
+    {"RENEW", 3, 3, RIGHT_WRITE, COMMAND_URGENT, "<service> <id>",
+     "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
+    {"PEER", 5, 11, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT, "<number> [BY actor] RENEW|REPORT ...",
+     "runs a request proxied by another cluster node (internal)", command_peer},
+    {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
+     "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
+    {"DEREGISTER", 3, 5, RIGHT_WRITE, 0, "<service> <id> [HOLD duration|CRASHED]",
+     "removes an instance; HOLD blocks re-registration of the id; CRASHED raises an alert", command_deregister},
+    {"DRAIN", 3, 4, RIGHT_WRITE, 0, "<service> <id> [OFF]",
+     "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
+    {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "[<service> [<id> [WEIGHT n] [PRIORITY n] [FORCE] | ANSWER mode [FORCE] | [<id>] RESET]]",
+     "overrides a weight, a priority or a service's answer mode; without a value, lists overrides", command_override},
+    {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<address> [DRAIN [reason]|OFF]",
+     "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
+    {"AGENT", 2, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<suffix>",
+     "lists the instances of one agent, whose IDs end with a hyphen and the suffix", command_agent},
+    {"REPORT", 4, 7, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
+     "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
+    {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service> [TAG t] [PORT name]",
+     "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
+    {"LIST", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<service> [SECRETS]] [CONSISTENT]",
+     "lists all services, or the instances of one service", command_list},
+    {"EXPLAIN", 1, 2, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<name>]",
+     "explains a name, or lists the services whose instances all expired", command_explain},
+    {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>",
+     "shows which regions serve the clients of each region", command_regions},
+    {"NODES", 1, 1, RIGHT_ANY, COMMAND_READS, "", "lists the nodes of the cluster", command_nodes},
+    {"FORGET", 2, 2, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<node>",
+     "declares that a node is gone on purpose; returns 1 if it is still live, otherwise 0", command_forget},
+    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "[<service>|*] [EVENTS|AUDIT] [FROM revision]",
+     "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
+    {"SUBSCRIBE", 2, ANY_NUMBER, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>|* ...",
+     "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
+    {"UNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions",
+     command_unsubscribe},
+    {"PSUBSCRIBE", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<pattern> ...",
+     "subscribes to changes of services whose name matches a pattern", command_psubscribe},
+    {"PUNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
+     command_punsubscribe},
+    {"NOTIFY", 1, 3, RIGHT_ADMIN, COMMAND_READS, "[TEST name]",
+     "lists the notifiers; TEST sends a test notification and returns the result", command_notify},
+    {"EVENTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+     "lists recent alerts and recoveries, oldest first", command_events},
+    {"AUDIT", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+     "like EVENTS, but also lists the changes that clients made", command_events},
+    {"QUERIES", 2, 5, RIGHT_CUSTOM, 0, "<service>|<domain>|* [TOP] [CURSOR cursor]",
+     "reads this server's DNS query log, or its rankings", command_queries},
+    {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
+     "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
+     command_silence},
+    {"FLUSH", 1, 2, RIGHT_ADMIN, COMMAND_READS, "[<name>]",
+     "removes cached upstream responses: all, or those of a name and the names below it", command_flush},
+    {"SHARED", 1, 5, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "[SECRETS | DIFF|APPLY <name> <text> [FORCE]]",
+     "returns the shared settings, compares them with a text, or replaces them", command_shared},
+    {"TOKEN", 2, 5, RIGHT_NONE, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "LIST [HASHES] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | CLIENTS",
+     "lists, creates or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
+    {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
+    {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
+    {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, COMMAND_READS, "[2|3 [AUTH name token] [SETNAME name]]",
+     "selects RESP2 or RESP3 and returns server information", command_hello},
+    {"INFO", 1, 2, RIGHT_ANY, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines",
+     command_info},
+    {"HELP", 1, 2, RIGHT_ANY, 0, "[command]", "lists the commands, or shows the usage of one", command_help},
+    {"QUIT", 1, 1, RIGHT_NONE, 0, "", "closes the connection", command_quit},
+    {"ECHO", 2, 2, RIGHT_ANY, COMMAND_HIDDEN | COMMAND_BINARY, "message",
+     "returns the message; required by redis-cli --pipe", command_echo},
+    {"RESET", 1, 1, RIGHT_NONE, COMMAND_READS | COMMAND_HIDDEN, "", "resets the connection to its initial state",
+     command_reset},
+    {"CLIENT", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "ID|GETNAME|SETNAME name|SETINFO key value",
+     "gets or sets the connection's name, or returns its ID", command_client},
+    {"SELECT", 2, 2, RIGHT_ANY, COMMAND_HIDDEN, "0", "selects database 0, the only one (for Redis clients)",
+     command_select},
+    {"CONFIG", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "GET pattern",
+     "returns the settings that Redis tools query at startup", command_config},
+    {"NODE", 2, ANY_NUMBER, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_READS, "<version> <name> <token>",
+     "authenticates another cluster node (internal)", command_node},
+    {"COMMAND", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
+     "describes the commands in the format that Redis clients expect", command_command},
+};
+#define TABLE_LEN (sizeof(table) / sizeof(table[0]))
+
+const struct command *command_table(size_t *n)
+{
+    *n = TABLE_LEN;
+    return table;
+}
+
+bool command_is(const struct resp_arg *a, const char *keyword)
+{
+    size_t len = strlen(keyword);
+    return a->len == len && strncasecmp(a->text, keyword, len) == 0;
+}
+
+const struct command *command_find(const struct resp_arg *name)
+{
+    int initial = name->text[0] & ~ASCII_CASE_BIT; /* in upper case, to skip most string comparisons */
+
+    for (size_t i = 0; i < TABLE_LEN; i++)
+        if (initial == table[i].name[0] && command_is(name, table[i].name))
+            return &table[i];
+    return NULL;
+}
+
+bool command_takes_text(const struct command *cmd)
+{
+    return cmd == NULL || (cmd->flags & COMMAND_BINARY) == 0;
+}
+
+bool command_parse_number(const struct resp_arg *a, uint64_t *out)
+{
+    uint64_t value = 0;
+
+    for (size_t i = 0; i < a->len; i++) {
+        unsigned digit = (unsigned char)a->text[i] - (unsigned)'0';
+        if (digit > 9)
+            return false;
+        bool would_overflow = value > (UINT64_MAX - digit) / 10;
+        if (would_overflow)
+            return false;
+        value = value * 10 + digit;
+    }
+    *out = value;
+    return a->len > 0;
+}
+
+struct render_context command_render_context(const struct command_server *s, const struct access_client *client)
+{
+    return (struct render_context){.registry = s->registry,
+                                   .publisher = s->publisher,
+                                   .host_instances = s->host_instances,
+                                   .changelog = s->changelog,
+                                   .alerts = s->alerts,
+                                   .notify = s->notify,
+                                   .time = s->time,
+                                   .client = client};
+}
+
+struct render_context command_context(const struct command_call *call)
+{
+    return command_render_context(call->server, &call->client->access);
+}
+
+/* ── status and error replies ── */
+
+enum command_outcome command_fail_err(struct command_call *call, const struct err *e)
+{
+    resp_error(&call->reply, err_prefix(e->code), e->text);
+    return COMMAND_REPLIED;
+}
+
+enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...)
+{
+    char text[ERR_TEXT_MAX];
+    va_list args;
+
+    va_start(args, fmt);
+    (void)vsnprintf(text, sizeof(text), fmt, args);
+    va_end(args);
+    resp_error(&call->reply, err_prefix(code), text);
+    return COMMAND_REPLIED;
+}
+
+enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected)
+{
+    return command_fail(call, ERR_BADARG, "argument %zu (\"%.*s\") must be %s", at, QUOTED_MAX, call->argv[at].text,
+                        expected);
+}
+
+enum command_outcome command_fail_nomem(struct command_call *call)
+{
+    return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+}
+
+enum command_outcome command_ok(struct command_call *call)
+{
+    resp_simple(&call->reply, "OK");
+    return COMMAND_REPLIED;
+}
+
+/* Recognizes the request line of HTTP, such as "POST / HTTP/1.1", and its Host header. */
+static bool is_http(const struct command_call *call)
+{
+    static const char version[] = "HTTP/1.";
+    bool is_request_line = call->argc == 3 && strncmp(call->argv[2].text, version, strlen(version)) == 0;
+
+    return is_request_line || command_is(&call->argv[0], "host:");
+}
+
+/* Replies with an error that suggests the closest command. Returns COMMAND_CLOSE if the request looks like HTTP. */
+static enum command_outcome reply_unknown(struct command_call *call)
+{
+    const struct resp_arg *arg = &call->argv[0];
+    struct nearest near;
+    const char *name;
+
+    if (is_http(call)) {
+        (void)command_fail(call, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
+        return COMMAND_CLOSE;
+    }
+    nearest_init(&near, arg->text);
+    for (size_t i = 0; i < TABLE_LEN; i++)
+        nearest_offer(&near, table[i].name);
+    name = nearest_best(&near);
+    if (name != NULL)
+        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; did you mean %s?", QUOTED_MAX, arg->text,
+                            name);
+    return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", QUOTED_MAX, arg->text);
+}
+
+static enum command_outcome reply_wrong_arity(const struct command *cmd, struct command_call *call)
+{
+    size_t n_args = call->argc - 1;
+    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s; usage: %s %s", cmd->name, n_args,
+                        n_args == 1 ? "" : "s", cmd->name, cmd->usage);
+}
+
+/* Writes a -NOPERM reply that names the right which the client's token lacks. A NULL service means all services. */
+static void reply_denied(struct command_call *call, enum access_right right, const char *service)
+{
+    const char *token = access_name(&call->client->access);
+    const char *scope = service != NULL ? service : "*";
+
+    if (right == RIGHT_READ)
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right read=%.64s", token, scope);
+    else if (right == RIGHT_WRITE)
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right write=%.64s", token, scope);
+    else
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
+}
+
+static enum command_outcome reply_starting(struct command_call *call)
+{
+    return command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
+}
+
+enum command_outcome command_fail_auth(struct command_call *call, const char *message)
+{
+    if (call->server->is_starting)
+        return reply_starting(call);
+    return command_fail(call, ERR_NOAUTH, "%s", message);
+}
+
+bool command_authorize(struct command_call *call, enum access_right right, const char *service)
+{
+    const struct access_client *c = &call->client->access;
+
+    if (access_allows(c, right, service))
+        return true;
+    if (access_is_authenticated(c))
+        reply_denied(call, right, service);
+    else
+        (void)command_fail_auth(call, "authentication required: send AUTH <token>");
+    return false;
+}
+
+bool command_check_readable(struct command_call *call, const char *service)
+{
+    struct err e;
+
+    if (service_name_check(service, &e) != 0) {
+        (void)command_fail_err(call, &e);
+        return false;
+    }
+    return command_authorize(call, RIGHT_READ, service);
+}
+
+/* Checks that the client may run the command now. If not, writes an error reply and returns false. */
+static bool may_run(const struct command *cmd, struct command_call *call)
+{
+    const char *service = call->argc > 1 ? call->argv[1].text : NULL;
+
+    if (cmd->right != RIGHT_NONE && call->client->is_node) {
+        (void)command_fail(call, ERR_NOAUTH, "only PEER is allowed on a connection between cluster nodes");
+        return false;
+    }
+    if (!command_authorize(call, cmd->right, service))
+        return false;
+    if ((cmd->flags & COMMAND_NEEDS_REGISTRY) != 0 && call->server->is_starting) {
+        (void)reply_starting(call);
+        return false;
+    }
+    return true;
+}
+
+bool command_accepts_argc(const struct command *cmd, size_t argc)
+{
+    return argc >= cmd->min && (cmd->max == ANY_NUMBER || argc <= cmd->max);
+}
+
+enum command_outcome command_run(const struct command *cmd, struct command_call *call)
+{
+    if (cmd == NULL)
+        return reply_unknown(call);
+    if (!may_run(cmd, call))
+        return COMMAND_REPLIED;
+    if (!command_accepts_argc(cmd, call->argc))
+        return reply_wrong_arity(cmd, call);
+    return cmd->run(call);
+}
+
+/* ── connections ── */
+
+void command_client_init(struct command_client *c, uint64_t id)
+{
+    *c = (struct command_client){.id = id};
+}
+
+void command_client_fini(struct command_client *c)
+{
+    watch_free(c->watch);
+    listing_free(c->listing);
+    c->watch = NULL;
+    c->listing = NULL;
+}

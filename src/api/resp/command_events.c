@@ -1,0 +1,96 @@
+/* EVENTS and AUDIT list the history, QUERIES reads the query log, and SILENCE suppresses notifications for a time. */
+#include "control/notify/notify.h"
+#include "api/resp/command_private.h"
+#include "api/resp/listing.h"
+#include "api/resp/resp_backend.h"
+#include "nameserver/querylog/querylog.h"
+
+#define DEFAULT_COUNT 100 /* number of events returned if COUNT is omitted */
+
+/* ── EVENTS ── */
+
+/* EVENTS|AUDIT [<service>] [COUNT n]: lists the latest alerts and recoveries. AUDIT adds the changes that clients
+ * made. */
+enum command_outcome command_events(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    bool has_service = call->argc == 2 || call->argc == 4;
+    bool has_count = call->argc >= 3;
+    const char *service = has_service ? call->argv[1].text : NULL;
+    uint64_t count = DEFAULT_COUNT;
+    struct event_cursor events;
+
+    if (has_count) {
+        size_t at = call->argc - 2;
+        if (!command_is(&call->argv[at], "COUNT"))
+            return command_bad_arg(call, at, "COUNT, followed by a number");
+        if (!command_parse_number(&call->argv[at + 1], &count))
+            return command_bad_arg(call, at + 1, "a number");
+    }
+    if (has_service && !command_check_readable(call, service))
+        return COMMAND_REPLIED;
+    event_cursor_init(&events, service, command_is(&call->argv[0], "AUDIT"));
+    return command_start_listing(call, listing_of_events(&context, &events, count));
+}
+
+/* ── QUERIES ── */
+
+/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor]: polls the DNS query log. Without CURSOR, creates a reader that
+ * collects matching queries, which may evict another reader. Replies with the reader's cursor and either its entries,
+ * which are thereby consumed, or with TOP its rankings. */
+enum command_outcome command_queries(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    struct querylog_request request = {
+        .name = call->argv[1].text, .client = &call->client->access, .now_ms = s->time->mono_ms};
+    struct resp_backend backend;
+    struct err e;
+
+    for (size_t i = 2; i < call->argc; i++) {
+        if (command_is(&call->argv[i], "TOP")) {
+            request.is_top = true;
+        } else if (command_is(&call->argv[i], "CURSOR") && i + 1 < call->argc) {
+            i++;
+            request.cursor = call->argv[i].text;
+        } else {
+            return command_bad_arg(call, i, "TOP, or CURSOR followed by the cursor of the previous reply");
+        }
+    }
+    if (querylog_poll(s->querylog, &request, resp_backend_init(&backend, &call->reply), &e) != 0)
+        return command_fail_err(call, &e);
+    return COMMAND_REPLIED;
+}
+
+/* ── SILENCE ── */
+
+static enum command_outcome list_silences(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct resp_backend backend;
+
+    render_silences(resp_backend_init(&backend, &call->reply), NULL, &context);
+    return COMMAND_REPLIED;
+}
+
+/* SILENCE [<service>|<pattern> <duration> [note]]: suppresses the notifications of matching services, ends that with a
+ * duration of 0, or lists the silences. */
+enum command_outcome command_silence(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    struct err e;
+
+    if (call->argc == 1)
+        return list_silences(call);
+    struct silence_request request = {.service = call->argv[1].text, .client = &call->client->access};
+    if (!command_authorize(call, RIGHT_WRITE, request.service))
+        return COMMAND_REPLIED;
+    if (call->argc == 2)
+        return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
+                            request.service);
+    request.duration = call->argv[2].text;
+    if (call->argc > 3)
+        request.note = call->argv[3].text;
+    if (notify_request_silence(s->notify, s->registry, &request, s->time, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_ok(call);
+}

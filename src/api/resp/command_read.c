@@ -1,0 +1,213 @@
+/* Commands that read the registry: PICK selects one instance, LIST lists services or instances, REGIONS shows which
+ * regions serve each region's clients, EXPLAIN says whether and why a name resolves, and NODES lists the cluster. */
+
+#include "api/explain/explain.h"
+#include "api/resp/command_private.h"
+#include "api/resp/listing.h"
+#include "api/resp/resp_backend.h"
+
+/* ── PICK ── */
+
+/* Returns the member of the request that a keyword sets, or NULL. */
+static const char **pick_option(struct pick_request *request, const struct resp_arg *keyword)
+{
+    if (command_is(keyword, "TAG"))
+        return &request->tag;
+    if (command_is(keyword, "PORT"))
+        return &request->port;
+    return NULL;
+}
+
+/* Parses the options of PICK. On failure, writes an error reply and returns false. */
+static bool parse_pick_options(struct command_call *call, struct pick_request *request)
+{
+    for (size_t i = 2; i < call->argc; i += 2) {
+        const char **value = pick_option(request, &call->argv[i]);
+        if (value == NULL) {
+            (void)command_bad_arg(call, i, "TAG t or PORT name");
+            return false;
+        }
+        if (*value != NULL) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, call->argv[i].text);
+            return false;
+        }
+        if (i + 1 == call->argc) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value", i, call->argv[i].text);
+            return false;
+        }
+        *value = call->argv[i + 1].text;
+    }
+    return true;
+}
+
+/* Returns the address for the client's region if the instance has one, and otherwise one of its IP addresses. */
+static const char *picked_address(const struct registry *r, const struct publish_pick *pick, char out[ADDRESS_TEXT_MAX])
+{
+    if (pick->address != NULL)
+        return region_address_text(pick->address, out);
+    const struct address_set *resolved = registry_addresses(r, pick->instance);
+    if (resolved != NULL)
+        return address_set_text(resolved, pick->resolved_index, out);
+    return spec_target(pick->instance->spec, NULL, out);
+}
+
+/* PICK <service> [TAG t] [PORT name]: selects one instance as DNS would, and replies with its address, port and ID.
+ * Each call advances the load balancing, so the next may select another instance. */
+enum command_outcome command_pick(struct command_call *call)
+{
+    struct pick_request request = {
+        .service = call->argv[1].text, .client = call->client->address, .client_len = call->client->address_len};
+    char address[ADDRESS_TEXT_MAX];
+    struct publish_pick pick;
+    struct err e;
+    int r;
+
+    if (!parse_pick_options(call, &request))
+        return COMMAND_REPLIED;
+    r = publish_pick(call->server->publisher, &request, &pick, &e);
+    if (r == ERR_NOTFOUND) { /* no instance is available, which is not a client error */
+        resp_error(&call->reply, err_prefix(ERR_UNAVAILABLE), e.text);
+        return COMMAND_REPLIED;
+    }
+    if (r != 0)
+        return command_fail_err(call, &e);
+    resp_array(&call->reply, 3);
+    resp_text(&call->reply, picked_address(call->server->registry, &pick, address));
+    resp_int(&call->reply, pick.port);
+    resp_text(&call->reply, pick.instance->spec->id);
+    return COMMAND_REPLIED;
+}
+
+/* ── LIST ── */
+
+#define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
+
+/* Returns true for LIST ... CONSISTENT, and for a command that writes a setting. The write is decided on the
+ * registry's contents, so it must see the writes of all nodes. */
+static bool needs_current_registry(const struct command *cmd, const struct command_call *call)
+{
+    if (cmd->run == command_list)
+        return command_is(&call->argv[call->argc - 1], "CONSISTENT");
+    if (cmd->run == command_shared)
+        return call->argc > 2;
+    if (cmd->run == command_token)
+        return call->argc > 1 && !command_is(&call->argv[1], "LIST");
+    bool can_override = cmd->run == command_override || cmd->run == command_host;
+    return can_override && call->argc > 2;
+}
+
+bool command_must_sync(const struct command *cmd, const struct command_call *call)
+{
+    const struct access_client *client = &call->client->access;
+    if (call->client->is_node || !needs_current_registry(cmd, call))
+        return false;
+    return client->is_operator || access_allows(client, RIGHT_ANY, NULL);
+}
+
+enum command_outcome command_start_listing(struct command_call *call, struct listing *listing)
+{
+    if (listing == NULL)
+        return command_fail_nomem(call);
+    bool is_complete = listing_pump(listing, &call->reply, LISTING_FIRST_CHUNK);
+    if (is_complete)
+        listing_free(listing);
+    else
+        call->client->listing = listing;
+    return COMMAND_REPLIED;
+}
+
+/* LIST [<service> [SECRETS]] [CONSISTENT]: lists the services, or the instances of one. SECRETS shows an administrator
+ * the checks without redaction. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
+enum command_outcome command_list(struct command_call *call)
+{
+    struct render_context context = command_context(call);
+    size_t n_args = call->argc - 1; /* without a final CONSISTENT */
+
+    if (n_args > 0 && command_is(&call->argv[n_args], "CONSISTENT"))
+        n_args--;
+    if (n_args == 0)
+        return command_start_listing(call, listing_of_services(&context));
+    if (n_args == 3)
+        return command_bad_arg(call, 3, "CONSISTENT");
+    if (n_args == 2) {
+        if (!command_is(&call->argv[2], "SECRETS"))
+            return command_bad_arg(call, 2, "SECRETS or CONSISTENT");
+        if (!command_authorize(call, RIGHT_ADMIN, NULL))
+            return COMMAND_REPLIED;
+        context.wants_secrets = true;
+    }
+    if (!command_check_readable(call, call->argv[1].text))
+        return COMMAND_REPLIED;
+    return command_start_listing(call, listing_of_instances(&context, call->argv[1].text));
+}
+
+/* ── REGIONS ── */
+
+/* REGIONS <service>: replies with the regions that serve each region's clients. An unknown service has none. */
+enum command_outcome command_regions(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    const char *service = call->argv[1].text;
+    struct resp_backend backend;
+
+    if (!command_check_readable(call, service))
+        return COMMAND_REPLIED;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    render_regions(w, NULL, &context, registry_service(context.registry, service));
+    return COMMAND_REPLIED;
+}
+
+/* ── EXPLAIN ── */
+
+/* Replies with the services that are no longer registered because their last instance failed. */
+static enum command_outcome list_vanished(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+
+    writer_open_array(w, NULL);
+    render_vanished_services(w, &context);
+    writer_close_array(w);
+    return COMMAND_REPLIED;
+}
+
+/* EXPLAIN [<name>]: explains why a name does or does not resolve. Without a name, lists the vanished services. */
+enum command_outcome command_explain(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    struct explain_request request = {.registry = s->registry,
+                                      .publisher = s->publisher,
+                                      .host_instances = s->host_instances,
+                                      .changelog = s->changelog,
+                                      .alerts = s->alerts,
+                                      .client = &call->client->access,
+                                      .time = s->time};
+    const char *const no_notes[2] = {NULL, NULL};
+    size_t reply_at = call->reply.out->len;
+    struct resp_backend backend;
+    struct err e;
+
+    if (call->argc == 1)
+        return list_vanished(call);
+    if (s->cluster != NULL)
+        request.nodes = s->cluster->nodes;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    writer_open_map(w, NULL);
+    if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0) /* It closes the map. */
+        return COMMAND_REPLIED;
+    call->reply.out->len = reply_at; /* The error replaces the unfinished map. */
+    return command_fail_err(call, &e);
+}
+
+/* ── NODES ── */
+
+enum command_outcome command_nodes(struct command_call *call)
+{
+    const struct command_cluster *cluster = call->server->cluster;
+    struct resp_backend backend;
+
+    render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL,
+                 &call->client->access);
+    return COMMAND_REPLIED;
+}

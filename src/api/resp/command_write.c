@@ -1,0 +1,370 @@
+/* Commands that modify the registry. Each parses its keywords, numbers and durations into an event. The registry
+ * validates the names and returns the result as an effect, which command_reply.c encodes. */
+#include <stdio.h>
+
+#include "base/duration.h"
+#include "base/text/nearest.h"
+#include "api/resp/command_private.h"
+#include "api/resp/listing.h"
+
+/* ── REGISTER ── */
+
+/* The parsed arguments of REGISTER. The strings point into argv. The lists have room for any request. */
+struct register_args {
+    struct spec_input in;
+    const char *tags[RESP_ARGS_MAX], *checks[RESP_ARGS_MAX];
+    struct meta meta[RESP_ARGS_MAX / 2];
+    struct port_input ports[RESP_ARGS_MAX / 2];
+    struct region_input region_addresses[RESP_ARGS_MAX / 2];
+};
+
+/* Returns what precedes item `i` in a list such as "a, b or c". */
+static const char *list_separator(size_t i, size_t n)
+{
+    if (i == 0)
+        return "";
+    return i + 1 < n ? ", " : " or ";
+}
+
+/* Replies that argv[at] is not an option of REGISTER, and suggests the closest one or lists all. */
+static enum command_outcome reply_unknown_option(struct command_call *call, size_t at)
+{
+    struct nearest near;
+    char names[ERR_TEXT_MAX] = "";
+    size_t len = 0;
+
+    nearest_init(&near, call->argv[at].text);
+    for (size_t i = 0; i < N_REGISTER_OPTIONS; i++)
+        nearest_offer(&near, attribute_table[i].keyword);
+    if (nearest_best(&near) != NULL)
+        return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
+                            QUOTED_MAX, call->argv[at].text, nearest_best(&near));
+    for (size_t i = 0; i < N_REGISTER_OPTIONS && len < sizeof(names); i++)
+        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", list_separator(i, N_REGISTER_OPTIONS),
+                                attribute_table[i].keyword);
+    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, QUOTED_MAX,
+                        call->argv[at].text, names);
+}
+
+/* Returns the option of REGISTER with this keyword, or N_REGISTER_OPTIONS. */
+static enum attribute_id find_option(const struct resp_arg *keyword)
+{
+    int initial = keyword->text[0] & ~ASCII_CASE_BIT; /* in upper case, to skip most string comparisons */
+
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        if (initial == attribute_table[id].keyword[0] && command_is(keyword, attribute_table[id].keyword))
+            return id;
+    return N_REGISTER_OPTIONS;
+}
+
+/* Returns the number of arguments that follow an option's keyword. */
+static size_t n_values_of(const struct attribute *option)
+{
+    if (option->type == ATTR_FLAG)
+        return 0;
+    return option->type == ATTR_MAP ? 2 : 1; /* A map entry has a key and a value. */
+}
+
+/* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
+static bool register_parse(struct command_call *call, struct register_args *args)
+{
+    const struct attribute_lists lists = {args->tags, args->checks, args->meta, args->ports, args->region_addresses};
+
+    for (size_t i = 4; i < call->argc;) {
+        enum attribute_id id = find_option(&call->argv[i]);
+        if (id == N_REGISTER_OPTIONS) {
+            (void)reply_unknown_option(call, i);
+            return false;
+        }
+        const struct attribute *option = &attribute_table[id];
+        size_t last = i + n_values_of(option);
+        if (last >= call->argc) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value: %s", i, option->keyword,
+                               option->usage);
+            return false;
+        }
+        if (attribute_input(&args->in, id) != NULL) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, option->keyword);
+            return false;
+        }
+        const char *key = option->type == ATTR_MAP ? call->argv[i + 1].text : NULL;
+        const char *value = option->type == ATTR_FLAG ? ATTRIBUTE_FLAG_SET : call->argv[last].text;
+        attribute_add(&args->in, &lists, id, key, value);
+        i = last + 1;
+    }
+    return true;
+}
+
+/* Sets the lease duration from TTL or the default. On failure, writes an error reply and returns false. */
+static bool parse_lease(struct command_call *call, struct register_args *args)
+{
+    const struct registry_options *o = call->server->options;
+    char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
+    uint64_t ms = o->lease_default_ms;
+
+    if (args->in.ttl != NULL && duration_parse(args->in.ttl, &ms) != 0) {
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", QUOTED_MAX,
+                           args->in.ttl);
+        return false;
+    }
+    if (ms == 0 && !o->allow_permanent) {
+        (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
+        return false;
+    }
+    if (ms != 0 && (ms < o->lease_min_ms || ms > o->lease_max_ms)) {
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", QUOTED_MAX,
+                           args->in.ttl == NULL ? "" : args->in.ttl, duration_format(o->lease_min_ms, low),
+                           duration_format(o->lease_max_ms, high));
+        return false;
+    }
+    args->in.lease_ms = (uint32_t)ms;
+    return true;
+}
+
+/* Returns true if the metadata puts the instance on an external node. Only catalog/register checks whose node it is. */
+static bool names_external_node(const struct spec_input *in)
+{
+    for (size_t k = 0; k < in->n_meta; k++)
+        if (strcmp(in->meta[k].key, META_NODE) == 0)
+            return true;
+    return false;
+}
+
+/* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
+ * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
+enum command_outcome command_register(struct command_call *call)
+{
+    struct register_args args;
+    char author[AUTHOR_SIZE];
+    struct instance_spec *spec;
+    struct err e;
+
+    args.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
+    if (!register_parse(call, &args))
+        return COMMAND_REPLIED;
+    if (!parse_lease(call, &args))
+        return COMMAND_REPLIED;
+    args.in.author = access_author(&call->client->access, args.in.author, author);
+    /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
+    bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
+    bool names_origin = names_node || args.in.client != NULL;
+    if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
+        return COMMAND_REPLIED;
+    if (names_external_node(&args.in) && !command_authorize(call, RIGHT_WRITE, NULL))
+        return COMMAND_REPLIED;
+    if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
+        return command_fail_err(call, &e);
+    call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
+    call->event.actor = call->client->access.actor;
+    call->event.u.reg.spec = spec;
+    if (args.in.session != NULL) {
+        call->event.u.reg.session = call->client->id;
+        call->client->has_session = true;
+    }
+    return COMMAND_EVENT;
+}
+
+/* ── RENEW, DEREGISTER, DRAIN, REPORT ── */
+
+/* Prepares call->event for the service in argv[1] and the instance ID in argv[2], on behalf of this client. */
+static void init_event(struct command_call *call, enum event_type type)
+{
+    call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
+    call->event.actor = call->client->access.actor;
+}
+
+/* RENEW <service> <id>: prepares the event that extends an instance's lease. The caller submits it and replies. */
+enum command_outcome command_renew(struct command_call *call)
+{
+    init_event(call, EVENT_RENEW);
+    return COMMAND_EVENT;
+}
+
+/* DEREGISTER <service> <id> [HOLD duration | CRASHED]: prepares the event. HOLD blocks re-registration of the ID for
+ * that time. CRASHED makes the removal a failure. */
+enum command_outcome command_deregister(struct command_call *call)
+{
+    uint64_t hold_max_ms = call->server->options->lease_max_ms;
+    uint64_t hold_ms = 0;
+    char max_text[DURATION_TEXT_MAX];
+
+    bool has_crashed = call->argc > 3 && command_is(&call->argv[3], "CRASHED");
+    if (has_crashed && call->argc > 4)
+        return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
+    if (call->argc > 3 && !has_crashed) {
+        if (!command_is(&call->argv[3], "HOLD"))
+            return command_bad_arg(call, 3, "HOLD or CRASHED");
+        if (call->argc == 4)
+            return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
+        int rc = duration_parse(call->argv[4].text, &hold_ms);
+        if (rc != 0 || hold_ms > hold_max_ms)
+            return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
+                                call->argv[4].text, duration_format(hold_max_ms, max_text));
+    }
+    init_event(call, EVENT_DEREGISTER);
+    call->event.u.deregister.hold_ms = hold_ms;
+    call->event.u.deregister.has_crashed = has_crashed;
+    return COMMAND_EVENT;
+}
+
+/* DRAIN <service> <id> [OFF]: prepares the event that takes an instance out of DNS responses or, with OFF, ends
+ * that. */
+enum command_outcome command_drain(struct command_call *call)
+{
+    if (call->argc > 3 && !command_is(&call->argv[3], "OFF"))
+        return command_bad_arg(call, 3, "OFF");
+    init_event(call, EVENT_DRAIN);
+    call->event.u.drain.off = call->argc > 3;
+    return COMMAND_EVENT;
+}
+
+/* Returns true if the first `argc` arguments are OVERRIDE <service> RESET or OVERRIDE <service> ANSWER mode, which name
+ * no instance. An instance may have the ID "answer" or "reset", so the number of arguments must match. */
+static bool is_service_override(const struct command_call *call, size_t argc)
+{
+    if (argc == 3)
+        return command_is(&call->argv[2], "RESET");
+    return argc == 4 && command_is(&call->argv[2], "ANSWER") && !command_is(&call->argv[3], "RESET");
+}
+
+/* Returns the member of the request that a keyword sets, or NULL. */
+static const char **override_setting(struct override_request *q, const struct resp_arg *keyword)
+{
+    if (command_is(keyword, "WEIGHT"))
+        return &q->weight;
+    if (command_is(keyword, "PRIORITY"))
+        return &q->priority;
+    if (command_is(keyword, "ANSWER"))
+        return &q->answer;
+    return NULL;
+}
+
+/* OVERRIDE [<service>]: lists the overrides of one service and its instances, or all readable ones. */
+static enum command_outcome list_overrides(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct err e;
+
+    if (call->argc == 1)
+        return command_start_listing(call, listing_of_overrides(&context, NULL));
+    const char *service = call->argv[1].text;
+    if (!command_authorize(call, RIGHT_READ, service))
+        return COMMAND_REPLIED;
+    if (service_name_check(service, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_overrides(&context, service));
+}
+
+/* OVERRIDE: prepares the event that sets or, with RESET, removes the override of an instance's weight and priority, or
+ * of a service's answer mode. With at most one argument, lists overrides instead. */
+enum command_outcome command_override(struct command_call *call)
+{
+    enum { FORCED_ARGS_MIN = 5 }; /* OVERRIDE <service> ANSWER mode FORCE */
+    struct override_request q = {0};
+
+    if (call->argc <= 2)
+        return list_overrides(call);
+    q.is_forced = call->argc >= FORCED_ARGS_MIN && command_is(&call->argv[call->argc - 1], "FORCE");
+    /* A forced override counts towards no token's share, so it needs the right to write all services. */
+    if (!command_authorize(call, RIGHT_WRITE, q.is_forced ? NULL : call->argv[1].text))
+        return COMMAND_REPLIED;
+    size_t argc = q.is_forced ? call->argc - 1 : call->argc;
+    bool has_id = !is_service_override(call, argc);
+    for (size_t i = has_id ? 3 : 2; i < argc; i++) {
+        const char **value = override_setting(&q, &call->argv[i]);
+        bool is_new_setting = value != NULL && *value == NULL;
+        if (is_new_setting && i + 1 < argc) {
+            i++;
+            *value = call->argv[i].text;
+        } else if (command_is(&call->argv[i], "RESET")) {
+            q.is_off = true;
+        } else {
+            return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
+        }
+    }
+    init_event(call, EVENT_OVERRIDE);
+    if (!has_id)
+        call->event.id = NULL;
+    call->event.u.override = q;
+    return COMMAND_EVENT;
+}
+
+/* HOST <address>: starts the reply that lists the readable instances on that host, or replies with an error. */
+static enum command_outcome list_host(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct override_host host;
+    struct err e;
+
+    if (override_host_parse(call->argv[1].text, &host, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_host(&context, &host));
+}
+
+/* AGENT <suffix>: starts the reply that lists the readable instances of that agent, or replies with an error. */
+enum command_outcome command_agent(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct err e;
+
+    if (instance_id_check(call->argv[1].text, &e) != 0)
+        return command_fail_err(call, &e);
+    return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
+}
+
+/* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
+ * The registry stores a host drain as an override without a service. */
+enum command_outcome command_host(struct command_call *call)
+{
+    if (call->argc == 2)
+        return list_host(call);
+    if (!command_authorize(call, RIGHT_WRITE, NULL))
+        return COMMAND_REPLIED;
+    bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
+    if (!is_off && !command_is(&call->argv[2], "DRAIN"))
+        return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
+    call->event =
+        (struct event){.type = EVENT_OVERRIDE,
+                       .id = call->argv[1].text,
+                       .actor = call->client->access.actor,
+                       .u.override = {.reason = call->argc > 3 ? call->argv[3].text : NULL, .is_off = is_off}};
+    return COMMAND_EVENT;
+}
+
+/* Returns CHECK_NONE for an invalid status. */
+static enum check_status reported_status(const struct resp_arg *a)
+{
+    if (command_is(a, "PASSING"))
+        return CHECK_PASSING;
+    if (command_is(a, "WARNING"))
+        return CHECK_WARNING;
+    if (command_is(a, "CRITICAL"))
+        return CHECK_CRITICAL;
+    return CHECK_NONE;
+}
+
+/* REPORT <service> <id> <status> [note] [CHECK check]: prepares the event that sets the status of a TTL check. */
+enum command_outcome command_report(struct command_call *call)
+{
+    enum check_status status = reported_status(&call->argv[3]);
+    bool has_note = call->argc == 5 || call->argc == 7;
+    bool has_check = call->argc > 5;
+
+    if (has_check && !command_is(&call->argv[call->argc - 2], "CHECK"))
+        return command_bad_arg(call, call->argc - 2, "CHECK");
+    if (status == CHECK_NONE)
+        return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");
+    init_event(call, EVENT_REPORT);
+    call->event.u.report.status = status;
+    if (has_note)
+        call->event.u.report.note = call->argv[4].text;
+    if (has_check)
+        call->event.u.report.check = call->argv[call->argc - 1].text;
+    return COMMAND_EVENT;
+}
+
+void command_event_release(struct event *ev)
+{
+    if (ev->type == EVENT_REGISTER)
+        spec_unref(ev->u.reg.spec);
+}

@@ -1,0 +1,250 @@
+/* Writes first the array length, then as many items from a cursor as each call's budget allows. Most lists need only
+ * one call.
+ *
+ * If items are removed before the cursor reaches them, newly added items or nulls fill the announced length. */
+#include "api/resp/listing.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "api/resp/resp_backend.h"
+
+#define SKIPS_MAX 4096 /* steps without output per call of listing_pump */
+
+/* The outcome of examining one candidate. */
+enum step {
+    STEP_ITEM,    /* it belongs to the list */
+    STEP_SKIPPED, /* it does not, but more candidates may follow */
+    STEP_END,
+};
+
+/* Advances a listing by one candidate. Writes an item to `w`, unless `w` is NULL because items are being counted. */
+typedef enum step step_fn(struct listing *l, struct writer *w);
+
+struct listing {
+    step_fn *step;
+    struct render_context context;
+    struct registry_cursor cursor;
+    uint64_t remaining; /* array items still to be written */
+    bool has_header;    /* the array length has been written */
+    struct override_host host;
+    char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
+    struct event_cursor events;
+    uint64_t override_cursor;
+    char service[SERVICE_NAME_MAX + 1]; /* folded name of the service whose overrides are listed, or "" for all */
+};
+
+static bool may_read(const struct listing *l, const char *service)
+{
+    return access_allows(l->context.client, RIGHT_READ, service);
+}
+
+/* Advances to the next service, and skips it if the client may not read it. A NULL `w` only counts the item. */
+static enum step step_services(struct listing *l, struct writer *w)
+{
+    const struct service *s = registry_walk_service(&l->cursor);
+
+    if (s == NULL)
+        return STEP_END;
+    if (!may_read(l, s->name))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_service(w, &l->context, s);
+    return STEP_ITEM;
+}
+
+/* Advances to the next instance of the listed service. A NULL `w` only counts the item. */
+static enum step step_instances(struct listing *l, struct writer *w)
+{
+    const struct instance *i = registry_walk_instance(&l->cursor);
+
+    if (i == NULL)
+        return STEP_END;
+    if (w != NULL)
+        render_instance(w, &l->context, i);
+    return STEP_ITEM;
+}
+
+static bool is_on_host(const struct listing *l, const struct instance *i)
+{
+    if (l->id_suffix[0] == '\0')
+        return override_host_has(&l->host, i);
+    const char *hyphen = strrchr(i->spec->id, '-');
+    return hyphen != NULL && strcasecmp(hyphen + 1, l->id_suffix) == 0;
+}
+
+/* Advances by one instance or service in the search for the readable instances of a host. Only such an instance yields
+ * STEP_ITEM, and it is written unless `w` is NULL. */
+static enum step step_host(struct listing *l, struct writer *w)
+{
+    const struct instance *i = registry_walk_instance(&l->cursor);
+
+    if (i == NULL) {
+        const struct service *next = registry_walk_service(&l->cursor);
+        if (next == NULL)
+            return STEP_END;
+        if (!may_read(l, next->name))
+            registry_walk_skip(&l->cursor);
+        return STEP_SKIPPED;
+    }
+    if (!is_on_host(l, i))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_host_instance(w, &l->context, i);
+    return STEP_ITEM;
+}
+
+/* Advances to the next override, and skips it unless it is selected and readable. A NULL `w` only counts the item. */
+static enum step step_overrides(struct listing *l, struct writer *w)
+{
+    const struct override *o = registry_next_override(l->context.registry, &l->override_cursor);
+
+    if (o == NULL)
+        return STEP_END;
+    bool is_selected = l->service[0] == '\0' || strcmp(o->service, l->service) == 0;
+    if (!is_selected || !may_read(l, o->service))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_override(w, o);
+    return STEP_ITEM;
+}
+
+/* Advances to the next event that the client may see. A NULL `w` only counts the item. */
+static enum step step_events(struct listing *l, struct writer *w)
+{
+    if (!event_cursor_next(&l->events, &l->context))
+        return STEP_END;
+    if (w != NULL)
+        event_cursor_write(&l->events, w);
+    return STEP_ITEM;
+}
+
+/* Creates a listing whose cursor starts in the service `first`, or before all services if it is NULL. */
+static struct listing *listing_new(const struct render_context *context, step_fn *step, struct service *first)
+{
+    struct listing *l = malloc(sizeof(*l));
+
+    if (l == NULL)
+        return NULL;
+    *l = (struct listing){.step = step, .context = *context};
+    registry_walk(context->registry, first, &l->cursor);
+    return l;
+}
+
+/* Counts the items of a new listing by running a copy of it to its end. */
+static uint64_t count_items(const struct listing *l)
+{
+    struct listing copy = *l;
+    uint64_t n = 0;
+    enum step step;
+
+    registry_walk_copy(&copy.cursor, &l->cursor);
+    while ((step = l->step(&copy, NULL)) != STEP_END)
+        if (step == STEP_ITEM)
+            n++;
+    registry_walk_end(&copy.cursor);
+    return n;
+}
+
+struct listing *listing_of_services(const struct render_context *context)
+{
+    struct listing *l = listing_new(context, step_services, NULL);
+    struct registry_counts counts;
+
+    if (l == NULL)
+        return NULL;
+    registry_counts(context->registry, &counts);
+    bool may_read_all = may_read(l, NULL);
+    l->remaining = may_read_all ? counts.services : count_items(l);
+    return l;
+}
+
+struct listing *listing_of_instances(const struct render_context *context, const char *service)
+{
+    struct service *s = registry_service(context->registry, service);
+    struct listing *l = listing_new(context, step_instances, s);
+
+    if (l != NULL && s != NULL)
+        l->remaining = s->n_registered;
+    return l;
+}
+
+struct listing *listing_of_host(const struct render_context *context, const struct override_host *host)
+{
+    struct listing *l = listing_new(context, step_host, NULL);
+
+    if (l == NULL)
+        return NULL;
+    l->host = *host;
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix)
+{
+    struct listing *l = listing_new(context, step_host, NULL);
+
+    if (l == NULL)
+        return NULL;
+    strcpy(l->id_suffix, id_suffix);
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_overrides(const struct render_context *context, const char *service)
+{
+    struct listing *l = listing_new(context, step_overrides, NULL);
+
+    if (l == NULL)
+        return NULL;
+    if (service != NULL)
+        (void)label_fold(service, l->service);
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
+                                  uint64_t count)
+{
+    struct listing *l = listing_new(context, step_events, NULL);
+
+    if (l == NULL)
+        return NULL;
+    l->events = *events;
+    l->remaining = event_cursor_seek_latest(&l->events, context, count);
+    return l;
+}
+
+void listing_free(struct listing *l)
+{
+    if (l == NULL)
+        return;
+    registry_walk_end(&l->cursor);
+    free(l);
+}
+
+bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget)
+{
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, out);
+    const struct buf *bytes = out->out;
+    unsigned n_skipped = 0;
+
+    if (!l->has_header)
+        resp_array(out, l->remaining);
+    l->has_header = true;
+    size_t end_len = bytes->len + budget;
+    while (l->remaining > 0 && !bytes->failed) {
+        if (bytes->len >= end_len || n_skipped == SKIPS_MAX)
+            return false;
+        enum step step = l->step(l, w);
+        if (step == STEP_SKIPPED) {
+            n_skipped++;
+            continue;
+        }
+        if (step == STEP_END)
+            resp_null(out); /* pads the array */
+        l->remaining--;
+    }
+    return true;
+}

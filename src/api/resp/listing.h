@@ -1,0 +1,41 @@
+/* Writes the reply to LIST, HOST, AGENT, OVERRIDE, EVENTS or AUDIT incrementally, because it may exceed a connection's
+ * output limit. Performs no I/O; control thread only.
+ *
+ * Each item appears in its state at the time it is written. Every item that exists throughout the listing appears
+ * once. The array length is fixed at the start, so the array is padded with nulls if items were removed. */
+#ifndef API_RESP_LISTING_H
+#define API_RESP_LISTING_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "api/resp/command.h"
+#include "model/registry/override/override.h"
+#include "api/render/event_cursor.h"
+
+/* A listing copies its render context, and borrows what that points to. */
+struct listing;
+
+/* Creates a listing of the services that the client may read. Returns NULL if out of memory. */
+struct listing *listing_of_services(const struct render_context *context);
+/* Creates a listing of a service's instances, which is empty for an unknown service. The caller checks the client's
+ * rights. Returns NULL if out of memory. */
+struct listing *listing_of_instances(const struct render_context *context, const char *service);
+/* Creates a listing of the instances on `host` that the client may read. Returns NULL if out of memory. */
+struct listing *listing_of_host(const struct render_context *context, const struct override_host *host);
+/* The same for the instances whose ID ends with a hyphen and `id_suffix`, which must be valid as an instance ID. */
+struct listing *listing_of_agent(const struct render_context *context, const char *id_suffix);
+/* Creates a listing of the readable overrides of `service` and its instances, or of all readable overrides and host
+ * drains if it is NULL. Returns NULL if out of memory. */
+struct listing *listing_of_overrides(const struct render_context *context, const char *service);
+/* Creates a listing of the latest `count` events of a new cursor, which is copied. Returns NULL if out of memory. */
+struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
+                                  uint64_t count);
+void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
+
+/* Writes about `budget` more bytes of the array; `budget` must be nonzero. Nulls replace items that were removed after
+ * the length was announced. Returns true when the list is complete or the buffer failed, and false if it must be called
+ * again. */
+bool listing_pump(struct listing *l, struct resp_writer *out, size_t budget);
+
+#endif

@@ -1,0 +1,80 @@
+/* The interface through which a node proxies requests to a lease's owner. cluster/io/peers.h implements it with
+ * persistent protocol connections, and the simulation with messages on virtual time. */
+#ifndef API_RESP_PEER_H
+#define API_RESP_PEER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "model/registry/check.h"
+
+#define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
+
+/* A node's identity and address, as stored under its key in etcd. */
+struct peer_address {
+    const char *node;    /* node name */
+    const char *address; /* such as "10.0.0.5:5380" or "[2001:db8::5]:5380" */
+    /* The token of the peer's process. Presenting it proves read access to etcd and so authenticates this node. The
+     * peer authenticates itself by replying with this node's token. */
+    const char *token;
+};
+
+/* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/cluster.h). */
+enum peer_kind {
+    PEER_LEASE,    /* RENEW or REPORT */
+    PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
+    PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
+    PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
+    PEER_STATE,    /* the owner's `status` of an instance at revision `value` */
+    PEER_PING,     /* has no effect */
+    PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
+    /* Reading etcd through a peer (cluster/store/relay.h). Bytes in `id` are in hexadecimal. */
+    PEER_FIND_RELAY, /* requests an empty response from a node that can use etcd */
+    PEER_WATCH,      /* requests the events from the etcd revision `value` on */
+    PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
+    PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
+    PEER_KINDS
+};
+
+struct proxy_request {
+    const char *service, *id;
+    uint8_t status;    /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
+    const char *note;  /* the REPORT's note, or NULL */
+    const char *check; /* the check that the REPORT selects, or NULL */
+    enum peer_kind kind;
+    const char *from; /* the node that sends a health message */
+    union {
+        uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
+        uint64_t is_fast; /* PEER_STATE: 1 for a fast failure */
+    };
+    uint64_t value;            /* see enum peer_kind */
+    enum failure_kind failure; /* the kind of a critical PEER_STATE */
+    const char *actor;         /* the client that sent the request (ACTOR_MAX), or NULL */
+};
+
+/* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is
+ * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. A PEER_PING fails
+ * with ERR_IO if the peer's host neither accepts nor refuses the connection. One to this node's own name fails with
+ * ERR_NOAUTH if a server accepts the connection but cannot be identified, usually because of other TLS settings. */
+typedef void peer_done_fn(void *arg, int code, uint32_t lease_ms, const char *text);
+
+/* Returns true if the `code` of a peer_done_fn shows that the peer is available, even if it rejected the request. */
+static inline bool peer_has_replied(int code)
+{
+    return code != ERR_UNAVAILABLE && code != ERR_IO;
+}
+
+struct peers; /* every implementation's struct begins with the vtable pointer */
+
+struct peers_vtable {
+    /* Sends a request, copying the arguments. Calls `done` exactly once, asynchronously, within timeout_ms. */
+    void (*request)(struct peers *p, const struct peer_address *to, const struct proxy_request *q, uint32_t timeout_ms,
+                    peer_done_fn *done, void *arg);
+};
+
+struct peers {
+    const struct peers_vtable *vtable;
+};
+
+#endif

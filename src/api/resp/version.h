@@ -1,0 +1,8 @@
+/* The version of the rollcall protocol: its commands, replies and frames. HELLO reports it to clients. It
+ * changes when a client would misread a message; a new command or field does not change it. */
+#ifndef API_RESP_VERSION_H
+#define API_RESP_VERSION_H
+
+#define PROTOCOL_VERSION 1
+
+#endif

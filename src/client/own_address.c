@@ -1,0 +1,102 @@
+#include "client/own_address.h"
+
+#include <netdb.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "client/server_info.h"
+
+#define PROBE_TIMEOUT_MS 500
+
+/* Returns true if `address` is an IP address of this host, which is the case if a socket can be bound to it. */
+static bool is_on_this_host(const char *address)
+{
+    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM};
+    struct addrinfo *parsed;
+    if (getaddrinfo(address, NULL, &hints, &parsed) != 0)
+        return false;
+    int fd = socket(parsed->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    bool is_bound = fd >= 0 && bind(fd, parsed->ai_addr, parsed->ai_addrlen) == 0;
+    if (fd >= 0)
+        close(fd);
+    freeaddrinfo(parsed);
+    return is_bound;
+}
+
+/* Returns false if the program is known not to accept connections at `address`. */
+static bool may_listen_on(const struct own_address *a, const char *address)
+{
+    if (a->port == NULL)
+        return true;
+    int fd = client_connect(address, a->port, PROBE_TIMEOUT_MS, NULL);
+    if (fd < 0)
+        return false;
+    close(fd);
+    return true;
+}
+
+/* Adopts the default address in a local server's reply to INFO, if the program can be reached there. `local` is the
+ * connection's own address. */
+static void adopt_default(struct own_address *a, const char *info, const char *local)
+{
+    char address[ADDRESS_TEXT_MAX], configured[sizeof("1")];
+    server_info_field(info, "local_client_address", address, sizeof(address));
+    server_info_field(info, "default_address_configured", configured, sizeof(configured));
+    if (host_is_loopback(address) && !host_is_loopback(local))
+        snprintf(address, sizeof(address), "%s", local); /* The server has found no uplink, but the user has. */
+    if (address[0] == '\0' || strcmp(address, a->text) == 0)
+        return;
+    if (!is_on_this_host(address)) {
+        /* A configured address may be translated (NAT). Otherwise the server is behind a forwarded port. */
+        if (strcmp(configured, "1") == 0)
+            strcpy(a->text, address);
+        return;
+    }
+    if (may_listen_on(a, address)) {
+        strcpy(a->text, address);
+    } else if (!a->has_warned) {
+        fprintf(stderr, "rollcall: the program does not listen on this host's address %s; registering %s\n", address,
+                a->text);
+        a->has_warned = true;
+    }
+}
+
+static int ask_server(struct own_address *a, struct client *c, const char *local, struct err *e)
+{
+    struct reply info;
+    int rc = client_call(c, (const char *const[]){"INFO", "server"}, 2, &info, e);
+    if (rc != 0)
+        return rc;
+    if (info.type == REPLY_TEXT) /* After a refusal, REGISTER is refused too, and reports the reason. */
+        adopt_default(a, info.text, local);
+    reply_fini(&info);
+    return 0;
+}
+
+int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
+{
+    char local[CLIENT_ADDRESS_MAX], server[CLIENT_ADDRESS_MAX];
+    client_local_address(c, local);
+    client_server_address(c, server);
+    if (!is_registered)
+        strcpy(a->text, local);
+    a->is_server_local = host_is_loopback(server) || strcmp(server, local) == 0;
+    if (a->is_server_local)
+        return ask_server(a, c, local, e);
+    if (!is_on_this_host(a->text))
+        strcpy(a->text, local);
+    return 0;
+}
+
+int own_address_find(struct own_address *a, const struct client_options *o, struct err *e)
+{
+    struct client c;
+    client_init(&c, o);
+    int rc = client_open(&c, e);
+    if (rc == 0)
+        rc = own_address_update(a, &c, false, e);
+    client_close(&c);
+    return rc;
+}

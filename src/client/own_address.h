@@ -1,0 +1,24 @@
+/* The address that the client registers if it is given none. With a server on another host, it is the one that
+ * reaches that server. With a server on this host, it is that server's default address, so that the client and the
+ * server cannot disagree. A default on loopback gives way to a better address of the connection. */
+#ifndef CLIENT_OWN_ADDRESS_H
+#define CLIENT_OWN_ADDRESS_H
+
+#include "client/client.h"
+#include "model/spec/spec.h"
+
+struct own_address {
+    char text[ADDRESS_TEXT_MAX];
+    const char *port;     /* the program's TCP port, or NULL if it must not be probed */
+    bool is_server_local; /* The server of the last update is on this host. */
+    bool has_warned;      /* The user knows that the program does not listen on the default address. */
+};
+
+/* Brings a->text up to date through the open connection `c`. An address that `is_registered` changes only if the
+ * server's default has changed, or if this host has lost the address. Returns 0, or an error of client_call, which has
+ * closed the connection. */
+int own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e) MUST_CHECK;
+/* Sets a->text through a connection of its own. Returns 0, or an error of client_open or client_call. */
+int own_address_find(struct own_address *a, const struct client_options *o, struct err *e) MUST_CHECK;
+
+#endif

@@ -1,0 +1,637 @@
+/* Executes the registry's effects.
+ *
+ * For a write, core_event steps the registry and submits the resulting operation to the store. At the end of the
+ * iteration, core_tick polls the store and passes its updates to the registry, whose effects edit the DNS names
+ * and extend the changelog. The reply is delivered only after those names are published.
+ *
+ * Only replies and operations that the store rejected outlive their step. They are moved to the front of the effects
+ * vector, so queueing them needs no allocation.
+ *
+ * Error handling:
+ * - An operation that the store rejects on submission is reported to the registry as failed at the end of the
+ *   iteration. It is not ordered relative to the store's updates.
+ * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates, timers and closed
+ *   sessions are retried after RETRY_MS. If a closed session cannot even be recorded, its leases expire normally.
+ * - If cluster updates cannot be applied at the start of an iteration, its requests get ERR_UNAVAILABLE, because they
+ *   would be evaluated against stale data.
+ * - If the vector cannot grow, changes are published and replies are delivered early to free space.
+ * - If publishing runs out of memory, replies wait until it succeeds, because a reply guarantees visibility in DNS. */
+#include "control/core/core.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/must.h"
+#include "model/registry/override/override.h"
+
+#define QUEUE_MIN        64   /* Initial and minimum capacity of the effects queue. */
+#define QUEUE_IDLE_MAX   4096 /* An empty queue shrinks to this capacity after a burst. */
+#define UPDATE_BATCH     256  /* Updates fetched per poll of the store. */
+#define WRITES_PER_TICK  256  /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
+#define UPDATES_PER_TICK 512  /* Higher than the write limit, so that the backlog of a slow store drains. */
+#define PROBE_BATCH      32
+#define HOSTS_PER_TICK   512 /* Host address changes per iteration. Each updates an instance's DNS names. */
+#define RETRY_MS         20  /* Delay after an allocation failure. */
+
+struct core {
+    struct core_deps deps;
+    struct core_callbacks callbacks;
+    struct core_confirmer confirmer; /* All zero in standalone mode. */
+    struct {
+        core_reply_fn *fn;
+        void *arg;
+    } handlers[CORE_HANDLERS_MAX];
+    size_t n_handlers;
+    struct effects queue; /* Pending replies and rejected store operations, in order. */
+    size_t n_rejected;    /* Number of rejected store operations in `queue`. */
+    size_t n_writes;      /* Store operations and changes in the current iteration. */
+    struct store_update updates[UPDATE_BATCH];
+    size_t updates_at, updates_n; /* Range of `updates` that has not been processed yet. */
+    uint64_t *closed;             /* Closed sessions that still have to be reported to the registry. */
+    size_t closed_n, closed_cap;
+    uint64_t retry_ms;     /* Lease clock time to retry after an allocation failure, or 0. */
+    bool has_changes;      /* The changelog has changed since the watchers were last woken. */
+    bool must_resync;      /* The probe scheduler or host resolver missed a change for lack of memory. */
+    bool has_work;         /* core_tick has new events or unfinished work to process. */
+    bool is_replica_stale; /* Cluster updates failed for lack of memory, so requests must be rejected. */
+};
+
+int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out)
+{
+    struct core *c = calloc(1, sizeof(*c));
+    if (c == NULL)
+        return ERR_NOMEM;
+    effects_init(&c->queue);
+    c->queue.items = malloc(QUEUE_MIN * sizeof(*c->queue.items));
+    if (c->queue.items == NULL) {
+        free(c);
+        return ERR_NOMEM;
+    }
+    c->queue.cap = QUEUE_MIN;
+    c->deps = *deps;
+    c->callbacks = *callbacks;
+    *out = c;
+    return 0;
+}
+
+void core_free(struct core *c)
+{
+    if (c == NULL)
+        return;
+    for (size_t i = 0; i < c->queue.n; i++)
+        if (c->queue.items[i].type == EFFECT_REPLY)
+            spec_unref(c->queue.items[i].u.reply.spec); /* The reply was never delivered. */
+    effects_fini(&c->queue);
+    free(c->closed);
+    free(c);
+}
+
+uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg)
+{
+    must(c->n_handlers < CORE_HANDLERS_MAX);
+    c->handlers[c->n_handlers].fn = fn;
+    c->handlers[c->n_handlers].arg = arg;
+    return (uint64_t)c->n_handlers++ << CORE_REQUEST_BITS;
+}
+
+/* Calls the reply handler that the top bits of the request ID select. */
+static void deliver_reply(const struct core *c, const struct effect *reply)
+{
+    size_t i = reply->u.reply.request >> CORE_REQUEST_BITS;
+    must(i < c->n_handlers);
+    c->handlers[i].fn(c->handlers[i].arg, reply);
+}
+
+const struct core_deps *core_deps(const struct core *c)
+{
+    return &c->deps;
+}
+
+bool core_is_idle(const struct core *c)
+{
+    return c->queue.n == 0 && c->updates_at == c->updates_n && registry_is_idle(c->deps.registry);
+}
+
+void core_set_store(struct core *c, const struct store_vtable *vtable, struct store *store)
+{
+    must(core_is_idle(c));
+    c->deps.store_vtable = vtable;
+    c->deps.store = store;
+}
+
+/* Makes the next tick due in RETRY_MS, after an allocation failure. */
+static void schedule_retry(struct core *c, const struct loop_time *t)
+{
+    c->retry_ms = t->now_ms + RETRY_MS;
+}
+
+/* Copies a reply to its slot in the queue, which may be the same one. Takes a reference to its instance spec, which the
+ * next registry step could otherwise free. */
+static void queue_reply(struct effect *to, const struct effect *from)
+{
+    if (to != from)
+        *to = *from;
+    if (to->u.reply.spec != NULL)
+        spec_ref(to->u.reply.spec);
+}
+
+/* Passes a change to the probe scheduler and to host name resolution. If either runs out of memory, schedules a full
+ * resync of both. */
+static void update_monitoring(struct core *c, const struct effect *change, const struct loop_time *t)
+{
+    int hosts_rc = 0;
+    if (c->deps.host_instances != NULL)
+        hosts_rc = host_instances_effect(c->deps.host_instances, change);
+    int health_rc = health_effect(c->deps.health, change, t->now_ms);
+    if (hosts_rc != 0 || health_rc != 0) {
+        c->must_resync = true;
+        schedule_retry(c, t);
+    }
+}
+
+/* Saves the health state of a static instance, so that it survives a restart. The result of the write is ignored. */
+static void save_static_health(struct core *c, const struct effect *change)
+{
+    const struct instance *i = change->u.change.instance;
+    if (!c->deps.store_vtable->is_durable || i == NULL || registry_file(c->deps.registry, i) == NULL)
+        return;
+    struct store_op op = {
+        .kind = STORE_HEALTH,
+        .service = i->service->name,
+        .id = i->spec->id,
+        .spec = i->spec,
+        .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
+        .is_draining = i->is_draining,
+        .revision = change->u.change.revision,
+    };
+    /* If this fails, the instance is in the `starting` state after a restart. */
+    (void)c->deps.store_vtable->submit(c->deps.store, &op);
+}
+
+void core_delete_saved_health(struct core *c, const char *service, const char *id)
+{
+    struct store_op op = {.kind = STORE_HEALTH, .service = service, .id = id, .state = STATE_NONE};
+    if (c->deps.store_vtable->is_durable) {
+        /* If this fails, the next startup finds the obsolete record again. */
+        (void)c->deps.store_vtable->submit(c->deps.store, &op);
+        c->has_work = true;
+    }
+}
+
+/* Passes a change of an instance, a service or a setting to the watchers and the log. */
+static void report_change(struct core *c, const struct effect *x, const struct loop_time *t)
+{
+    changelog_record(c->deps.changelog, x, t->wall_us);
+    c->has_changes = true;
+    if (c->callbacks.log != NULL)
+        c->callbacks.log(c->callbacks.arg, x);
+}
+
+/* Passes a changed setting to its callback and, unless the change is hidden from watchers (is_quiet), to the watchers
+ * and the log. */
+static void apply_setting(struct core *c, const struct effect *x, const struct loop_time *t)
+{
+    if (c->callbacks.setting != NULL)
+        c->callbacks.setting(c->callbacks.arg, x->u.setting.setting);
+    if (!x->u.setting.is_quiet)
+        report_change(c, x, t);
+}
+
+/* Passes an EFFECT_CHANGE or an EFFECT_LEASE to the DNS publisher. A change also goes to monitoring and the `change`
+ * callback and, unless it is quiet, to the saved health of static instances, the watchers and the log. */
+static void apply_change(struct core *c, const struct effect *x, const struct loop_time *t)
+{
+    publish_effect(c->deps.publisher, x);
+    if (x->type != EFFECT_CHANGE)
+        return;
+    update_monitoring(c, x, t);
+    if (c->callbacks.change != NULL)
+        c->callbacks.change(c->callbacks.arg, x);
+    if (x->u.change.is_quiet)
+        return;
+    save_static_health(c, x);
+    report_change(c, x, t);
+}
+
+/* Executes the effects from index `from` on, in order, and leaves only replies and rejected store operations in the
+ * vector. Returns the number of rejected operations. */
+static size_t execute_effects(struct core *c, struct effects *x, size_t from, const struct loop_time *t)
+{
+    size_t n_queued = from;
+    size_t rejected = 0;
+    for (size_t i = from; i < x->n; i++) {
+        const struct effect *e = &x->items[i];
+        if (e->type == EFFECT_PERSIST || e->type == EFFECT_CHANGE)
+            c->n_writes++;
+        switch (e->type) {
+        case EFFECT_REPLY:
+            queue_reply(&x->items[n_queued++], e);
+            break;
+        case EFFECT_PERSIST:
+            if (c->deps.store_vtable->submit(c->deps.store, &e->u.persist) != 0) {
+                if (n_queued != i)
+                    x->items[n_queued] = *e;
+                n_queued++;
+                rejected++;
+            }
+            break;
+        case EFFECT_CHANGE:
+        case EFFECT_LEASE:
+            apply_change(c, e, t);
+            break;
+        case EFFECT_SETTING:
+            c->n_writes++;
+            apply_setting(c, e, t);
+            break;
+        case EFFECT_GAP:
+            changelog_reset(c->deps.changelog, e->u.gap.revision);
+            c->has_changes = true;
+            break;
+        }
+    }
+    x->n = n_queued;
+    return rejected;
+}
+
+/* Turns a success reply into an error, because a stalled node cannot be sure that the result still holds. */
+static void mark_outcome_unknown(struct effect *reply)
+{
+    if (reply->u.reply.code != 0)
+        return;
+    reply->u.reply.code = ERR_UNAVAILABLE;
+    reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
+}
+
+/* Passes an event to the registry and executes its effects. On failure nothing changes, and a retry is scheduled. */
+static int step_registry(struct core *c, const struct event *ev, const struct loop_time *t)
+{
+    size_t from = c->queue.n;
+    int rc = registry_step(c->deps.registry, ev, t->now_ms, &c->queue);
+    if (rc == 0) {
+        c->n_rejected += execute_effects(c, &c->queue, from, t);
+    } else {
+        must(c->queue.n == from);
+        schedule_retry(c, t);
+    }
+    return rc;
+}
+
+static bool has_outdated_hosts(const struct core *c)
+{
+    return c->deps.host_instances != NULL && host_instances_has_work(c->deps.host_instances);
+}
+
+/* Resolves a batch of host names against what has just been published, and passes a batch of new addresses to the
+ * registry. Returns 0 or ERR_NOMEM. */
+static int update_hosts(struct core *c, const struct loop_time *t)
+{
+    struct event ev;
+    int rc = host_instances_resolve(c->deps.host_instances, t->mono_ms);
+    for (int n = 0; rc == 0 && n < HOSTS_PER_TICK; n++) {
+        if (!host_instances_peek(c->deps.host_instances, &ev))
+            break;
+        rc = step_registry(c, &ev, t);
+        if (rc == 0)
+            host_instances_pop(c->deps.host_instances);
+    }
+    return rc;
+}
+
+/* Publishes the changes to DNS, and then those that follow from them for aliases. Returns 0 or an error. */
+static int publish_changes(struct core *c, const struct loop_time *t)
+{
+    int rc = publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+    if (rc != 0 || !has_outdated_hosts(c))
+        return rc;
+    rc = update_hosts(c, t);
+    if (rc != 0)
+        return rc;
+    return publish_flush(c->deps.publisher, t->now_ms, t->mono_ms);
+}
+
+/* Applies pending overrides and publishes the changes to DNS, then delivers the queued replies. If the node has
+ * stalled, successes become errors. Replies to events that a handler submits wait for the next call. If memory ran out,
+ * schedules a retry and returns false without delivering any reply. */
+static bool deliver_replies(struct core *c, const struct loop_time *t)
+{
+    size_t from = c->queue.n;
+    int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
+    (void)execute_effects(c, &c->queue, from, t);
+    if (rc == 0)
+        rc = publish_changes(c, t);
+    if (rc != 0) {
+        schedule_retry(c, t);
+        return false;
+    }
+    size_t n = c->queue.n;
+    size_t n_kept = 0;                           /* Rejected store operations stay at the front of the queue. */
+    struct effect_texts *texts = c->queue.texts; /* Detach these replies' messages; new replies get a new block. */
+    c->queue.texts = NULL;
+    bool is_stalled = n > 0 && c->callbacks.is_stalled != NULL && c->callbacks.is_stalled(c->callbacks.arg);
+    for (size_t i = 0; i < n; i++) {
+        struct effect x = c->queue.items[i]; /* Copied, because the handler may reallocate the vector. */
+        if (x.type != EFFECT_REPLY) {
+            c->queue.items[n_kept++] = x;
+            continue;
+        }
+        if (is_stalled)
+            mark_outcome_unknown(&x);
+        deliver_reply(c, &x);
+        spec_unref(x.u.reply.spec);
+    }
+    effect_texts_free(texts);
+    /* Close the gap before the effects that the handlers have added. */
+    memmove(&c->queue.items[n_kept], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));
+    c->queue.n -= n - n_kept;
+    return true;
+}
+
+/* Ensures space for one more queued effect. If the queue cannot grow, delivers the pending replies early.
+ * Returns false if there is still no space. */
+static bool reserve_slot(struct core *c, const struct loop_time *t)
+{
+    if (c->queue.n < c->queue.cap)
+        return true;
+    struct effect *items = realloc(c->queue.items, 2 * c->queue.cap * sizeof(*items));
+    if (items != NULL) {
+        c->queue.items = items;
+        c->queue.cap *= 2;
+        return true;
+    }
+    schedule_retry(c, t);
+    if (!deliver_replies(c, t))
+        return false;
+    return c->queue.n < c->queue.cap;
+}
+
+/* Remembers a closed session that the registry could not process for lack of memory, so that core_tick reports it. */
+static void queue_closed_session(struct core *c, uint64_t session)
+{
+    uint64_t *closed = array_reserve(c->closed, sizeof(*closed), c->closed_n, &c->closed_cap, 16);
+    if (closed == NULL)
+        return; /* The session's leases will expire normally instead of being shortened. */
+    c->closed = closed;
+    c->closed[c->closed_n++] = session;
+}
+
+void core_event(struct core *c, const struct event *ev, const struct loop_time *t)
+{
+    c->has_work = true;
+    bool has_room = reserve_slot(c, t);
+    bool must_reject = c->is_replica_stale && ev->request != 0;
+    if (!must_reject) {
+        int rc = step_registry(c, ev, t);
+        if (rc == 0)
+            return;
+    }
+    /* Memory ran out, in this step or for the updates of the replica. */
+    if (ev->type == EVENT_SESSION_CLOSED) {
+        queue_closed_session(c, ev->u.closed.session);
+    } else if (ev->request != 0) {
+        struct effect reply = {
+            .type = EFFECT_REPLY,
+            .u.reply = {.request = ev->request, .code = ERR_UNAVAILABLE, .text = "out of memory"},
+        };
+        if (has_room)
+            c->queue.items[c->queue.n++] = reply;
+        else
+            deliver_reply(c, &reply);
+    }
+}
+
+void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t)
+{
+    registry_prefetch(c->deps.registry, renewals, n);
+    for (size_t i = 0; i < n; i++)
+        core_event(c, &renewals[i], t);
+}
+
+/* Tells the registry that the store operation `ticket` has failed. Returns 0, or the error of the registry step. */
+static int report_rejected(struct core *c, uint64_t ticket, const struct loop_time *t)
+{
+    const struct store_update update = {.kind = UPDATE_FAILED, .ticket = ticket};
+    const struct event ev = {.type = EVENT_STORE, .u.update = &update};
+    return step_registry(c, &ev, t);
+}
+
+int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t)
+{
+    size_t from = c->queue.n;
+    c->has_work = true;
+    int rc = registry_restore(c->deps.registry, rec, t->now_ms, &c->queue);
+    for (size_t i = from; i < c->queue.n; i++) {
+        must(c->queue.items[i].type == EFFECT_CHANGE);
+        publish_effect(c->deps.publisher, &c->queue.items[i]);
+        update_monitoring(c, &c->queue.items[i], t);
+    }
+    c->queue.n = from;
+    return rc;
+}
+
+void core_effects(struct core *c, struct effects *x, const struct loop_time *t)
+{
+    c->has_work = true;
+    (void)execute_effects(c, x, 0, t);
+    for (size_t i = 0; i < x->n; i++) {
+        must(x->items[i].type == EFFECT_PERSIST); /* Without a client request, there are no replies. */
+        if (reserve_slot(c, t)) {
+            c->queue.items[c->queue.n++] = x->items[i];
+            c->n_rejected++;
+        } else if (report_rejected(c, x->items[i].u.persist.ticket, t) != 0) {
+            schedule_retry(c, t); /* The change is dropped. */
+        }
+    }
+    x->n = 0;
+}
+
+bool core_is_full(const struct core *c)
+{
+    return c->n_writes >= WRITES_PER_TICK;
+}
+
+void core_set_confirmer(struct core *c, struct core_confirmer confirmer)
+{
+    c->confirmer = confirmer;
+}
+
+void core_start_probe(struct core *c, struct probe_job *job)
+{
+    job->resolved = registry_addresses(c->deps.registry, job->instance);
+    c->callbacks.probe(c->callbacks.arg, job);
+}
+
+/* Submits the result of one of this server's own probes, unless it is obsolete or the confirmer withholds it. */
+static void submit_result(struct core *c, uint64_t probe, enum check_status status, const char *output,
+                          const struct loop_time *t)
+{
+    struct event ev;
+    bool has_event = health_done(c->deps.health, probe, status, output, t->now_ms, &ev);
+    if (!has_event)
+        return;
+    if (c->confirmer.intercept != NULL) {
+        bool is_withheld = c->confirmer.intercept(c->confirmer.arg, &ev);
+        if (is_withheld)
+            return;
+    }
+    core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
+}
+
+void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
+                     const struct loop_time *t)
+{
+    if ((probe & CORE_PEER_PROBE) != 0)
+        c->confirmer.peer_probe_done(c->confirmer.arg, probe, status);
+    else
+        submit_result(c, probe, status, output, t);
+    c->has_work = true;
+}
+
+/* ── end of an iteration ── */
+
+/* Reports the closed sessions that core_event had to postpone. Returns false if memory ran out. */
+static bool report_closed_sessions(struct core *c, const struct loop_time *t)
+{
+    while (c->closed_n > 0) {
+        struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = c->closed[c->closed_n - 1]};
+        if (step_registry(c, &ev, t) != 0)
+            return false;
+        c->closed_n--;
+    }
+    return true;
+}
+
+/* Reports the operations that the store rejected to the registry as failed. If the registry retries one and it is
+ * rejected again, it waits for the next iteration. Returns false if memory ran out. */
+static bool report_all_rejected(struct core *c, const struct loop_time *t)
+{
+    size_t i = 0; /* Entries before this one are replies. */
+    for (size_t remaining = c->n_rejected; remaining > 0 && i < c->queue.n; remaining--) {
+        while (c->queue.items[i].type != EFFECT_PERSIST)
+            i++;
+        if (report_rejected(c, c->queue.items[i].u.persist.ticket, t) != 0)
+            return false;
+        c->n_rejected--;
+        memmove(&c->queue.items[i], &c->queue.items[i + 1], (c->queue.n - i - 1) * sizeof(c->queue.items[0]));
+        c->queue.n--;
+    }
+    return true;
+}
+
+/* Returns whether this is the result of an operation without a ticket, which the registry does not track. */
+static bool is_untracked(const struct store_update *update)
+{
+    return update->ticket == 0 && (update->kind == UPDATE_DONE || update->kind == UPDATE_FAILED);
+}
+
+/* Polls the store, and passes at most `max` of its updates to the registry. Returns true if none remain, or false if
+ * the limit was reached or memory ran out. The next call continues where this one stopped. */
+static bool process_updates(struct core *c, size_t max, const struct loop_time *t)
+{
+    for (size_t n = 0; n < max; n++) {
+        if (c->updates_at == c->updates_n) {
+            c->updates_at = 0;
+            c->updates_n = c->deps.store_vtable->poll(c->deps.store, c->updates, UPDATE_BATCH);
+            if (c->updates_n == 0)
+                return true;
+        }
+        const struct event ev = {.type = EVENT_STORE, .u.update = &c->updates[c->updates_at]};
+        if (!is_untracked(ev.u.update)) {
+            if (step_registry(c, &ev, t) != 0)
+                return false;
+        }
+        c->updates_at++;
+    }
+    return false;
+}
+
+/* Brings the probe scheduler and host name resolution up to date with the registry. Returns 0 or ERR_NOMEM. */
+static int resync_monitoring(struct core *c)
+{
+    int rc = health_resync(c->deps.health, c->deps.registry);
+    if (rc != 0 || c->deps.host_instances == NULL)
+        return rc;
+    return host_instances_resync(c->deps.host_instances, c->deps.registry);
+}
+
+/* Starts a batch of the probes that are due. First resyncs the monitoring if it has missed a change for lack of
+ * memory. */
+static void start_probes(struct core *c, const struct loop_time *t)
+{
+    if (c->must_resync && c->retry_ms == 0) {
+        c->must_resync = resync_monitoring(c) != 0;
+        if (c->must_resync)
+            schedule_retry(c, t);
+    }
+    /* Start one batch per iteration, because a probe may fork. core_next_ms reports whether more are due. */
+    struct probe_job jobs[PROBE_BATCH];
+    size_t n = health_due(c->deps.health, t->now_ms, jobs, PROBE_BATCH);
+    for (size_t i = 0; i < n; i++)
+        core_start_probe(c, &jobs[i]);
+}
+
+static void shrink_queue(struct core *c)
+{
+    if (c->queue.n == 0 && c->queue.cap > QUEUE_IDLE_MAX) {
+        struct effect *items = realloc(c->queue.items, QUEUE_IDLE_MAX * sizeof(*items));
+        if (items != NULL) {
+            c->queue.items = items;
+            c->queue.cap = QUEUE_IDLE_MAX;
+        }
+    }
+}
+
+void core_begin(struct core *c, const struct loop_time *t)
+{
+    if (!c->deps.store_vtable->is_shared)
+        return; /* Updates from a standalone store can wait until the end of the iteration. */
+    c->is_replica_stale = !process_updates(c, SIZE_MAX, t);
+    c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
+}
+
+/* Passes the accumulated inputs to the registry: closed sessions, rejected store operations and store updates.
+ * Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
+static bool process_inputs(struct core *c, const struct loop_time *t)
+{
+    if (!report_closed_sessions(c, t))
+        return false;
+    if (!report_all_rejected(c, t))
+        return false;
+    return process_updates(c, UPDATES_PER_TICK, t);
+}
+
+void core_tick(struct core *c, const struct loop_time *t)
+{
+    c->has_work = false;
+    c->retry_ms = 0;
+    bool is_done = process_inputs(c, t);
+    if (c->retry_ms == 0 && registry_next_ms(c->deps.registry) <= t->now_ms) {
+        /* Run one batch of timers even if store updates remain, so that leases expire on time; core_next_ms reports
+         * whether more are due. Polling again lets the memory store commit these writes in the same iteration. */
+        if (step_registry(c, &(struct event){.type = EVENT_TIME}, t) != 0)
+            is_done = false;
+        if (is_done)
+            is_done = process_updates(c, UPDATES_PER_TICK, t);
+    }
+    if (!is_done || c->n_rejected > 0)
+        c->has_work = true;
+    if (!deliver_replies(c, t))
+        c->has_work = true;
+    c->n_writes = 0;
+    shrink_queue(c);
+    if (c->has_changes) {
+        c->has_changes = false;
+        c->callbacks.changed(c->callbacks.arg);
+    }
+    start_probes(c, t);
+}
+
+uint64_t core_next_ms(const struct core *c)
+{
+    if (c->retry_ms != 0)
+        return c->retry_ms; /* Memory is short, so any earlier attempt would fail again. */
+    if (c->has_work || has_outdated_hosts(c))
+        return 0;
+    uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));
+    return clock_earlier(next, health_next_ms(c->deps.health));
+}

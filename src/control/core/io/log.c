@@ -1,0 +1,205 @@
+/* Formats registry changes as log lines, for example:
+ *
+ *     event=registered service=web id=a-1 address=10.0.0.5 port=80 state=passing
+ *     event=state service=web id=a-1 old=passing new=critical reason="http://:80/: connection refused" */
+#include "control/core/io/log.h"
+
+#include <stdio.h>
+
+#include "model/access/access.h"
+#include "base/log.h"
+#include "model/registry/setting/value.h"
+
+/* Writes the reason for a flap suppression to `out`, with its count and the check's message, and returns `out`. */
+static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
+{
+    char health[CHECKS_REASON_MAX];
+    snprintf(out, CHECKS_REASON_MAX, "flapping, consecutive suppression %u; %.120s",
+             x->u.change.instance->checks->n_suppressions, effect_health_reason(x, health));
+    return out;
+}
+
+/* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
+static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
+{
+    if (x->u.change.instance->is_draining)
+        return "DRAIN";
+    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
+    bool is_in_maintenance = x->u.change.new_state == STATE_MAINTENANCE;
+    if (was_in_maintenance != is_in_maintenance)
+        return x->u.change.instance->is_host_drained ? "HOST DRAIN" : "HOST OFF";
+    if (x->u.change.instance->owner != NULL)
+        return effect_health_reason(x, out);
+    if (x->u.change.new_state == STATE_LOST) {
+        if (instance_is_retained(x->u.change.instance))
+            return "lease expired; the instance is retained for protect_time";
+        return "lease expired, but the removal could not be written to the store";
+    }
+    if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
+        return suppression_reason(x, out);
+    if (x->u.change.old_state == STATE_DRAINING)
+        return "DRAIN OFF";
+    return effect_health_reason(x, out);
+}
+
+static void log_state(const struct effect *x, struct actor_fields by)
+{
+    char reason[CHECKS_REASON_MAX];
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
+              x->u.change.new_spec->id, "old", instance_state_name(x->u.change.old_state), "new",
+              instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
+}
+
+/* Logs a change of the tags that come from passing checks, and also the change of state if there is one. */
+static void log_tags(const struct effect *x, struct actor_fields by)
+{
+    char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->u.change.service->name, "id",
+              x->u.change.new_spec->id, "old", spec_check_tags(x->u.change.old_spec, before), "new",
+              spec_check_tags(x->u.change.new_spec, after), ACTOR_LOG(by), NULL);
+    if (x->u.change.old_state != x->u.change.new_state)
+        log_state(x, by);
+}
+
+/* Logs a change of a service's options at debug level, or warns if the zone file hides the service. */
+static void log_policy(const struct effect *x)
+{
+    const struct service *s = x->u.change.service;
+    if (s->is_hidden && service_name_is_in_dns(s->name)) {
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
+                  "the zone file defines the same name, and its records take precedence over the service", NULL);
+    } else {
+        log_event(LOG_LEVEL_DEBUG, "service_options", "service", s->name, NULL);
+    }
+}
+
+/* Returns why the service's protection mode has ended: a reload disabled it, the healthy share is back at
+ * protect_threshold (a percentage), or protect_time elapsed. */
+static const char *protection_end_reason(const struct service *s)
+{
+    uint64_t all = (uint64_t)s->n_served + s->n_failed;
+    if (s->policy.protect_threshold == 0)
+        return "protect_threshold was set to 0";
+    if ((uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold)
+        return "no longer below protect_threshold";
+    return "protect_time elapsed";
+}
+
+static void log_protection(enum change_kind kind, const struct service *s)
+{
+    const char *reason =
+        "the share of healthy instances is below protect_threshold, so failed instances are also served";
+    if (kind == CHANGE_PROTECTION_ENDED)
+        reason = protection_end_reason(s);
+    log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
+              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
+}
+
+/* Charges a change to the token that made it, or else to the one that registered the instance. Administrators often
+ * deploy many services with one token, so their instances are charged by service. `d` may be NULL. Returns false if the
+ * change must not be logged. */
+static bool admit_change(const char *service, const struct instance_spec *d, const struct actor_fields *by)
+{
+    if (d != NULL && spec_token(d) == NULL)
+        return log_admit("service", service);
+    if (by->token[0] != '\0')
+        return log_admit("token", by->token);
+    if (d != NULL)
+        return log_admit("token", spec_token(d));
+    return log_admit("service", service);
+}
+
+/* Logs the target and all values of an override. A value that is not overridden appears as "-". */
+static void log_override(const struct setting_change *change)
+{
+    struct override o;
+    if (override_decode(change->setting, &o, NULL) != 0)
+        return;
+    const struct actor_fields by = actor_split(change->actor);
+    if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
+        return;
+    const char *event = setting_event_name(change->setting);
+    switch (o.target) {
+    case OVERRIDE_INSTANCE:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service, "id", o.id, "weight",
+                  o.has_weight ? LOG_NUM(o.weight) : NULL, "priority", o.has_priority ? LOG_NUM(o.priority) : NULL,
+                  ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_SERVICE:
+        log_event(LOG_LEVEL_INFO, event, "service", o.service, "answer",
+                  o.has_answer ? answer_mode_names[o.answer] : NULL, ACTOR_LOG(by), NULL);
+        break;
+    case OVERRIDE_HOST:
+        log_event(LOG_LEVEL_INFO, event, "host", o.host, "reason", o.has_reason ? o.reason : NULL, ACTOR_LOG(by), NULL);
+        break;
+    }
+}
+
+static void log_setting(const struct setting_change *change)
+{
+    if (!setting_is_private(change->setting)) {
+        log_override(change);
+        return;
+    }
+    const struct actor_fields by = actor_split(change->actor);
+    log_event(LOG_LEVEL_INFO, setting_event_name(change->setting), "name", change->setting->key, ACTOR_LOG(by), NULL);
+}
+
+/* Returns true if the change of a service or an instance is logged above debug level. */
+static bool has_log_line(const struct effect *x)
+{
+    if (x->u.change.kind == CHANGE_POLICY)
+        return x->u.change.service->is_hidden;
+    return x->u.change.kind != CHANGE_OVERRIDDEN && x->u.change.kind != CHANGE_RESOLVED;
+}
+
+void core_log_change(void *arg, const struct effect *x)
+{
+    if (x->type == EFFECT_SETTING) {
+        log_setting(&x->u.setting);
+        return;
+    }
+    const struct service *s = x->u.change.service;
+    bool is_first_instance = x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1;
+    if (is_first_instance && !service_name_is_in_dns(s->name) && log_admit("kind", "service_hidden"))
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
+                  "a service whose name contains a dot is not served in DNS", NULL);
+    if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
+        return;
+    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
+    const struct actor_fields by = actor_split(x->u.change.actor);
+    if (has_log_line(x) && !admit_change(s->name, d, &by))
+        return;
+    const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
+    char text[ADDRESS_TEXT_MAX];
+    switch (x->u.change.kind) {
+    case CHANGE_POLICY:
+        log_policy(x);
+        break;
+    case CHANGE_PROTECTION_STARTED:
+    case CHANGE_PROTECTION_ENDED:
+        log_protection(x->u.change.kind, x->u.change.service);
+        break;
+    case CHANGE_STATE:
+        log_state(x, by);
+        break;
+    case CHANGE_TAGS:
+        log_tags(x, by);
+        break;
+    case CHANGE_REGISTERED:
+    case CHANGE_REPLACED:
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", spec_address(d, text), "port",
+                  LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), ACTOR_LOG(by), NULL);
+        break;
+    case CHANGE_DEREGISTERED:
+    case CHANGE_EXPIRED:
+    case CHANGE_REMOVED:
+    case CHANGE_CRASHED:
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
+                  instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
+        break;
+    case CHANGE_OVERRIDDEN: /* log_override has logged the cause. */
+    case CHANGE_RESOLVED:   /* Address changes of host names are not logged here. */
+        break;
+    }
+}

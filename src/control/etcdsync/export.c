@@ -1,0 +1,285 @@
+/* Determines which exported keys should exist.
+ *
+ * When an instance changes, its key in each format is queued and written at the end of the event loop iteration. A
+ * process that becomes the writer scans the whole registry, one slice per iteration.
+ *
+ * Changed service options and protection mode can affect many instances, so they trigger another scan. Running out of
+ * memory triggers a delayed scan; removing a key needs no memory. */
+#include "control/etcdsync/export_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/hash.h"
+
+#define SLICE    500  /* Maximum instances scanned per event loop iteration. */
+#define RETRY_MS 1000 /* Delay before a new scan after running out of memory. */
+
+/* ── keys ── */
+
+void export_key_queue(struct export *x, struct export_key *k)
+{
+    k->is_written = false;
+    fair_remove(k->share, &k->link);
+    fair_push(k->share, &k->link);
+}
+
+void export_key_mark_synced(struct export *x, struct export_key *k)
+{
+    k->verified_ms = x->now_ms;
+    fair_remove(k->share, &k->link);
+    list_push(&x->synced, &k->link);
+}
+
+void export_key_free(struct export *x, struct export_key *k)
+{
+    map_remove(&x->keys, &k->node);
+    fair_remove(k->share, &k->link);
+    fair_put(&x->pending, k->share);
+    spec_unref(k->spec);
+    free(k);
+}
+
+static struct export_key *find_key(const struct export *x, const char *key, size_t len, uint64_t hash)
+{
+    MAP_FOR_EACH_HASH (struct export_key, k, &x->keys, node, hash)
+        if (k->len == len && memcmp(k->key, key, len) == 0)
+            return k;
+    return NULL;
+}
+
+/* Takes over the reference to `share`, which may be NULL for lack of memory. Returns NULL if out of memory. */
+static struct export_key *create_key(struct export *x, struct fair_share *share, const char *key, size_t len,
+                                     uint64_t hash)
+{
+    if (share == NULL)
+        return NULL;
+    struct export_key *k = calloc(1, sizeof(*k) + len);
+    if (k == NULL) {
+        fair_put(&x->pending, share);
+        return NULL;
+    }
+    k->share = share;
+    k->len = (uint16_t)len;
+    memcpy(k->key, key, len);
+    list_init(&k->link);
+    map_insert(&x->keys, &k->node, hash);
+    return k;
+}
+
+/* ── instances ── */
+
+/* Sets the desired value of a key from the spec, the service's TTL (SkyDNS only), and the instance's weight and
+ * priority including overrides. Keeps a reference to `spec`, and queues the key for writing if the value has
+ * changed. */
+static void set_value(struct export *x, struct export_key *k, const struct service *service, const char *id,
+                      struct instance_spec *spec)
+{
+    uint32_t ttl_s = 0;
+    if (k->source->form == IMPORT_SKYDNS)
+        ttl_s = service->policy.ttl_s;
+    uint16_t weight = k->weight;
+    uint16_t priority = k->priority;
+    const struct instance *i = registry_instance(service, id);
+    if (i != NULL) {
+        weight = instance_weight(i);
+        priority = instance_priority(i);
+    }
+    bool has_same_spec = k->spec != NULL && spec_equal_except_lease(k->spec, spec);
+    bool has_same_numbers = k->ttl_s == ttl_s && k->weight == weight && k->priority == priority;
+
+    struct instance_spec *old = k->spec;
+    k->spec = spec_ref(spec);
+    spec_unref(old);
+    k->ttl_s = ttl_s;
+    k->weight = weight;
+    k->priority = priority;
+    if (!has_same_spec || !has_same_numbers)
+        export_key_queue(x, k);
+}
+
+/* Queues the deletion of a key, unless that was already requested. A key that was never sent to etcd (its lease is 0)
+ * is freed instead. */
+static void clear_value(struct export *x, struct export_key *k)
+{
+    if (k->lease == 0) {
+        export_key_free(x, k);
+    } else if (k->spec != NULL) {
+        spec_unref(k->spec);
+        k->spec = NULL;
+        export_key_queue(x, k);
+    }
+}
+
+/* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. Does nothing if the
+ * target does not cover the service. Returns 0 or ERR_NOMEM. */
+static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
+                      struct instance_spec *spec)
+{
+    char key[EXPORT_KEY_MAX];
+    size_t len = export_key(s, service, id, key);
+    if (len == 0)
+        return 0;
+    uint64_t hash = hash_bytes(key, len, x->options.seed);
+    struct export_key *k = find_key(x, key, len, hash);
+    if (k == NULL) {
+        if (spec == NULL)
+            return 0;
+        k = create_key(x, fair_get(&x->pending, spec_token(spec), service->name), key, len, hash);
+        if (k == NULL)
+            return ERR_NOMEM;
+        k->source = s;
+    }
+    if (k->source != s) /* If two targets yield the same key, the first one keeps it. */
+        return 0;
+    if (spec != NULL)
+        set_value(x, k, service, id, spec);
+    else
+        clear_value(x, k);
+    return 0;
+}
+
+/* Calls update_key for every export target. After running out of memory, a later scan makes up for it. */
+static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *spec)
+{
+    for (size_t i = 0; i < x->options.n_sources; i++) {
+        if (update_key(x, &x->sources[i], service, id, spec) != 0) {
+            x->next_walk_ms = x->now_ms + RETRY_MS;
+            return;
+        }
+    }
+}
+
+/* Makes the instance's keys exist if DNS serves it and it was not imported, and otherwise queues their deletion. */
+static void sync_instance(struct export *x, const struct instance *i)
+{
+    bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
+    update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
+}
+
+void export_change(struct export *x, const struct effect *change)
+{
+    if (!x->is_writer)
+        return;
+    const struct instance *i = change->u.change.instance;
+    const struct instance_spec *old = change->u.change.old_spec;
+    if (i == NULL) { /* A change of the whole service needs a scan. */
+        x->next_walk_ms = 0;
+    } else if (change->u.change.is_removed) {
+        if (old != NULL)
+            update_keys(x, change->u.change.service, old->id, NULL);
+    } else if (i->spec != NULL) {
+        sync_instance(x, i);
+    }
+}
+
+/* ── full scan and lifecycle ── */
+
+static void end_walk(struct export *x)
+{
+    if (x->is_walking)
+        registry_walk_end(&x->walk);
+    x->is_walking = false;
+}
+
+static void begin_walk(struct export *x)
+{
+    x->next_walk_ms = UINT64_MAX;
+    x->is_walking = true;
+    registry_walk(x->registry, NULL, &x->walk);
+}
+
+/* Continues the scan of the registry for up to SLICE steps, if one is in progress, and updates each instance's keys. */
+static void walk_slice(struct export *x)
+{
+    for (unsigned n = 0; n < SLICE && x->is_walking; n++) {
+        const struct instance *i = registry_walk_instance(&x->walk);
+        if (i != NULL) {
+            sync_instance(x, i);
+            continue;
+        }
+        const struct service *next = registry_walk_service(&x->walk);
+        if (next == NULL)
+            end_walk(x);
+    }
+}
+
+/* Drops the local state. The keys stay in etcd until the next writer takes them over or the lease expires. */
+static void reset_state(struct export *x)
+{
+    end_walk(x);
+    x->next_walk_ms = UINT64_MAX;
+    x->lease = 0;
+    x->old_lease = 0;
+    x->lease_ms = 0;
+    x->has_taken_over = false;
+    memset(x->batch, 0, sizeof(x->batch));
+    MAP_FOR_EACH_SAFE (struct export_key, key, &x->keys, node)
+        export_key_free(x, key);
+}
+
+int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+               struct etcd *etcd, struct export **out)
+{
+    struct export *x = calloc(1, sizeof(*x) + o->n_sources * sizeof(x->sources[0]));
+    if (x == NULL)
+        return ERR_NOMEM;
+    x->options = *o;
+    memcpy(x->sources, o->sources, o->n_sources * sizeof(x->sources[0]));
+    x->sink = *sink;
+    x->registry = registry;
+    x->etcd = etcd;
+    x->next_walk_ms = UINT64_MAX;
+    list_init(&x->synced);
+    buf_init(&x->values, 0);
+    if (map_init(&x->keys) != 0 || fair_init(&x->pending, 0, o->seed) != 0) {
+        map_fini(&x->keys);
+        free(x);
+        return ERR_NOMEM;
+    }
+    *out = x;
+    return 0;
+}
+
+void export_free(struct export *x)
+{
+    if (x == NULL)
+        return;
+    reset_state(x);
+    map_fini(&x->keys);
+    fair_fini(&x->pending);
+    buf_fini(&x->values);
+    free(x);
+}
+
+void export_tick(struct export *x, bool is_writer, uint64_t now_ms)
+{
+    x->now_ms = now_ms;
+    if (is_writer && !x->is_writer)
+        x->next_walk_ms = 0;
+    else if (!is_writer && x->is_writer)
+        reset_state(x);
+    x->is_writer = is_writer;
+    if (now_ms >= x->next_walk_ms && !x->is_walking) /* Restarts could keep a scan from ever ending. */
+        begin_walk(x);
+    walk_slice(x);
+    if (is_writer)
+        export_write_due(x);
+}
+
+uint64_t export_next_ms(const struct export *x)
+{
+    if (!x->is_writer)
+        return UINT64_MAX;
+    if (x->is_walking)
+        return 0;
+    return clock_earlier(x->next_walk_ms, export_write_ms(x));
+}
+
+void export_counts(const struct export *x, struct export_counts *out)
+{
+    *out = x->counts;
+    out->keys = x->keys.len;
+    out->pending = fair_count(&x->pending);
+}

@@ -1,0 +1,383 @@
+/* Maps imported etcd keys to instances. A new key adds an instance, and deleting the key removes it.
+ *
+ * A value that is invalid or that the registry rejects is reported once, until the error changes. If two keys define
+ * the same instance, the second is rejected. Rejected instances are retried one second after any instance is
+ * removed. */
+#include "control/etcdsync/import_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+#define RETRY_MS 1000
+
+/* ── error reporting ── */
+
+/* Hashes an error message to suppress repeats. Omits the quoted value, which some programs change every second. The
+ * result is never 0. */
+static uint64_t hash_reason(const char *reason)
+{
+    const char *first_quote = strchr(reason, '"');
+    if (first_quote == NULL)
+        return hash_bytes(reason, strlen(reason), 1) | 1;
+    const char *last_quote = strrchr(reason, '"');
+    uint64_t hash = hash_bytes(reason, (size_t)(first_quote - reason), 1);
+    return hash_bytes(last_quote, strlen(last_quote), hash) | 1;
+}
+
+/* Counts a key that is skipped or only partly served, and reports it to the sink. */
+static void report(struct import *m, const char *key, const char *reason)
+{
+    m->counts.skipped++;
+    m->sink.report(m->sink.arg, key, reason);
+}
+
+/* Reports a problem with the key, unless it is the same as the key's previous one. */
+static void report_once(struct import_key *k, const char *reason)
+{
+    struct import *m = k->range->import;
+    uint64_t hash = hash_reason(reason);
+    if (hash != k->error_hash)
+        report(m, k->key, reason);
+    k->error_hash = hash;
+}
+
+/* ── instances ── */
+
+/* Service name, NUL and instance ID, normalised for comparison: lower case, with '_' as '-'. */
+struct name {
+    size_t len;
+    char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
+};
+
+/* Returns the key by which instances are compared: the service name, a NUL and the ID, in lower case and with '_' as
+ * '-'. */
+static struct name name_of(const char *service, const char *id)
+{
+    struct name n;
+    n.len = strlen(label_fold(service, n.text)) + 1;
+    n.len += strlen(label_fold(id, n.text + n.len));
+    return n;
+}
+
+static bool has_name(const struct import_instance *i, const struct name *name)
+{
+    const struct name own = name_of(i->service, i->spec->id);
+    return own.len == name->len && memcmp(own.text, name->text, name->len) == 0;
+}
+
+static bool has_same_name(const struct import_instance *a, const struct import_instance *b)
+{
+    const struct name name = name_of(b->service, b->spec->id);
+    return has_name(a, &name);
+}
+
+static uint64_t hash_of(const struct import *m, const struct name *name)
+{
+    return hash_bytes(name->text, name->len, m->options.seed);
+}
+
+/* Returns the key that currently defines the named instance, or NULL. */
+static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
+{
+    MAP_FOR_EACH_HASH (struct import_key, key, &m->instances, by_name, hash)
+        if (has_name(&key->instance, name))
+            return key;
+    return NULL;
+}
+
+const struct import_instance *import_find(const struct import *m, const char *service, const char *id)
+{
+    const struct name name = name_of(service, id);
+    const struct import_key *k = find_owner(m, &name, hash_of(m, &name));
+    if (k == NULL)
+        return NULL;
+    return &k->instance;
+}
+
+const struct import_instance *import_each(const struct import *m, const struct import_instance *after)
+{
+    const struct map_node *previous = NULL;
+    if (after != NULL)
+        previous = &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->by_name;
+    struct map_node *next = map_each(&m->instances, previous);
+    if (next == NULL)
+        return NULL;
+    return &CONTAINER_OF(next, struct import_key, by_name)->instance;
+}
+
+/* Schedules another attempt, in RETRY_MS, to add the instances that were rejected. */
+static void retry_soon(struct import *m)
+{
+    m->retry_ms = m->now_ms + RETRY_MS;
+    m->sink.wake(m->sink.arg);
+}
+
+/* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. A removal schedules a
+ * retry of the rejected instances. */
+static int remove_instance(struct import_key *k)
+{
+    struct import *m = k->range->import;
+    if (!k->is_added)
+        return 0;
+    int rc = m->sink.withdraw(m->sink.arg, &k->instance);
+    if (rc != 0)
+        return rc;
+    map_remove(&m->instances, &k->by_name);
+    k->is_added = false;
+    m->counts.instances--;
+    retry_soon(m); /* A rejected instance may have needed the name or the room. */
+    return 0;
+}
+
+/* Adds the key's instance to the sink, or updates it if it was already added. A rejected instance is reported and
+ * removed, which is not an error. Returns 0 or ERR_NOMEM. */
+static int add_instance(struct import_key *k)
+{
+    struct import *m = k->range->import;
+    struct err e;
+    const struct name name = name_of(k->instance.service, k->instance.spec->id);
+    uint64_t hash = hash_of(m, &name);
+    const struct import_key *owner = find_owner(m, &name, hash);
+    int rc;
+    if (owner == NULL || owner == k)
+        rc = m->sink.add(m->sink.arg, &k->instance, k->key, &e);
+    else
+        rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
+                     k->instance.spec->id, k->instance.service, owner->key);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0) {
+        report_once(k, e.text);
+        return remove_instance(k);
+    }
+    if (!k->is_added) {
+        map_insert(&m->instances, &k->by_name, hash);
+        m->counts.instances++;
+    }
+    k->is_added = true;
+    if (k->instance.warning != NULL)
+        report_once(k, k->instance.warning);
+    else
+        k->error_hash = 0;
+    return 0;
+}
+
+bool import_owns(const struct registry *r, const struct instance *i)
+{
+    const char *origin = registry_file(r, i);
+    bool is_static_import = origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    return is_static_import || spec_is_imported(i->spec); /* The latter applies in a cluster. */
+}
+
+/* ── keys ── */
+
+static struct import_key *find_key(const struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
+{
+    MAP_FOR_EACH_HASH (struct import_key, k, &r->import->keys, node, hash)
+        if (k->range == r && k->len == kv->key_len && memcmp(k->key, kv->key, k->len) == 0)
+            return k;
+    return NULL;
+}
+
+/* Starts to track an etcd key, without an instance. Returns NULL if out of memory. */
+static struct import_key *make_key(struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
+{
+    struct import_key *k = calloc(1, sizeof(*k) + kv->key_len + 1);
+    if (k == NULL)
+        return NULL;
+    k->range = r;
+    k->len = (uint16_t)kv->key_len;
+    memcpy(k->key, kv->key, kv->key_len);
+    map_insert(&r->import->keys, &k->node, hash);
+    r->n_keys++;
+    return k;
+}
+
+static void free_key(struct import_key *k)
+{
+    map_remove(&k->range->import->keys, &k->node);
+    k->range->n_keys--;
+    spec_unref(k->instance.spec);
+    free(k);
+}
+
+/* Gives the key a new instance and adds it to the sink, after withdrawing a previous one of another name. Takes over
+ * the reference to its spec, even on failure. Returns 0 or ERR_NOMEM. */
+static int replace_instance(struct import_key *k, const struct import_instance *parsed)
+{
+    if (k->is_added && !has_same_name(&k->instance, parsed)) {
+        int rc = remove_instance(k);
+        if (rc != 0) {
+            spec_unref(parsed->spec);
+            return rc;
+        }
+    }
+    spec_unref(k->instance.spec);
+    k->instance = *parsed;
+    return add_instance(k);
+}
+
+/* Leaves the key without an instance. Returns 0 or ERR_NOMEM. */
+static int clear_instance(struct import_key *k)
+{
+    int rc = remove_instance(k);
+    if (rc != 0)
+        return rc;
+    spec_unref(k->instance.spec);
+    k->instance = (struct import_instance){.spec = NULL};
+    return 0;
+}
+
+/* Applies the new value of a key. An invalid value is reported once and removes the key's instance. So does a key that
+ * is not meant for import (ERR_NOTFOUND), but without a report. Returns 0 or ERR_NOMEM. */
+static int apply_value(struct import_key *k, const struct etcd_kv *kv)
+{
+    struct import_instance parsed;
+    struct err e;
+    int rc = import_read(&k->range->source, kv, &parsed, &e);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc == 0) {
+        rc = replace_instance(k, &parsed);
+    } else {
+        rc = clear_instance(k);
+        if (e.code != ERR_NOTFOUND)
+            report_once(k, e.text);
+    }
+    k->mod_revision = rc == 0 ? kv->mod_revision : 0; /* After a failure, the resync applies the value again. */
+    return rc;
+}
+
+/* A key that is too long is only reported. A known key whose revision has not changed is only marked as seen. */
+int import_put(struct import_range *r, const struct etcd_kv *kv)
+{
+    struct import *m = r->import;
+    if (kv->key_len > IMPORT_KEY_MAX) {
+        char start[IMPORT_KEY_MAX / 4] = "";
+        memcpy(start, kv->key, sizeof(start) - 1);
+        r->has_long_keys = true;
+        report(m, start, "the key is too long");
+        return 0;
+    }
+    uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
+    struct import_key *k = find_key(r, kv, hash);
+    if (k == NULL)
+        k = make_key(r, kv, hash);
+    if (k == NULL)
+        return ERR_NOMEM;
+    k->generation = r->generation;
+    if (k->mod_revision == kv->mod_revision)
+        return 0;
+    return apply_value(k, kv);
+}
+
+/* Removes the key and its instance. On ERR_NOMEM both stay. */
+static int delete_key(struct import_key *k)
+{
+    int rc = remove_instance(k);
+    if (rc != 0)
+        return rc;
+    free_key(k);
+    return 0;
+}
+
+int import_delete(struct import_range *r, const struct etcd_kv *kv)
+{
+    struct import_key *k = find_key(r, kv, hash_bytes(kv->key, kv->key_len, r->import->options.seed));
+    if (k == NULL)
+        return 0;
+    return delete_key(k);
+}
+
+int import_sweep(struct import_range *r)
+{
+    MAP_FOR_EACH_SAFE (struct import_key, k, &r->import->keys, node) {
+        if (k->range != r || k->generation == r->generation)
+            continue;
+        int rc = delete_key(k);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* ── lifecycle ── */
+
+int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd, struct import **out)
+{
+    struct import *m = calloc(1, sizeof(*m) + o->n_sources * sizeof(m->ranges[0]));
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->options = *o;
+    m->sink = *sink;
+    m->etcd = etcd;
+    m->retry_ms = UINT64_MAX;
+    for (size_t i = 0; i < o->n_sources; i++)
+        m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
+    int rc = map_init(&m->keys);
+    if (rc == 0)
+        rc = map_init(&m->instances);
+    if (rc != 0) {
+        import_free(m);
+        return ERR_NOMEM;
+    }
+    *out = m;
+    return 0;
+}
+
+void import_free(struct import *m)
+{
+    if (m == NULL)
+        return;
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        import_unwatch(&m->ranges[i]);
+    MAP_FOR_EACH_SAFE (struct import_key, key, &m->keys, node)
+        free_key(key);
+    map_fini(&m->keys);
+    map_fini(&m->instances);
+    free(m);
+}
+
+/* Tries again to add the valid instances that were rejected. */
+static void retry_rejected(struct import *m)
+{
+    m->retry_ms = UINT64_MAX;
+    MAP_FOR_EACH (struct import_key, k, &m->keys, node) {
+        if (k->instance.spec == NULL || k->is_added)
+            continue;
+        if (add_instance(k) == ERR_NOMEM)
+            retry_soon(m);
+    }
+}
+
+void import_tick(struct import *m, uint64_t now_ms)
+{
+    m->now_ms = now_ms;
+    if (now_ms >= m->retry_ms)
+        retry_rejected(m);
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        import_sync(&m->ranges[i]);
+}
+
+uint64_t import_next_ms(const struct import *m)
+{
+    uint64_t next = m->retry_ms;
+    for (size_t i = 0; i < m->options.n_sources; i++) {
+        const struct import_range *r = &m->ranges[i];
+        if (!r->is_pending && r->due_ms < next)
+            next = r->due_ms;
+    }
+    return next;
+}
+
+void import_counts(const struct import *m, struct import_counts *out)
+{
+    *out = m->counts;
+    out->keys = m->keys.len;
+    out->is_complete = true;
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        if (!m->ranges[i].was_synced)
+            out->is_complete = false;
+}

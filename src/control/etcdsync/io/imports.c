@@ -1,0 +1,217 @@
+/* Runs the importer and logs its errors. On a standalone server, a new key becomes a static instance that is served by
+ * the end of the same event loop iteration. It is not written to the store, because etcd already persists it. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "control/etcdsync/io/imports_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/log.h"
+#include "platform/etcd/options.h"
+#include "platform/sys/random.h"
+
+#define STARTUP_MS 5000 /* Maximum time that startup waits for the initial import. */
+
+/* Passes the accumulated effects to the core, and clears them. During the initial import, changes are hidden from the
+ * log and the watchers (is_quiet): they would flood the log, and no client is watching yet. */
+static void apply_effects(struct imports *m)
+{
+    for (size_t i = 0; i < m->effects.n; i++)
+        if (m->startup_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
+            m->effects.items[i].u.change.is_quiet = true;
+    core_effects(m->deps.core, &m->effects, m->time);
+    effects_clear(&m->effects);
+}
+
+/* Adds an imported instance to a standalone registry as a static one. Returns ERR_BADARG if a service file defines it,
+ * or else the registry's result. After an upgrade has handed the registry to the new process, this one must not change
+ * it, and returns ERR_NOMEM so that the importer retries soon. */
+static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
+{
+    struct imports *m = arg;
+    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
+        return ERR_NOMEM;
+    char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
+    const char *file = registry_origin(m->deps.registry, i->service, i->spec->id, ORIGIN_FILE);
+    if (file != NULL) {
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", i->spec->id,
+                       i->service, file);
+    }
+    snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
+    int rc = registry_add_static(m->deps.registry, i->service, i->spec, origin, m->time->now_ms, &m->effects, e);
+    apply_effects(m);
+    return rc;
+}
+
+/* Removes an imported instance and its saved health state from a standalone server. After an upgrade has handed the
+ * registry to the new process, it only returns ERR_NOMEM, so that the importer retries soon. */
+static int on_withdraw(void *arg, const struct import_instance *i)
+{
+    struct imports *m = arg;
+    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
+        return ERR_NOMEM;
+    int rc = registry_remove_static(m->deps.registry, i->service, i->spec->id, m->time->now_ms, &m->effects);
+    apply_effects(m);
+    core_delete_saved_health(m->deps.core, i->service, i->spec->id);
+    return rc;
+}
+
+/* Logs a skipped key. If `key` is NULL, stores and logs an etcd outage instead, or its end if `reason` is NULL too. */
+static void on_report(void *arg, const char *key, const char *reason)
+{
+    struct imports *m = arg;
+    if (key != NULL) {
+        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "reason", reason, NULL);
+        return;
+    }
+    if (reason == NULL) {
+        m->error[0] = '\0';
+        log_event(LOG_LEVEL_INFO, "import_resumed", NULL);
+        return;
+    }
+    snprintf(m->error, sizeof(m->error), "%s", reason);
+    const char *impact = "the operation will be retried";
+    if (m->is_complete)
+        impact = "previously imported instances are still served but are not updated";
+    log_event(LOG_LEVEL_WARN, "import_stalled", "reason", reason, "impact", impact, NULL);
+}
+
+static void on_wake(void *arg)
+{
+    main_loop_wake(((struct imports *)arg)->deps.main_loop);
+}
+
+/* Creates m->import for the sources in [etcd] import, with the sink of a cluster node or a standalone server. Returns 0
+ * or ERR_NOMEM. */
+static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
+{
+    struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
+    if (m->deps.is_cluster) {
+        sink.add = imports_cluster_add;
+        sink.withdraw = imports_cluster_withdraw;
+    }
+    struct import_options o = {.seed = random_u64()};
+    struct import_source *sources;
+    int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
+                            &sources, &o.n_sources);
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < o.n_sources; i++)
+        sources[i].records_key = m->deps.is_cluster;
+    o.sources = sources;
+    rc = import_new(&o, &sink, etcd, &m->import);
+    free(sources);
+    return rc;
+}
+
+int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct imports **out)
+{
+    *out = NULL;
+    if (etcd_config(c)->n_import == 0)
+        return 0;
+    struct imports *m = calloc(1, sizeof(*m));
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->deps = *deps;
+    m->time = deps->time;
+    /* A cluster node does not wait, because the shared registry already contains the imported instances. */
+    if (!deps->is_cluster)
+        m->startup_ms = m->time->mono_ms + STARTUP_MS;
+    m->rescan_ms = UINT64_MAX;
+    list_init(&m->pending);
+    effects_init(&m->effects);
+    int rc = make_import(m, c, etcd);
+    if (rc != 0) {
+        imports_free(m);
+        return rc;
+    }
+    m->request = core_add_reply_handler(deps->core, imports_reply, m) | 1; /* A request ID must not be 0. */
+    *out = m;
+    return 0;
+}
+
+void imports_free(struct imports *m)
+{
+    if (m != NULL) {
+        import_free(m->import);
+        imports_cluster_clear(m);
+        effects_fini(&m->effects);
+        free(m);
+    }
+}
+
+/* Lets the server start serving after the initial import has completed or timed out. A timeout is logged. In the new
+ * process of an upgrade it shuts the process down instead, so that the old one continues. */
+static void finish_startup(const struct etcdsync_module_deps *deps, bool is_complete)
+{
+    if (!is_complete && deps->lifecycle->upgrade == UPGRADE_TAKING_OVER) {
+        log_event(LOG_LEVEL_ERROR, "start_failed", "reason",
+                  "cannot read the [etcd] import keys; the upgrade is aborted and the old process continues to serve",
+                  NULL);
+        deps->daemon.shut_down(deps->daemon.arg, STOP_FAILED);
+        return;
+    }
+    if (!is_complete) {
+        log_event(LOG_LEVEL_WARN, "import_timeout", "reason", "the initial import from etcd did not complete in time",
+                  "impact", "DNS responses omit the instances that have not been imported yet", NULL);
+    }
+    deps->daemon.emit(deps->daemon.arg, MODULE_SYNCED);
+    /* The change log omits the initial import, so watchers must start after it. */
+    changelog_reset(core_deps(deps->core)->changelog, registry_revision(deps->registry));
+    deps->daemon.emit(deps->daemon.arg, MODULE_HISTORY_CHANGED);
+    answer_db_set_view(deps->answer_db, VIEW_CURRENT);
+}
+
+void imports_tick(struct imports *m)
+{
+    struct import_counts counts;
+    if (m == NULL)
+        return;
+    import_tick(m->import, m->time->mono_ms);
+    import_counts(m->import, &counts);
+    if (counts.is_complete && !m->is_complete) {
+        m->is_complete = true;
+        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)counts.keys), "instances",
+                  LOG_NUM((long long)counts.instances), NULL);
+    }
+    if (m->deps.is_cluster) {
+        imports_cluster_tick(m);
+        return;
+    }
+    bool is_starting = m->startup_ms != 0;
+    if (is_starting && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
+        m->startup_ms = 0;
+        finish_startup(&m->deps, counts.is_complete);
+    }
+}
+
+uint64_t imports_next_ms(const struct imports *m)
+{
+    if (m == NULL)
+        return UINT64_MAX;
+    uint64_t next_ms = import_next_ms(m->import);
+    if (m->deps.is_cluster)
+        return clock_earlier(next_ms, imports_cluster_next_ms(m));
+    if (m->startup_ms != 0)
+        return clock_earlier(next_ms, m->startup_ms);
+    return next_ms;
+}
+
+bool imports_is_ready(const struct imports *m)
+{
+    return m == NULL || m->startup_ms == 0;
+}
+
+const char *imports_error(const struct imports *m)
+{
+    return m != NULL ? m->error : "";
+}
+
+void imports_counts(const struct imports *m, struct import_counts *out)
+{
+    *out = (struct import_counts){.keys = 0};
+    if (m != NULL)
+        import_counts(m->import, out);
+}

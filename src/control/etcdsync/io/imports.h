@@ -1,0 +1,36 @@
+/* Connects control/etcdsync/import.h to the registry. A standalone server adds imported instances as static instances,
+ * like those from service files. In a cluster, the leader registers them. */
+#ifndef CONTROL_ETCDSYNC_IO_IMPORTS_H
+#define CONTROL_ETCDSYNC_IO_IMPORTS_H
+
+#include "control/core/core.h"
+#include "control/etcdsync/import.h"
+#include "platform/sys/module.h"
+
+struct etcdsync_module_deps;
+struct imports;
+
+/* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all functions but imports_reply accept
+ * NULL. */
+int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct imports **out) MUST_CHECK;
+void imports_free(struct imports *m); /* Call after the event loop has stopped. */
+/* Runs the importer at the end of each event loop iteration, and logs when the initial import is complete. In a
+ * cluster, the leader then reconciles the registry. A standalone server ends its startup once that import completes or
+ * times out. */
+void imports_tick(struct imports *m);
+/* Returns when imports_tick is next due (mono_ms), or UINT64_MAX for never. */
+uint64_t imports_next_ms(const struct imports *m);
+bool imports_is_ready(const struct imports *m); /* True once startup no longer waits for the import. */
+/* Returns the etcd error that stalls the import, or "" if there is none. */
+const char *imports_error(const struct imports *m);
+/* Fills in the importer's counters, or zeros if `m` is NULL. */
+void imports_counts(const struct imports *m, struct import_counts *out);
+
+/* In a cluster, receives the core's reply to a request of the import. An error is logged, at a limited rate, and
+ * schedules a full reconciliation. */
+void imports_reply(void *arg, const struct effect *reply);
+/* Call for every registry change. On a cluster's leader, queues a changed or removed import for reconciliation. */
+void imports_change(struct imports *m, const struct effect *change);
+
+#endif

@@ -1,0 +1,65 @@
+/* A group exists only while it has members, so its rate limit is forgotten with the last one. */
+#include "control/health/group.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "model/spec/spec.h"
+
+uint64_t group_tag_hash(const char *folded_service, const char *tag, uint64_t seed)
+{
+    char folded_tag[TAG_NAME_MAX + 1];
+    uint64_t service_hash = hash_bytes(folded_service, strlen(folded_service), seed);
+    return hash_bytes(label_fold(tag, folded_tag), strlen(tag), service_hash);
+}
+
+struct slot_group *group_find(const struct map *groups, uint64_t hash)
+{
+    return map_entry(map_first(groups, hash), offsetof(struct slot_group, node));
+}
+
+int group_join(struct map *groups, struct group_member *member, uint64_t hash)
+{
+    struct slot_group *group = group_find(groups, hash);
+    if (group == NULL) {
+        group = calloc(1, sizeof(*group));
+        if (group == NULL)
+            return ERR_NOMEM;
+        list_init(&group->members);
+        map_insert(groups, &group->node, hash);
+    }
+    member->group = group;
+    list_push(&group->members, &member->link);
+    return 0;
+}
+
+void group_leave(struct map *groups, struct group_member *member)
+{
+    struct slot_group *group = member->group;
+    if (group == NULL)
+        return;
+    member->group = NULL;
+    list_remove(&member->link);
+    if (list_is_empty(&group->members)) {
+        map_remove(groups, &group->node);
+        free(group);
+    }
+}
+
+bool group_admit(uint64_t *bucket_empty_ms, uint64_t gap_ms, unsigned burst, uint64_t now_ms)
+{
+    if (*bucket_empty_ms < now_ms)
+        *bucket_empty_ms = now_ms;
+    if (*bucket_empty_ms > now_ms + (burst - 1) * gap_ms)
+        return false;
+    *bucket_empty_ms += gap_ms;
+    return true;
+}
+
+void groups_fini(struct map *groups)
+{
+    MAP_FOR_EACH_SAFE (struct slot_group, group, groups, node)
+        free(group);
+    map_fini(groups);
+}

@@ -1,0 +1,589 @@
+/* HTTP, HTTPS, TCP and TLS probes.
+ *
+ * libcurl provides non-blocking name resolution, TLS and connection reuse. A TLS probe, or a TCP probe of a host
+ * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.
+ *
+ * control/health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer
+ * within the probe's timeout.
+ *
+ * A failure of the target is critical. A local failure (no file descriptors, ports or memory) yields CHECK_NONE,
+ * because it must not take healthy instances out of service. If a reused connection is dead, libcurl retries on a new
+ * one. */
+#include "config.h" /* _GNU_SOURCE */
+#include "control/health/io/probe_net.h"
+
+#include <curl/curl.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "base/io/clock.h"
+#include "base/list.h"
+#include "control/health/io/connect_watch.h"
+#include "control/health/io/idle.h"
+#include "control/health/io/lookups.h"
+#include "control/health/io/request.h"
+#include "platform/net/curl_loop.h"
+#include "platform/net/tls.h"
+#include "base/minmax.h"
+
+#define SHARDS         64    /* targets are spread over this many libcurl multi handles; see get_or_create_shard */
+#define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
+#define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
+#define POOL_MAX       128   /* maximum number of spare libcurl handles kept for reuse */
+#define CA_CACHE_S     3600L /* how long libcurl caches the CA certificates */
+#define DNS_CACHE_S    60L   /* how long libcurl caches a resolved host name */
+
+struct probe_transfer {
+    struct list link; /* in net->running or net->spare */
+    struct probe_net *owner;
+    CURL *easy;
+    struct curl_loop *loop; /* the shard that runs this transfer */
+    uint64_t probe, endpoint, deadline_ms;
+    struct connect_watch connect;
+    int fd;                       /* the socket that this transfer opened last, or -1 */
+    struct probe_request request; /* valid while the transfer is running */
+    const char *denial;           /* why the guard rejected an address, or NULL */
+    bool must_reconnect;          /* see struct probe_job; applies to the first transfer only */
+    bool has_socket;              /* The guard allowed an address. */
+    int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
+    char error[CURL_ERROR_SIZE];  /* libcurl's error message */
+};
+
+struct probe_net {
+    struct ev_loop *loop;
+    struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
+    struct idle_connections *connections;
+    uint64_t seed;
+    char *ca_file;
+    struct list running, spare; /* transfers */
+    size_t n_spare;
+    struct lookups *lookups;
+    probe_done_fn *done;
+    probe_cost_fn *cost;
+    void *arg;
+};
+
+/* ── results ── */
+
+/* Returns true if the probe failed because this host, not the target, ran out of resources. */
+static bool is_local_error(CURLcode code, long os_errno)
+{
+    if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
+        return true;
+    bool is_exhausted = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
+                        os_errno == EADDRNOTAVAIL; /* out of ephemeral ports */
+    return is_exhausted && code == CURLE_COULDNT_CONNECT;
+}
+
+/* Returns whether the system's error is the cause of the failure. libcurl may keep one from an earlier transfer. */
+static bool is_caused_by_os(const struct probe_transfer *t, CURLcode code, long os_errno)
+{
+    if (os_errno == 0)
+        return false;
+    if (code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)
+        return strstr(t->error, strerror((int)os_errno)) != NULL;
+    return code == CURLE_COULDNT_CONNECT;
+}
+
+/* Writes the check output for a failed transfer. A message of the system gets a lower-case initial. */
+static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
+{
+    if (code == CURLE_OPERATION_TIMEDOUT && t->connect.is_late) {
+        snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
+    } else if (code == CURLE_OPERATION_TIMEDOUT) {
+        target_timeout_text(t->request.spec->timeout_ms, out);
+    } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
+        snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
+    } else if (code == CURLE_GOT_NOTHING) {
+        snprintf(out, cap, "connection closed without a response");
+    } else if (is_caused_by_os(t, code, os_errno)) {
+        snprintf(out, cap, "%s", strerror((int)os_errno));
+        bool is_capitalized_word = out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a';
+        if (is_capitalized_word)
+            out[0] = (char)(out[0] - 'A' + 'a');
+    } else if (t->error[0] != '\0') {
+        snprintf(out, cap, "%s", t->error);
+    } else {
+        snprintf(out, cap, "%s", curl_easy_strerror(code));
+    }
+}
+
+static bool is_connect_only(const struct check_spec *spec)
+{
+    return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
+}
+
+/* Returns whether each probe must open its own connection: a TCP or TLS check, or one in Consul's mode. Consul
+ * reconnects for each probe, and so notices a target that no longer accepts connections. */
+static bool needs_fresh_connection(const struct check_spec *spec)
+{
+    return is_connect_only(spec) || spec->is_consul;
+}
+
+/* Returns the check status for a finished transfer, and writes its output. `status` is the HTTP status. CHECK_NONE
+ * means that this host lacked resources, so the target's health is unknown. */
+static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
+                                  char out[CHECK_OUTPUT_MAX])
+{
+    /* A denial does not matter if another address of the host was allowed and used. */
+    bool sent_no_request = !t->has_socket || code == CURLE_ABORTED_BY_CALLBACK;
+    if (t->denial != NULL && sent_no_request) {
+        snprintf(out, CHECK_OUTPUT_MAX, "%s%s", t->denial, t->request.n_redirects > 0 ? " (after a redirect)" : "");
+        return CHECK_CRITICAL;
+    }
+    if (code != CURLE_OK) {
+        long os_errno = 0;
+        curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno); /* may be left over from an earlier probe */
+        if (os_errno == 0 || is_local_error(code, t->open_errno))
+            os_errno = t->open_errno;
+        format_error(t, code, os_errno, out, CHECK_OUTPUT_MAX);
+        return is_local_error(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
+    }
+    if (!is_connect_only(t->request.spec))
+        return request_verdict(&t->request, status, out);
+    strcpy(out, "connected");
+    return CHECK_PASSING;
+}
+
+/* ── transfers ── */
+
+static void transfer_free(struct probe_transfer *t)
+{
+    curl_easy_cleanup(t->easy);
+    free(t);
+}
+
+/* Ends the use of a transfer. It is kept for a later probe, or freed if there are enough spare ones. */
+static void transfer_release(struct probe_net *n, struct probe_transfer *t)
+{
+    connect_watch_stop(&t->connect, n->loop);
+    request_fini(&t->request);
+    list_remove(&t->link);
+    if (n->n_spare == POOL_MAX) {
+        transfer_free(t);
+        return;
+    }
+    list_push(&n->spare, &t->link);
+    n->n_spare++;
+}
+
+/* Called by libcurl to create a socket. Returns CURL_SOCKET_BAD, and records the reason in the transfer, if the guard
+ * denies the address or socket() fails. A new socket is counted, and is watched for a hangup if it may be reused. */
+static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
+{
+    struct probe_transfer *t = arg;
+    t->denial = target_filter(&t->request.target, &at->addr);
+    if (t->denial != NULL)
+        return CURL_SOCKET_BAD;
+    t->has_socket = true;
+    t->fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
+    if (t->fd < 0) {
+        t->open_errno = errno;
+        return CURL_SOCKET_BAD;
+    }
+    t->owner->connections->n++;
+    if (!needs_fresh_connection(t->request.spec)) /* An adaptive check may reuse the connection of any other. */
+        idle_watch(t->owner->connections, t->fd, t->endpoint);
+    return t->fd;
+}
+
+/* Called by libcurl to close a socket that open_socket has created and counted. */
+static int close_socket(void *arg, curl_socket_t fd)
+{
+    struct idle_connections *connections = arg;
+    connections->n--;
+    return close(fd);
+}
+
+/* Returns whether the probe must reconnect but has opened no socket, which means that libcurl has reused a connection.
+ * CURLOPT_FRESH_CONNECT would leave the old connection open, and CURLOPT_MAXLIFETIME_CONN would also close those of
+ * other targets, which then go unwatched until their next probe. */
+static bool has_old_connection(const struct probe_transfer *t)
+{
+    return t->must_reconnect && !t->has_socket;
+}
+
+/* Called by libcurl once it is connected. Aborts the transfer if the probe must reconnect, or if the guard denies the
+ * address. A reused connection may have been opened by a more privileged check, or before a reload. */
+static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
+{
+    struct probe_transfer *t = arg;
+    if (has_old_connection(t))
+        return CURL_PREREQFUNC_ABORT; /* libcurl closes the connection, and on_done starts the transfer again. */
+    t->denial = target_denial(&t->request.target, address, (uint16_t)port);
+    return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
+}
+
+/* Called by libcurl before a TLS handshake, with its SSL_CTX and the transfer. */
+static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
+{
+    const struct probe_transfer *t = arg;
+    tls_accept_old_servers(ctx, t->request.spec->is_insecure);
+    return CURLE_OK;
+}
+
+/* Requires TLS 1.2 or later, but otherwise accepts old servers. Returns false if libcurl rejects an option. */
+static bool set_tls_policy(struct probe_transfer *t)
+{
+    return curl_easy_setopt(t->easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_FUNCTION, on_tls_context) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_CTX_DATA, t) == CURLE_OK;
+}
+
+/* Sets the libcurl options that all probes share. Returns false if libcurl rejects one. */
+static bool set_common(const struct probe_net *n, struct probe_transfer *t)
+{
+    CURL *e = t->easy;
+    bool is_set = curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, n->connections) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PREREQDATA, t) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+                  /* Otherwise ending a transfer blocks until its resolver thread exits. */
+                  curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
+                  /* An empty proxy overrides the proxy environment variables. */
+                  curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
+                  /* With CAPATH, libcurl reloads all certificates for each connection, which blocks for 14 ms. A CA
+                   * file is cached. */
+                  curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_CACHE_S) == CURLE_OK;
+    if (is_set && n->ca_file != NULL)
+        is_set = curl_easy_setopt(e, CURLOPT_CAINFO, n->ca_file) == CURLE_OK;
+    return is_set && set_tls_policy(t);
+}
+
+/* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if out of memory. */
+static struct probe_transfer *transfer_get(struct probe_net *n)
+{
+    if (n->n_spare > 0) {
+        struct probe_transfer *t = CONTAINER_OF(n->spare.next, struct probe_transfer, link);
+        list_remove(&t->link);
+        n->n_spare--;
+        return t;
+    }
+    struct probe_transfer *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return NULL;
+    list_init(&t->link);
+    t->owner = n;
+    t->easy = curl_easy_init();
+    if (t->easy == NULL || !set_common(n, t)) {
+        transfer_free(t);
+        return NULL;
+    }
+    return t;
+}
+
+static curl_done_fn on_done;
+
+/* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0 or ERR_NOMEM.
+ *
+ * libcurl 7.88 scans all cached connections every second and again for each dead one, and scans its DNS cache for each
+ * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
+ * are therefore spread over many shards without DNS caching. Those that need cached CA certificates or lookups share a
+ * few separate shards. */
+static int get_or_create_shard(struct probe_net *n, const struct probe_request *r, struct curl_loop **out)
+{
+    const char *host = target_address(&r->target, r->host);
+    uint64_t hash = hash_bytes(host, strlen(host), n->seed + r->port);
+    bool needs_cache = r->is_tls || target_needs_lookup(&r->target, r->host);
+    size_t index = CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS);
+    if (needs_cache)
+        index = hash % CACHING_SHARDS;
+    if (n->shards[index] == NULL) {
+        long max_idle = (long)(n->connections->max / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % for uneven hashing */
+        int rc = curl_loop_new(n->loop, MAX(max_idle, SHARD_IDLE_MIN), on_done, n, &n->shards[index]);
+        if (rc != 0)
+            return rc;
+    }
+    *out = n->shards[index];
+    return 0;
+}
+
+/* Sets the libcurl options for TLS and for the connection. A fresh connection resumes no TLS session, which would hide
+ * an expired certificate. Returns false if out of memory. */
+static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
+{
+    const struct probe_request *r = &t->request;
+    long verifies_peer = !r->spec->is_insecure;
+    long verifies_host = verifies_peer ? 2 : 0;
+    long connects_only = is_connect_only(r->spec);
+    long is_fresh = needs_fresh_connection(r->spec);
+    long closes = is_fresh || idle_is_full(n->connections, r->target.has_large_token);
+    long dns_cache_s = 0;
+    if (target_needs_lookup(&r->target, r->host))
+        dns_cache_s = DNS_CACHE_S;
+    return curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verifies_peer) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verifies_host) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
+}
+
+/* Sends the current request. Returns 0 or ERR_NOMEM. */
+static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
+{
+    t->fd = -1;
+    t->denial = NULL;
+    t->has_socket = false;
+    t->connect.is_late = false;
+    t->open_errno = 0;
+    t->error[0] = '\0';
+    if (get_or_create_shard(n, &t->request, &t->loop) != 0)
+        return ERR_NOMEM;
+    if (!request_apply(&t->request, t->easy))
+        return ERR_NOMEM;
+    if (!set_connection_options(n, t, now_ms))
+        return ERR_NOMEM;
+    return curl_loop_add(t->loop, t->easy);
+}
+
+/* Sets the transfer's error message and returns `code`. It does not end the probe. */
+static CURLcode set_error(struct probe_transfer *t, CURLcode code, const char *message)
+{
+    snprintf(t->error, sizeof(t->error), "%s", message);
+    return code;
+}
+
+/* Starts the transfer for a redirect to `location`. Once a redirect has left the origin, the probe may reach only what
+ * the redirecting server could. Returns CURLE_OK, or the error with which the caller ends the probe. */
+static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long status, const char *location)
+{
+    struct probe_request *r = &t->request;
+    uint64_t now_ms = clock_mono_ms();
+    connect_watch_stop(&t->connect, n->loop);
+    if (now_ms >= t->deadline_ms)
+        return CURLE_OPERATION_TIMEDOUT;
+    if (r->n_redirects == r->spec->redirects)
+        return set_error(t, CURLE_TOO_MANY_REDIRECTS, "too many redirects");
+    int rc = request_redirect(r, status, location);
+    if (rc == ERR_BADARG)
+        return set_error(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
+    char *address = NULL;
+    curl_easy_getinfo(t->easy, CURLINFO_PRIMARY_IP, &address);
+    if (r->has_left_origin)
+        target_redirected(&r->target, address);
+    if (rc != 0)
+        return CURLE_OUT_OF_MEMORY;
+    if (lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
+        return set_error(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
+    if (transfer_start(n, t, now_ms) != 0)
+        return CURLE_OUT_OF_MEMORY;
+    return CURLE_OK;
+}
+
+/* Evaluates the transfer, releases it, and then reports the probe's result. */
+static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
+{
+    char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
+    enum check_status status = evaluate(t, code, http_status, result);
+    uint64_t probe = t->probe;
+    target_output(&t->request.target, result, output);
+    transfer_release(n, t);
+    n->done(n->arg, probe, status, output);
+}
+
+/* Sends the current request again, after a reused or late connection was discarded. Ends the probe instead if its
+ * deadline has passed or memory runs out. */
+static void restart(struct probe_net *n, struct probe_transfer *t)
+{
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= t->deadline_ms)
+        finish(n, t, CURLE_OPERATION_TIMEDOUT, 0);
+    else if (transfer_start(n, t, now_ms) != 0)
+        finish(n, t, CURLE_OUT_OF_MEMORY, 0);
+}
+
+/* Returns whether the transfer has opened a socket whose TCP handshake has not completed. */
+static bool is_connecting(const void *arg)
+{
+    const struct probe_transfer *t = arg;
+    struct sockaddr_storage peer;
+    socklen_t len = sizeof(peer);
+    return t->fd >= 0 && getpeername(t->fd, (struct sockaddr *)&peer, &len) != 0;
+}
+
+/* Starts the transfer again with its whole timeout, because libcurl cannot extend that of a running one. */
+static void on_late_connection(void *arg)
+{
+    struct probe_transfer *t = arg;
+    curl_loop_remove(t->loop, t->easy);
+    t->must_reconnect = false;
+    t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
+    restart(t->owner, t);
+}
+
+static void on_connect_timeout(void *arg)
+{
+    struct probe_transfer *t = arg;
+    curl_loop_remove(t->loop, t->easy);
+    finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+}
+
+/* Watches the handshake if the target is an IP address. With a host name, libcurl may try several addresses at once, so
+ * no single socket shows the progress. */
+static void watch_connect(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
+{
+    static const struct connect_callbacks callbacks = {is_connecting, on_late_connection, on_connect_timeout};
+    connect_watch_init(&t->connect, &callbacks, t);
+    if (!target_needs_lookup(&t->request.target, t->request.host))
+        connect_watch_start(&t->connect, n->loop, job);
+}
+
+/* Reports to the scheduler's budget that the transfer has opened a new connection to the target, if it has. Failed
+ * attempts to connect count as plain probes, so that an outage does not delay the recovery. */
+static void report_cost(struct probe_net *n, const struct probe_transfer *t, CURLcode code)
+{
+    bool has_reached_target = code == CURLE_OK || code == CURLE_PEER_FAILED_VERIFICATION;
+    if (!t->has_socket || !has_reached_target)
+        return;
+    n->cost(n->arg, t->probe, t->request.is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
+}
+
+/* Returns the outcome of a transfer for the purpose of a check, which can differ from libcurl's `code`. For an
+ * incomplete header, it also sets the transfer's error message. */
+static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long http_status)
+{
+    const struct probe_request *r = &t->request;
+    if (r->body.failed)
+        return CURLE_OUT_OF_MEMORY;
+
+    curl_off_t responded_us = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
+    bool has_partial_header = responded_us > 0 && !r->is_header_complete && !is_connect_only(r->spec);
+    /* libcurl accepts a truncated header, and reports a line over 100 KiB as a lack of memory. */
+    if (has_partial_header && (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY))
+        return set_error(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
+
+    if (r->body_len > REQUEST_BODY_MAX) /* We ended the transfer ourselves. */
+        return CURLE_OK;
+    bool has_final_header = r->is_header_complete && http_status >= 200;
+    if (r->spec->is_consul && has_final_header) /* Consul ignores errors while it reads the body. */
+        return CURLE_OK;
+    return code;
+}
+
+/* Called when libcurl has finished a transfer. Repeats the request if before_request has discarded an old connection.
+ * Otherwise it records an abandoned lookup and the probe's cost, and follows a redirect or ends the probe. */
+static void on_done(void *arg, CURL *easy, CURLcode code)
+{
+    struct probe_net *n = arg;
+    struct probe_transfer *t = NULL;
+    curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
+    bool was_discarded = code == CURLE_ABORTED_BY_CALLBACK && has_old_connection(t);
+    t->must_reconnect = false;
+    if (was_discarded) {
+        restart(n, t);
+        return;
+    }
+    curl_off_t looked_up_us = 0;
+    curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
+    if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
+        lookups_abandon(n->lookups, t->request.target.client, clock_mono_ms());
+
+    long http_status = 0;
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
+    code = corrected_code(t, code, http_status);
+    report_cost(n, t, code);
+    const char *location = NULL;
+    if (code == CURLE_OK)
+        location = request_location(&t->request, easy, http_status);
+    if (location != NULL) {
+        code = follow(n, t, http_status, location);
+        if (code == CURLE_OK)
+            return;
+    }
+    finish(n, t, code, http_status);
+}
+
+int probe_net_start(struct probe_net *n, const struct probe_job *job, const struct probe_target *target, struct err *e)
+{
+    uint64_t now_ms = clock_mono_ms();
+    struct probe_transfer *t = transfer_get(n);
+    if (t == NULL)
+        return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
+    list_push(&n->running, &t->link);
+    t->probe = job->probe;
+    t->endpoint = job->endpoint;
+    t->must_reconnect = job->must_reconnect;
+    t->deadline_ms = now_ms + job->check_spec->timeout_ms;
+    t->request = (struct probe_request){.spec = job->check_spec, .target = *target};
+    int rc = request_init(&t->request);
+    if (rc == 0)
+        rc = transfer_start(n, t, now_ms);
+    if (rc == 0) {
+        watch_connect(n, t, job);
+        return 0;
+    }
+    transfer_release(n, t);
+    return err_set(e, rc, "cannot start the request: %s", rc == ERR_NOMEM ? "out of memory" : "invalid URL");
+}
+
+/* ── lifecycle ── */
+
+int probe_net_new(const struct prober_options *o, struct probe_net **out)
+{
+    struct probe_net *n = calloc(1, sizeof(*n));
+    if (n == NULL)
+        return ERR_NOMEM;
+    list_init(&n->running);
+    list_init(&n->spare);
+    n->loop = o->loop;
+    n->connections = o->idle;
+    n->cost = o->cost;
+    n->seed = o->seed;
+    n->lookups = o->lookups;
+    n->done = o->done;
+    n->arg = o->arg;
+    if (o->ca_file != NULL)
+        n->ca_file = strdup(o->ca_file);
+    if (o->ca_file != NULL && n->ca_file == NULL) {
+        probe_net_free(n);
+        return ERR_NOMEM;
+    }
+    *out = n;
+    return 0;
+}
+
+static void free_all(struct list *transfers)
+{
+    while (!list_is_empty(transfers)) {
+        struct probe_transfer *t = CONTAINER_OF(transfers->next, struct probe_transfer, link);
+        list_remove(&t->link);
+        transfer_free(t);
+    }
+}
+
+void probe_net_free(struct probe_net *n)
+{
+    if (n == NULL)
+        return;
+    LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
+        connect_watch_stop(&t->connect, n->loop);
+        curl_loop_remove(t->loop, t->easy);
+        request_fini(&t->request);
+    }
+    free_all(&n->running);
+    free_all(&n->spare);
+    for (size_t i = 0; i < SHARDS; i++)
+        curl_loop_free(n->shards[i]);
+    free(n->ca_file);
+    free(n);
+}

@@ -1,0 +1,42 @@
+/* The request of an HTTP probe as it changes from redirect to redirect, and the verdict on its response. TCP and TLS
+ * probes use only the URL. Functions that return bool return false if out of memory, unless stated otherwise. */
+#ifndef CONTROL_HEALTH_IO_REQUEST_H
+#define CONTROL_HEALTH_IO_REQUEST_H
+
+#include <curl/curl.h>
+
+#include "control/health/io/target.h"
+
+#define REQUEST_BODY_MAX (64 * 1024) /* bytes of a response body after which the transfer is aborted */
+
+/* The caller sets `spec` and `target`, and zeroes the rest. */
+struct probe_request {
+    const struct check_spec *spec;
+    struct probe_target target;
+    CURLU *url;                /* the current URL, without the check's credentials */
+    char host[CHECK_HOST_MAX]; /* of `url`, without brackets */
+    unsigned port;
+    bool is_tls;
+    unsigned n_redirects;
+    bool has_left_origin, has_dropped_body;
+    struct curl_slist *headers, *connect_to;
+
+    bool is_header_complete;
+    size_t body_len, keep_len; /* `keep_len` is REQUEST_BODY_MAX only if the check has `match`. */
+    struct buf body;           /* at most `keep_len` of the `body_len` bytes received */
+};
+
+/* Builds the first URL. Returns 0, ERR_NOMEM, or ERR_BADARG if libcurl rejects it. */
+int request_init(struct probe_request *r) MUST_CHECK;
+void request_fini(struct probe_request *r);
+/* Configures `easy` to send the current request, and to pass the response to `r`. */
+bool request_apply(struct probe_request *r, CURL *easy);
+/* Returns the location of a redirect that the check follows, or NULL. Valid until `easy` is used again. */
+const char *request_location(const struct probe_request *r, CURL *easy, long status);
+/* Advances to the next request. Returns 0, ERR_NOMEM, or ERR_BADARG if the location is not an HTTP or HTTPS URL. */
+int request_redirect(struct probe_request *r, long status, const char *location) MUST_CHECK;
+/* Returns the check status for the final response, whose HTTP status is `status`, and writes the check's output. Unless
+ * the check passes, the output includes an excerpt of the body. */
+enum check_status request_verdict(const struct probe_request *r, long status, char out[CHECK_OUTPUT_MAX]);
+
+#endif

@@ -1,0 +1,47 @@
+/* Decides where a network probe connects, for every check type and after every redirect.
+ *
+ * Consul runs a check on the instance's host, so in a check with mode=consul, a loopback host means that host. */
+#ifndef CONTROL_HEALTH_IO_TARGET_H
+#define CONTROL_HEALTH_IO_TARGET_H
+
+#include "control/health/guard.h"
+#include "control/health/scheduler.h"
+
+/* Hosts are names or IP addresses without brackets. */
+struct probe_target {
+    char host[CHECK_HOST_MAX];       /* the check's host, or else the instance's */
+    char instance[ADDRESS_TEXT_MAX]; /* the instance's address; its host name only while that is unresolved */
+    const struct guard *guard;
+    enum probe_reach reach;
+    uint64_t client; /* hash of the author's token, or of the service for an administrator */
+    uint16_t port;
+    bool has_large_token;   /* see struct probe_job */
+    bool is_instance;       /* The check names no host. */
+    bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
+};
+
+/* Derives the host and port of a probe from its check and instance, and which addresses it may connect to. */
+void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard);
+/* Returns why the probe must not connect to this numeric address and port, or NULL if it may. A host name yields
+ * NULL. */
+const char *target_denial(const struct probe_target *t, const char *address, uint16_t port);
+/* Returns why the probe must not connect to a socket address, or NULL if it may. This is a dial_filter_fn whose
+ * argument is the probe_target. */
+const char *target_filter(const void *target, const struct sockaddr *to);
+/* Restricts what the probe may connect to after the server at `address`, which may be NULL, has redirected it. The
+ * probe can no longer reach rollcall or etcd, and keeps any access to loopback only if that server is on this host. */
+void target_redirected(struct probe_target *t, const char *address);
+/* Returns what to connect to for `host`, which is t->host or the host of a redirect. That is the instance's address if
+ * `host` stands for the instance: as the default host of the check, or as a loopback host in Consul's mode. Otherwise
+ * it is `host` itself. */
+const char *target_address(const struct probe_target *t, const char *host);
+/* Returns whether connecting to `host` needs a name lookup. */
+bool target_needs_lookup(const struct probe_target *t, const char *host);
+#define TARGET_TIMEOUT_MAX 64
+/* Writes the output of a probe that timed out, such as "timeout after 2s", and returns `out`. A TCP probe passes its
+ * full timeout even after a shorter connect timeout, because each change of the output wakes up blocking queries. */
+char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX]);
+/* Copies a probe's output to `out`, adds a note if the check's host was replaced, and returns `out`. */
+char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX]);
+
+#endif

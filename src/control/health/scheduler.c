@@ -1,0 +1,725 @@
+/* The probe scheduler. Instances come and go while slow probes run, yet no check may be missed or probed twice
+ * concurrently, so scheduling is kept separate from I/O.
+ *
+ * An instance with checks has a `plan` with one slot per check. Each slot cycles through these states:
+ *
+ *                    in its turn                within its share
+ *     new ──► paced ─────────────► fair queue ──────────────────► running
+ *               ▲                      ▲ due                         │ health_done
+ *               └────── an event ─── wheel ◄── start + interval ◄────┘
+ *
+ * A slot that an event makes due stays in the wheel while it is paced, so that it cannot become later than before.
+ *
+ * A `struct active_probe` holds references to everything that the prober reads, because the instance may be replaced,
+ * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
+ * and its result is discarded.
+ *
+ * Slots that one event makes due together form a `slot_group`: the adaptive checks of one host and port, which share a
+ * connection, and the checks that decide the same tag in one service.
+ *
+ * A service's slots wait in the order in which they became due. If a probe cannot be allocated, its
+ * slot stays at the head of the queue and is retried after RETRY_MS. If a plan cannot be allocated, the caller must
+ * call health_resync. */
+#include "control/health/scheduler.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/fair.h"
+#include "base/hash.h"
+#include "base/must.h"
+#include "base/wheel.h"
+#include "control/health/group.h"
+#include "base/minmax.h"
+
+#define RETRY_MS      100
+#define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
+#define PACE_BURST    64   /* number of such probes that may start in a burst, without spacing */
+#define REPEAT_MS     100  /* pause before a probe that confirms a result */
+#define CONNECT_MS    500  /* After a timeout, connection attempts are this far apart; the kernel's are 1 s and more. */
+#define EARLY_GAP_MS  1000 /* Events cause one early probe of a group in this time on average, */
+#define EARLY_BURST   3    /* and this many in a row, so that a crash just after a reload is noticed too. */
+#define EARLY_DIVISOR 4    /* They may also add no more than this fraction of the budget. */
+#define BATCH_MS      25   /* Adaptive checks become due on multiples of this, so that they share wakeups. */
+/* Probes per connection of an adaptive check. A server that has closed its listener may go on responding on an open
+ * connection, and may wait for its end before it exits. Beyond the budget, connecting that often is too expensive. */
+#define CONNECTION_PROBES      4
+#define CONNECTION_PROBES_BUSY 30
+
+const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
+
+struct slot {
+    struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
+    struct list waiting, paced;
+    struct plan *plan;
+    struct active_probe *run; /* the running probe, or NULL */
+    struct group_member by_endpoint, by_tag;
+    uint64_t contested_ms;          /* when another instance gained this check's tag; 0 once probes have settled it */
+    uint64_t bucket_empty_ms;       /* of the rate limit for its early probes */
+    enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
+    uint8_t cost;                   /* what the slot has added to the budget */
+    uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
+    uint8_t last_cost;              /* the enum probe_cost of the previous probe */
+    bool is_stand_in;               /* `cost` is in stand_in_budget. */
+    bool has_timed_out;             /* The next probe is to confirm a timeout. */
+};
+
+struct plan { /* one instance's probe schedule, stored in instance->checks->health */
+    struct list link;
+    struct instance *instance;
+    struct fair_share *share, *paced_share;
+    struct budget_account *account, *stand_in_account;
+    uint32_t epoch;
+    uint16_t n_slots;
+    struct slot slots[]; /* one per check; the slots of TTL checks are never scheduled */
+};
+
+struct active_probe {
+    struct map_node node; /* in health->runs, keyed by probe ID */
+    uint64_t probe;
+    struct fair_share *share;
+    struct slot *slot; /* NULL if the check was removed and the result must be discarded */
+    uint64_t start_ms;
+    enum probe_cost cost;
+    uint32_t epoch;
+    uint16_t check;
+    struct instance_spec *spec, *check_owner; /* both are counted references */
+    const struct check_spec *check_spec;
+    char service[SERVICE_NAME_MAX + 1];
+};
+
+struct health {
+    struct wheel wheel;
+    struct fair_queue queue; /* due slots */
+    struct fair_queue paced; /* first and early probes, which may come in bursts */
+    struct list plans;
+    struct map runs, groups;
+    struct probe_budget budget;
+    struct probe_budget stand_in_budget; /* for other nodes' instances, so that they do not slow down this node's */
+    struct active_probe *last;           /* last completed probe; the event from health_done points into it */
+    struct rng rng;
+    uint64_t seed;
+    uint64_t paced_us; /* the time given to the latest probe that left `paced` */
+    uint64_t last_probe;
+    uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
+    struct health_counts counts;
+};
+
+static uint64_t probe_hash(uint64_t probe)
+{
+    return hash_mix(probe, UINT64_C(0x9e3779b97f4a7c15));
+}
+
+int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct health **out)
+{
+    must(max_probes > 0);
+    struct health *h = calloc(1, sizeof(*h));
+    if (h == NULL)
+        return ERR_NOMEM;
+    wheel_init(&h->wheel, now_ms);
+    list_init(&h->plans);
+    budget_init(&h->budget);
+    budget_init(&h->stand_in_budget);
+    h->rng.state = seed;
+    h->seed = seed;
+    bool has_maps = map_init(&h->runs) == 0 && map_init(&h->groups) == 0;
+    if (!has_maps || fair_init(&h->queue, max_probes, seed) != 0 || fair_init(&h->paced, 0, seed) != 0) {
+        health_free(h);
+        return ERR_NOMEM;
+    }
+    *out = h;
+    return 0;
+}
+
+static void run_free(struct active_probe *run)
+{
+    if (run == NULL)
+        return;
+    spec_unref(run->spec);
+    spec_unref(run->check_owner);
+    free(run);
+}
+
+void health_free(struct health *h)
+{
+    if (h == NULL)
+        return;
+    struct map_node *next;
+    for (struct map_node *n = map_each(&h->runs, NULL); n != NULL; n = next) {
+        next = map_each(&h->runs, n);
+        run_free(CONTAINER_OF(n, struct active_probe, node));
+    }
+    map_fini(&h->runs);
+    groups_fini(&h->groups);
+    fair_fini(&h->queue);
+    fair_fini(&h->paced);
+    budget_fini(&h->budget);
+    budget_fini(&h->stand_in_budget);
+    run_free(h->last);
+    while (!list_is_empty(&h->plans)) {
+        struct plan *plan = CONTAINER_OF(h->plans.next, struct plan, link);
+        list_remove(&plan->link);
+        free(plan);
+    }
+    free(h);
+}
+
+void health_set_max_probes(struct health *h, uint32_t max_probes)
+{
+    must(max_probes > 0);
+    h->queue.limit = max_probes;
+}
+
+/* ── slots and plans ── */
+
+/* Identifies the host and port that a check probes. They default to those of the instance. */
+static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *spec, const struct check_spec *check)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const char *host = check->host;
+    if (host[0] == '\0')
+        host = spec_target(spec, NULL, address);
+    uint16_t port = check->port;
+    if (port == 0)
+        port = spec->port;
+    return hash_bytes(host, strlen(host), h->seed + port);
+}
+
+static struct budget_account *account_of(const struct slot *s)
+{
+    if (s->is_stand_in)
+        return s->plan->stand_in_account;
+    return s->plan->account;
+}
+
+/* Replaces the slot's contribution to the probe budget with `cost`. After an adoption, it moves to the other budget. */
+static void slot_set_cost(struct slot *s, uint8_t cost)
+{
+    bool is_stand_in = s->plan->instance->owner != NULL;
+    if (is_stand_in != s->is_stand_in) {
+        budget_charge(account_of(s), s->budget_class, s->cost, 0);
+        s->cost = 0;
+        s->is_stand_in = is_stand_in;
+    }
+    budget_charge(account_of(s), s->budget_class, s->cost, cost);
+    s->cost = cost;
+}
+
+/* Returns true if the slot is scheduled, waiting or running, which holds for every check except TTL checks. */
+static bool is_probed(const struct slot *s)
+{
+    return s->cost > 0;
+}
+
+/* Unschedules the slot, and takes it out of its groups and the budget. A running probe continues, but its result will
+ * be discarded. */
+static void slot_clear(struct health *h, struct slot *s)
+{
+    if (is_probed(s))
+        h->counts.checks--;
+    slot_set_cost(s, 0);
+    group_leave(&h->groups, &s->by_endpoint);
+    group_leave(&h->groups, &s->by_tag);
+    wheel_disarm(&h->wheel, &s->timer);
+    fair_remove(s->plan->paced_share, &s->paced);
+    if (!list_is_empty(&s->waiting)) {
+        fair_remove(s->plan->share, &s->waiting);
+        h->counts.waiting--;
+    }
+    if (s->run != NULL) {
+        s->run->slot = NULL;
+        s->run = NULL;
+    }
+}
+
+/* Returns the instance's probe schedule, or NULL if it has none. */
+static struct plan *plan_of(const struct instance *i)
+{
+    if (i->checks == NULL)
+        return NULL;
+    return i->checks->health;
+}
+
+static void plan_free(struct health *h, struct plan *plan)
+{
+    fair_put(&h->queue, plan->share);
+    fair_put(&h->paced, plan->paced_share);
+    budget_put(plan->account);
+    budget_put(plan->stand_in_account);
+    free(plan);
+}
+
+/* Returns an empty plan that refers to the shares of the instance's token and service, or NULL if out of memory. */
+static struct plan *plan_new(struct health *h, const struct instance *i)
+{
+    struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
+    if (plan == NULL)
+        return NULL;
+    const char *token = spec_token(i->spec);
+    plan->share = fair_get(&h->queue, token, i->service->name);
+    plan->paced_share = fair_get(&h->paced, token, i->service->name);
+    plan->account = budget_get(&h->budget, token);
+    plan->stand_in_account = budget_get(&h->stand_in_budget, token);
+    bool has_shares = plan->share != NULL && plan->paced_share != NULL;
+    bool has_accounts = plan->account != NULL && plan->stand_in_account != NULL;
+    if (!has_shares || !has_accounts) {
+        plan_free(h, plan);
+        return NULL;
+    }
+    return plan;
+}
+
+/* Unschedules all checks of the instance and frees its plan, if it has one. */
+static void plan_remove(struct health *h, struct instance *i)
+{
+    struct plan *plan = plan_of(i);
+    if (plan == NULL)
+        return;
+    for (uint16_t k = 0; k < plan->n_slots; k++)
+        slot_clear(h, &plan->slots[k]);
+    list_remove(&plan->link);
+    plan_free(h, plan);
+    i->checks->health = NULL;
+}
+
+static bool has_probes(const struct instance *i)
+{
+    for (uint16_t k = 0; k < instance_n_checks(i); k++)
+        if (i->checks->specs[k].type != CHECK_TTL)
+            return true;
+    return false;
+}
+
+/* Schedules the first probe of a check and adds it to the budget; a TTL check is never probed. The check also joins the
+ * groups through which it is probed early: an adaptive one when its target closes a connection, and one with a tag when
+ * another instance gains that tag. Returns 0 or ERR_NOMEM. */
+static int slot_begin(struct health *h, struct slot *s, const struct check_spec *spec)
+{
+    if (spec->type == CHECK_TTL)
+        return 0;
+    fair_push(s->plan->paced_share, &s->paced);
+    h->counts.checks++;
+    s->budget_class = budget_class_of(spec);
+    s->last_cost = PROBE_COST_PLAIN;
+    slot_set_cost(s, PROBE_COST_PLAIN);
+    const struct instance *i = s->plan->instance;
+    char tag[CHECK_SPEC_TEXT_MAX];
+    int rc = 0;
+    if (spec->is_adaptive)
+        rc = group_join(&h->groups, &s->by_endpoint, endpoint_hash(h, i->spec, spec));
+    if (rc == 0 && spec->has_tag)
+        rc = group_join(&h->groups, &s->by_tag, group_tag_hash(i->service->folded, check_tag(spec, tag), h->seed));
+    return rc;
+}
+
+/* Returns false if the instance's checks have changed, and the effect that reports it has yet to arrive. */
+static bool is_current(const struct plan *plan)
+{
+    const struct instance_checks *checks = plan->instance->checks;
+    return checks->n > 0 && checks->epoch == plan->epoch;
+}
+
+/* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. An instance
+ * without probed checks gets none. Returns 0, or ERR_NOMEM, which also leaves it without one. */
+static int plan_sync(struct health *h, struct instance *i)
+{
+    const struct plan *old = plan_of(i);
+    if (old != NULL && is_current(old))
+        return 0;
+    plan_remove(h, i);
+    if (!has_probes(i))
+        return 0;
+    struct plan *plan = plan_new(h, i);
+    if (plan == NULL)
+        return ERR_NOMEM;
+    plan->instance = i;
+    plan->epoch = i->checks->epoch;
+    plan->n_slots = instance_n_checks(i);
+    for (uint16_t k = 0; k < plan->n_slots; k++) {
+        wheel_entry_init(&plan->slots[k].timer);
+        list_init(&plan->slots[k].waiting);
+        list_init(&plan->slots[k].paced);
+        plan->slots[k].plan = plan;
+    }
+    list_push(&h->plans, &plan->link);
+    i->checks->health = plan;
+    for (uint16_t k = 0; k < plan->n_slots; k++) {
+        if (slot_begin(h, &plan->slots[k], &i->checks->specs[k]) != 0) {
+            plan_remove(h, i);
+            return ERR_NOMEM;
+        }
+    }
+    return 0;
+}
+
+/* Updates the probe schedule of every instance of the service. Returns ERR_NOMEM if that failed for any of them. */
+static int service_sync(struct health *h, struct service *s)
+{
+    int rc = 0;
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+        if (plan_sync(h, instance) != 0)
+            rc = ERR_NOMEM;
+    return rc;
+}
+
+/* ── early probes ── */
+
+/* Counts an event, and returns true if it may make the group's checks due. */
+static bool admit_event(struct slot_group *group, uint64_t now_ms)
+{
+    return group_admit(&group->bucket_empty_ms, EARLY_GAP_MS, EARLY_BURST, now_ms);
+}
+
+/* Counts an early probe of the slot, and returns true if its token's budget allows it. This limit is not the group's,
+ * because any token may probe an endpoint. */
+static bool admit_early_probe(struct slot *s, uint64_t now_ms)
+{
+    uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(account_of(s));
+    return group_admit(&s->bucket_empty_ms, gap_ms, EARLY_BURST, now_ms);
+}
+
+/* Makes the slot's next probe due as soon as pacing allows, before the first probes of its service. Does nothing if a
+ * probe is already paced, waiting or running. */
+static void slot_hasten(struct slot *s)
+{
+    if (wheel_is_armed(&s->timer) && list_is_empty(&s->paced))
+        fair_push_first(s->plan->paced_share, &s->paced);
+}
+
+void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
+{
+    struct slot_group *group = group_find(&h->groups, hash);
+    if (group == NULL)
+        return;
+    if (!admit_event(group, now_ms))
+        return;
+    LIST_FOR_EACH (struct slot, s, &group->members, by_endpoint.link)
+        if (admit_early_probe(s, now_ms))
+            slot_hasten(s);
+}
+
+/* Marks the passing checks of `tag` at the service's other instances as contested, and probes them early, unless the
+ * rate limit is reached. A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the
+ * others. */
+static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
+{
+    struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
+    if (group == NULL)
+        return;
+    if (!admit_event(group, now_ms))
+        return;
+    LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {
+        const struct instance *i = s->plan->instance;
+        if (i == new_holder || !is_current(s->plan))
+            continue;
+        if (i->checks->states[s - s->plan->slots].status != CHECK_PASSING)
+            continue;
+        if (!admit_early_probe(s, now_ms))
+            continue;
+        s->contested_ms = now_ms;
+        slot_hasten(s);
+    }
+}
+
+/* For each check tag that the instance has gained in this change, probes the other holders early. Every node sees the
+ * change, and probes the holders that it owns. */
+static void contest_new_tags(struct health *h, const struct effect *x, uint64_t now_ms)
+{
+    const struct instance_spec *before = x->u.change.old_spec, *after = x->u.change.new_spec;
+    for (size_t k = spec_n_registered_tags(after); k < after->n_tags; k++)
+        if (before == NULL || !spec_has_check_tag(before, after->more->tags[k]))
+            contest_tag(h, x->u.change.instance, after->more->tags[k], now_ms);
+}
+
+/* ── registry changes ── */
+
+int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
+{
+    if (x->type != EFFECT_CHANGE)
+        return 0;
+    struct instance *i = x->u.change.instance;
+    if (x->u.change.kind == CHANGE_POLICY && i == NULL)
+        return service_sync(h, x->u.change.service);
+    if (i == NULL)
+        return 0;
+    if (x->u.change.is_removed) {
+        plan_remove(h, i);
+        return 0;
+    }
+    contest_new_tags(h, x, now_ms);
+    return plan_sync(h, i);
+}
+
+int health_resync(struct health *h, const struct registry *r)
+{
+    int rc = 0;
+    for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
+        if (service_sync(h, s) != 0)
+            rc = ERR_NOMEM;
+    return rc;
+}
+
+/* ── probes ── */
+
+/* Creates the record of a probe that starts now, gives it the next probe ID, and makes it the slot's running probe.
+ * Returns NULL if out of memory. */
+static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t now_ms)
+{
+    struct active_probe *run = malloc(sizeof(*run));
+    if (run == NULL)
+        return NULL;
+    const struct instance *i = s->plan->instance;
+    uint16_t check = (uint16_t)(s - s->plan->slots);
+    *run = (struct active_probe){
+        .probe = ++h->last_probe,
+        .share = s->plan->share,
+        .slot = s,
+        .start_ms = now_ms,
+        .cost = PROBE_COST_PLAIN,
+        .epoch = s->plan->epoch,
+        .check = check,
+        .spec = spec_ref(i->spec),
+        .check_owner = spec_ref(i->checks->owner),
+        .check_spec = &i->checks->specs[check],
+    };
+    strncpy(run->service, i->service->name, SERVICE_NAME_MAX);
+    map_insert(&h->runs, &run->node, probe_hash(run->probe));
+    s->run = run;
+    return run;
+}
+
+/* Moves a slot from the timing wheel, the paced queue or both to the queue of probes that wait for their share. */
+static void enqueue(struct health *h, struct slot *s)
+{
+    wheel_disarm(&h->wheel, &s->timer);
+    fair_remove(s->plan->paced_share, &s->paced);
+    fair_push(s->plan->share, &s->waiting);
+    h->counts.waiting++;
+}
+
+/* Makes first and early probes due, PACE_BURST at once and then PACE_GAP_US apart. Tokens and services take turns, and
+ * a check that is removed before its turn uses no time. */
+static void enqueue_paced(struct health *h, uint64_t now_ms)
+{
+    uint64_t now_us = now_ms * 1000;
+    uint64_t lead_us = PACE_BURST * PACE_GAP_US;
+    if (h->paced_us + lead_us < now_us)
+        h->paced_us = now_us - lead_us;
+    while (h->paced_us + PACE_GAP_US <= now_us) {
+        struct list *next = fair_pop(&h->paced);
+        if (next == NULL)
+            return;
+        struct slot *s = CONTAINER_OF(next, struct slot, paced);
+        enqueue(h, s);
+        s->timer.deadline_ms = now_ms;
+        h->paced_us += PACE_GAP_US;
+    }
+}
+
+/* Moves at most HEALTH_BATCH due slots to the waiting queue, because every check may be due after a stall. The rest
+ * stay in the timing wheel with their original due times. */
+static void enqueue_due(struct health *h, uint64_t now_ms)
+{
+    for (int i = 0; i < HEALTH_BATCH; i++) {
+        struct wheel_entry *e = wheel_pop(&h->wheel, now_ms);
+        if (e == NULL)
+            return;
+        enqueue(h, CONTAINER_OF(e, struct slot, timer));
+    }
+}
+
+/* Records a probe's delay in the metrics, including the whole intervals that it has missed. */
+static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
+{
+    struct health_counts *n = &h->counts;
+    for (size_t i = 0; i < HEALTH_LATE_BUCKETS; i++)
+        if (late_ms > health_late_ms[i])
+            n->late[i]++;
+    n->skipped += late_ms / interval_ms;
+    if (late_ms > n->late_max_ms)
+        n->late_max_ms = late_ms;
+}
+
+/* Counts a probe of the slot, and returns whether it must use a new connection. Only an adaptive check ever must, once
+ * in every few probes. */
+static bool count_connection_probe(struct slot *s)
+{
+    if (s->budget_class != BUDGET_ADAPTIVE)
+        return false;
+    bool is_busy = budget_min_interval_ms(account_of(s)) > CHECK_ADAPTIVE_INTERVAL_MS;
+    unsigned limit = is_busy ? CONNECTION_PROBES_BUSY : CONNECTION_PROBES;
+    s->n_connection_probes++;
+    if (s->n_connection_probes < limit)
+        return false;
+    s->n_connection_probes = 0;
+    return true;
+}
+
+size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
+{
+    enqueue_due(h, now_ms);
+    enqueue_paced(h, now_ms);
+    if (now_ms < h->retry_ms)
+        return 0;
+    size_t n = 0;
+    while (n < cap) {
+        struct list *next = fair_peek(&h->queue);
+        if (next == NULL)
+            break;
+        struct slot *s = CONTAINER_OF(next, struct slot, waiting);
+        struct active_probe *run = run_new(h, s, now_ms);
+        if (run == NULL) {
+            h->retry_ms = now_ms + RETRY_MS;
+            break;
+        }
+        fair_start(run->share, &s->waiting);
+        h->counts.waiting--;
+        h->counts.running++;
+        h->counts.started++;
+        uint64_t late_ms = now_ms - s->timer.deadline_ms;
+        count_late(h, late_ms, budget_interval_ms(account_of(s), run->check_spec));
+        bool must_reconnect = count_connection_probe(s);
+        out[n++] = (struct probe_job){
+            .probe = run->probe,
+            .check_spec = run->check_spec,
+            .spec = run->spec,
+            .service = run->service,
+            .id = run->spec->id,
+            .instance = s->plan->instance,
+            .endpoint = endpoint_hash(h, run->spec, run->check_spec),
+            .connect_timeout_ms = s->has_timed_out ? CONNECT_MS : 0,
+            .check = run->check,
+            .late_ms = late_ms,
+            .must_reconnect = must_reconnect,
+            .has_large_token = budget_is_large(account_of(s)),
+            .fills_share = fair_is_full(&h->queue, run->share),
+        };
+    }
+    return n;
+}
+
+static struct active_probe *run_find(const struct health *h, uint64_t probe)
+{
+    struct map_node *n = map_first(&h->runs, probe_hash(probe));
+    while (n != NULL && CONTAINER_OF(n, struct active_probe, node)->probe != probe)
+        n = map_next(n);
+    return map_entry(n, offsetof(struct active_probe, node));
+}
+
+void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)
+{
+    struct active_probe *run = run_find(h, probe);
+    if (run != NULL)
+        run->cost = cost;
+}
+
+/* Charges the budget with the lower cost of the slot's last two probes. A persistent connection must be opened too, so
+ * only a cost that repeats counts. */
+static void update_cost(struct slot *s, uint8_t cost)
+{
+    slot_set_cost(s, MIN(cost, s->last_cost));
+    s->last_cost = cost;
+}
+
+/* Returns when the check's next regular probe is due: one interval after the start of `run`, with random jitter. */
+static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
+{
+    const struct slot *s = run->slot;
+    uint32_t interval_ms = budget_interval_ms(account_of(s), run->check_spec);
+    if (s->is_stand_in)
+        interval_ms = MAX(interval_ms, s->plan->instance->checks->min_interval_ms);
+    uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
+    uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
+    if (run->check_spec->is_adaptive)
+        due_ms -= due_ms % BATCH_MS;
+    return due_ms;
+}
+
+/* Returns whether the result contradicts the check's status, and further probes are needed to change it. It tries the
+ * result on a copy of the state, and assumes that the service can spare the instance, so that an established failure is
+ * probed at the normal interval again. */
+static bool needs_confirmation(const struct active_probe *run, struct check_result result, uint64_t now_ms)
+{
+    struct check_state next = run->slot->plan->instance->checks->states[run->check];
+    result.may_fail_fast = true;
+    (void)check_step(&next, run->check_spec, &result, now_ms);
+    bool has_failed = result.status == CHECK_CRITICAL;
+    bool is_critical = next.status == CHECK_CRITICAL;
+    return has_failed != is_critical;
+}
+
+/* Returns when to probe the check again after the result in `ev`, which may be in the past. That is normally after its
+ * interval. It is sooner to confirm a result that contradicts the status of an adaptive check, or of one whose tag
+ * another instance has gained (contested_ms). Also updates has_timed_out, and clears contested_ms once the status is
+ * settled. */
+static uint64_t next_due_ms(struct health *h, const struct active_probe *run, const struct event *ev, uint64_t now_ms)
+{
+    struct slot *s = run->slot;
+    s->has_timed_out = false;
+    if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
+        return now_ms;
+    bool confirms_at_once = run->check_spec->is_adaptive || s->contested_ms != 0;
+    if (!confirms_at_once || ev->u.probe.status == CHECK_NONE)
+        return regular_due_ms(h, run);
+    struct check_result result = instance_probe_result(s->plan->instance, ev);
+    if (!needs_confirmation(run, result, now_ms)) {
+        s->contested_ms = 0;
+        return regular_due_ms(h, run);
+    }
+    bool is_timeout = result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    s->has_timed_out = run->check_spec->is_adaptive && is_timeout;
+    if (s->has_timed_out)
+        return run->start_ms + CONNECT_MS;
+    return now_ms + REPEAT_MS;
+}
+
+bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
+                 struct event *ev)
+{
+    struct active_probe *run = run_find(h, probe);
+    must(run != NULL);
+    map_remove(&h->runs, &run->node);
+    run_free(h->last);
+    h->last = run;
+    fair_finish(&h->queue, run->share);
+    h->counts.running--;
+    h->counts.results[status]++;
+    if (status == CHECK_NONE)
+        h->counts.failed++;
+    struct slot *s = run->slot;
+    if (s == NULL)
+        return false;
+    s->run = NULL;
+    *ev = (struct event){
+        .type = EVENT_PROBE_RESULT,
+        .service = run->service,
+        .id = run->spec->id,
+        .u.probe = {.check = run->check,
+                    .epoch = run->epoch,
+                    .status = status,
+                    .output = output,
+                    .duration_ms = (uint32_t)(now_ms - run->start_ms)},
+    };
+    update_cost(s, run->cost);
+    uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
+    wheel_arm(&h->wheel, &s->timer, MAX(due_ms, now_ms));
+    return status != CHECK_NONE;
+}
+
+uint64_t health_next_ms(const struct health *h)
+{
+    if (fair_peek(&h->queue) != NULL)
+        return h->retry_ms;
+    uint64_t next_ms = wheel_next_ms(&h->wheel);
+    if (fair_is_empty(&h->paced))
+        return next_ms;
+    return MIN(next_ms, h->paced_us / 1000 + WHEEL_TICK_MS); /* Several probes share a wakeup. */
+}
+
+void health_counts(struct health *h, struct health_counts *out)
+{
+    *out = h->counts;
+    out->interval_ms = budget_longest_interval_ms(&h->budget);
+    if (out->interval_ms < CHECK_ADAPTIVE_INTERVAL_MS)
+        out->interval_ms = CHECK_ADAPTIVE_INTERVAL_MS;
+}

@@ -1,0 +1,46 @@
+noinst_LIBRARIES += libnotify.a
+libnotify_a_SOURCES = \
+	src/control/notify/alert_event.c \
+	src/control/notify/alert_event.h \
+	src/control/notify/alert_json.c \
+	src/control/notify/alert_json.h \
+	src/control/notify/alert_line.c \
+	src/control/notify/alert_line.h \
+	src/control/notify/alerts.c \
+	src/control/notify/alerts.h \
+	src/control/notify/announcement.c \
+	src/control/notify/announcement.h \
+	src/control/notify/certificates.c \
+	src/control/notify/certificates.h \
+	src/control/notify/compose.c \
+	src/control/notify/formats.c \
+	src/control/notify/history.c \
+	src/control/notify/history.h \
+	src/control/notify/message.c \
+	src/control/notify/message.h \
+	src/control/notify/metrics.c \
+	src/control/notify/notify.c \
+	src/control/notify/notify.h \
+	src/control/notify/options.c \
+	src/control/notify/options.h \
+	src/control/notify/private.h \
+	src/control/notify/senders.c \
+	src/control/notify/senders.h \
+	src/control/notify/silence.c \
+	src/control/notify/state.c \
+	src/control/notify/text.c \
+	src/control/notify/text.h
+
+noinst_LIBRARIES += libnotify_io.a
+libnotify_io_a_SOURCES = \
+	src/control/notify/io/module.c \
+	src/control/notify/io/module.h \
+	src/control/notify/io/notifier.c \
+	src/control/notify/io/notifier.h \
+	src/control/notify/io/notifiers.c \
+	src/control/notify/io/notifiers.h \
+	src/control/notify/io/private.h \
+	src/control/notify/io/smtp.c \
+	src/control/notify/io/transcript.c \
+	src/control/notify/io/transfer.c \
+	src/control/notify/io/transfer.h

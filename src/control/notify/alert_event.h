@@ -1,0 +1,95 @@
+/* Derives alert events from registry changes: an instance fails or recovers, a service has no healthy instance, or the
+ * server itself is degraded. Recent events are kept as history for `rollcall events`.
+ *
+ * A failure raises an alert (control/notify/alerts.h), and the event that resolves the alert carries its start time.
+ * Deregistering, draining and restarting are not failures. Control thread only; performs no I/O and reads no clock. */
+#ifndef CONTROL_NOTIFY_ALERT_EVENT_H
+#define CONTROL_NOTIFY_ALERT_EVENT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "model/registry/registry.h"
+
+/* The numbers are stored, so a new kind goes last. */
+enum alert_kind {
+    ALERT_CRITICAL,     /* an instance failed its health checks */
+    ALERT_EXPIRED,      /* an instance's lease expired */
+    ALERT_FLAPPING,     /* an instance is suppressed because its health changes too often */
+    ALERT_PASSING,      /* an instance recovered and is served again */
+    ALERT_REMOVED,      /* an instance, service or node with an active alert was removed */
+    ALERT_SERVICE_DOWN, /* a service has no instance left to serve */
+    ALERT_SERVICE_UP,   /* a service that was down is served again */
+    ALERT_DEGRADED,     /* a server component has a fault: the store, etcd, a node or a certificate */
+    ALERT_RESTORED,     /* a degraded server component recovered */
+    ALERT_CRASHED,      /* an instance was removed because its process crashed */
+};
+#define ALERT_KINDS (ALERT_CRASHED + 1)
+const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
+bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
+
+enum alert_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
+const char *alert_severity_name(enum alert_severity s); /* returns "info", "warning" or "critical" */
+
+struct alert_event {
+    /* Increasing event number, below 2^53. All cluster nodes derive the same number from a registry change. */
+    uint64_t number;
+    uint64_t wall_us;
+    uint64_t since_us; /* start time of the alert that this event resolves; 0 if none or unknown */
+    enum alert_kind kind;
+    enum alert_severity severity; /* SEVERITY_INFO for a recovery */
+    const char *service;          /* display name, or NULL for an event about the server itself */
+    /* Instance ID or server component ("store", "etcd", "node b"). NULL for an event about a whole service. */
+    const char *subject;
+    const char *reason;               /* one line, such as check output or a store error; may be "" */
+    const struct instance_spec *spec; /* the instance's spec, or NULL if not applicable or no longer known */
+    uint32_t n_served, n_registered;  /* the service's instance counts after the event */
+};
+
+/* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
+static inline bool alert_event_duration(const struct alert_event *event, uint64_t *ms)
+{
+    *ms = 0;
+    if (event->since_us == 0 || event->since_us > event->wall_us) /* the wall clock can step backwards */
+        return false;
+    *ms = (event->wall_us - event->since_us) / 1000;
+    return true;
+}
+
+struct alert_tracker;
+
+/* Creates a tracker with a history of `cap` events (at least one); an event with a large spec counts as several.
+ * `hash_key` seeds name hashing. Borrows the registry. Returns 0 or ERR_NOMEM. */
+int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
+void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
+/* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes
+ * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
+void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us);
+
+#define CONDITION_ETCD "etcd" /* the subject of an etcd outage */
+
+/* The result of a self-check of one server component. */
+struct condition {
+    const char *subject; /* component name, such as "store" */
+    enum alert_severity severity;
+    bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
+    bool is_removed;      /* the component no longer exists; `reason` must be NULL */
+    uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
+    const char *reason;   /* description of the fault, or NULL if the component is healthy */
+};
+/* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */
+void alert_tracker_condition(struct alert_tracker *tracker, const struct condition *c, uint64_t wall_us);
+
+/* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next
+ * change or condition is reported. */
+const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after);
+/* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
+bool alert_event_matches(const struct alert_event *event, const char *service);
+/* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
+ * generated an event, or if memory runs out. */
+void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved);
+/* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
+uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count);
+
+#endif

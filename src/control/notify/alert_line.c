@@ -1,0 +1,75 @@
+/* Saved lines may have been edited by hand, so they are parsed as untrusted input. */
+#include "control/notify/alert_line.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define NO_NAME "-"
+
+void alert_line_write(const struct alert_event *event, struct buf *out)
+{
+    const char *service = event->service != NULL ? event->service : NO_NAME;
+    const char *subject = event->subject != NULL ? event->subject : "";
+    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)event->kind,
+               (int)event->severity, event->number, event->wall_us, event->since_us, event->n_served,
+               event->n_registered, service, subject, event->reason);
+}
+
+bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
+{
+    if (*at == end)
+        return false;
+    const char *newline = memchr(*at, '\n', (size_t)(end - *at));
+    if (newline == NULL)
+        return false;
+    size_t len = (size_t)(newline - *at);
+    if (len >= ALERT_LINE_MAX)
+        len = 0;
+    memcpy(out, *at, len);
+    out[len] = '\0';
+    *at = newline + 1;
+    return true;
+}
+
+static bool has_valid_names(const struct alert_event *event)
+{
+    if (event->service == NULL) /* The subject is a component of the server. */
+        return event->subject != NULL;
+    if (service_name_check(event->service, NULL) != 0)
+        return false;
+    return event->subject == NULL || instance_id_check(event->subject, NULL) == 0;
+}
+
+bool alert_line_parse(char *line, struct alert_event *out)
+{
+    unsigned kind, severity;
+    int numbers_len = 0;
+    *out = (struct alert_event){0};
+    int n_numbers =
+        sscanf(line, "%u %u %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu32 " %" SCNu32 " %n", &kind, &severity,
+               &out->number, &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &numbers_len);
+    if (n_numbers != 7 || numbers_len == 0)
+        return false;
+    if (kind >= ALERT_KINDS || severity > SEVERITY_CRITICAL)
+        return false;
+    char *service = line + numbers_len;
+    char *space = strchr(service, ' ');
+    if (space == NULL)
+        return false;
+    char *subject = space + 1;
+    char *tab = strchr(subject, '\t');
+    if (tab == NULL)
+        return false;
+    *space = '\0';
+    *tab = '\0';
+
+    out->kind = (enum alert_kind)kind;
+    out->severity = (enum alert_severity)severity;
+    if (strcmp(service, NO_NAME) != 0)
+        out->service = service;
+    if (subject[0] != '\0')
+        out->subject = subject;
+    out->reason = tab + 1;
+    return has_valid_names(out);
+}

@@ -1,0 +1,23 @@
+/* The line format in which alert events are saved for the next process or leader.
+ *
+ *     0 1 3588300000000002 1797715814000000 0 2 3 web a-1 http://:80/: connection refused
+ *     │ │ └ number         └ time           │ │ └ registered       └ reason, after a tab
+ *     │ └ severity                          │ └ served
+ *     └ kind                                └ start time of the resolved alert, or 0 */
+#ifndef CONTROL_NOTIFY_ALERT_LINE_H
+#define CONTROL_NOTIFY_ALERT_LINE_H
+
+#include "base/buf.h"
+#include "control/notify/alert_event.h"
+
+#define ALERT_LINE_MAX 1024
+
+/* Appends the event as one line, including the newline. */
+void alert_line_write(const struct alert_event *event, struct buf *out);
+/* Copies the first line of [*at, end) to `out`, and advances *at to the next one. An overlong line yields "". Returns
+ * false if there is no complete line. */
+bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
+/* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
+bool alert_line_parse(char *line, struct alert_event *out);
+
+#endif

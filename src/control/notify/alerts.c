@@ -1,0 +1,352 @@
+/* The alert table: a hash map by subject, and a list in order of last update.
+ *
+ * Some alerts never resolve, because an expired instance may never return. Resolved alerts and those of unregistered
+ * subjects are therefore evictable: they are removed after a day.
+ *
+ * If the table is full, the token with the most alerts gives one up: an evictable one, or else an active alert of one
+ * of its larger services, which messages then only count. */
+#include "control/notify/alerts.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+#define KEY_MAX (SERVICE_NAME_MAX + 1 + 255 + 1)
+/* Names of shares. No token or service has a space in its name. */
+#define UNKNOWN_TOKEN    "unknown token"
+#define EVICTABLE_ALERTS "evictable alerts"
+
+/* ── records ── */
+
+/* Copies a string to *at and advances *at past it. Control characters become spaces, so that check output stays on one
+ * line. Returns the copy, or NULL if `text` is NULL. */
+static char *put_text(char **at, const char *text)
+{
+    if (text == NULL)
+        return NULL;
+    size_t size = strlen(text) + 1;
+    char *copy = memcpy(*at, text, size);
+    for (char *c = copy; *c != '\0'; c++)
+        if (iscntrl((unsigned char)*c))
+            *c = ' ';
+    *at += size;
+    return copy;
+}
+
+static size_t text_size(const char *text)
+{
+    if (text == NULL)
+        return 0;
+    return strlen(text) + 1;
+}
+
+/* Returns the size of those parts of a spec that can be large. */
+static size_t spec_text_size(const struct instance_spec *spec)
+{
+    size_t size = 0;
+    for (uint16_t i = 0; i < spec->n_tags; i++)
+        size += text_size(spec->more->tags[i]);
+    for (uint16_t i = 0; i < spec->n_meta; i++)
+        size += text_size(spec->more->meta[i].key) + text_size(spec->more->meta[i].value);
+    for (uint16_t i = 0; i < spec->n_checks; i++)
+        size += text_size(spec->more->checks[i].text);
+    return size;
+}
+
+int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out)
+{
+    const char *reason = event->reason != NULL ? event->reason : "";
+    struct alert_record *r =
+        malloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
+    if (r == NULL)
+        return ERR_NOMEM;
+    *r = (struct alert_record){.refs = 1, .event = *event, .n_slots = 1};
+    if (spec != NULL) {
+        r->spec = spec_ref(spec);
+        r->n_slots += (uint32_t)(spec_text_size(spec) / ALERT_SLOT_BYTES);
+    }
+    char *at = r->strings;
+    r->event.service = put_text(&at, event->service);
+    r->event.subject = put_text(&at, event->subject);
+    r->event.reason = put_text(&at, reason);
+    r->event.spec = event->subject != NULL ? r->spec : NULL; /* An event about a whole service shows no spec. */
+    *out = r;
+    return 0;
+}
+
+struct alert_record *alert_record_ref(struct alert_record *r)
+{
+    r->refs++;
+    return r;
+}
+
+void alert_record_unref(struct alert_record *r)
+{
+    if (r == NULL)
+        return;
+    r->refs--;
+    if (r->refs == 0) {
+        spec_unref(r->spec);
+        free(r);
+    }
+}
+
+const char *alert_record_token(const struct alert_record *r)
+{
+    if (r->spec != NULL)
+        return spec_token(r->spec);
+    if (r->event.service == NULL) /* The administrators are responsible for the server. */
+        return NULL;
+    return UNKNOWN_TOKEN; /* The event was loaded from the store. */
+}
+
+/* ── alert table ── */
+
+/* Writes the table key "service/id", "service/" if `subject` is NULL, or "/component" if `service` is NULL. Returns its
+ * length. */
+static size_t make_key(const char *service, const char *subject, char out[KEY_MAX])
+{
+    char folded[SERVICE_NAME_MAX + 1] = "", id[INSTANCE_ID_MAX + 1] = "";
+    if (service == NULL) /* component names are not normalised: they may exceed a label and contain spaces */
+        return (size_t)snprintf(out, KEY_MAX, "/%.254s", subject);
+    if (subject != NULL)
+        label_fold(subject, id);
+    return (size_t)snprintf(out, KEY_MAX, "%s/%s", label_fold(service, folded), id);
+}
+
+int alerts_init(struct alert_table *table, uint64_t hash_key)
+{
+    *table = (struct alert_table){.hash_key = hash_key};
+    list_init(&table->all);
+    list_init(&table->evictable);
+    list_init(&table->looping);
+    int rc = map_init(&table->by_key);
+    if (rc != 0)
+        return rc;
+    return fair_init(&table->shares, ALERTS_MAX, hash_key);
+}
+
+void alerts_fini(struct alert_table *table)
+{
+    while (!list_is_empty(&table->all))
+        alerts_remove(table, CONTAINER_OF(table->all.next, struct alert, link));
+    map_fini(&table->by_key);
+    fair_fini(&table->shares);
+}
+
+struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject)
+{
+    char key[KEY_MAX];
+    size_t len = make_key(service, subject, key);
+    MAP_FOR_EACH_HASH (struct alert, alert, &table->by_key, by_key, hash_bytes(key, len, table->hash_key))
+        if (strcmp(alert->key, key) == 0)
+            return alert;
+    return NULL;
+}
+
+struct alert *alerts_next(const struct alert_table *table, const struct alert *after)
+{
+    struct list *next = table->all.next;
+    if (after != NULL)
+        next = after->link.next;
+    if (next == &table->all)
+        return NULL;
+    return CONTAINER_OF(next, struct alert, link);
+}
+
+struct alert *alerts_since(const struct alert_table *table, uint64_t change)
+{
+    struct alert *first = NULL;
+    for (struct list *at = table->all.prev; at != &table->all; at = at->prev) {
+        struct alert *alert = CONTAINER_OF(at, struct alert, link);
+        if (alert->change <= change)
+            break;
+        first = alert;
+    }
+    return first;
+}
+
+/* Returns true if a notifier has yet to receive the alert or its recovery. */
+static bool has_pending_notification(const struct alert *alert)
+{
+    return alert->due != 0 || (alert->notified != 0 && !alert_is_active(alert));
+}
+
+/* Returns a reference to the share that is charged for an alert with this latest event, or NULL if out of memory. */
+static struct fair_share *share_for(struct alert_table *table, const struct alert_record *r, bool is_evictable)
+{
+    const char *service = is_evictable ? EVICTABLE_ALERTS : r->event.service;
+    return fair_get(&table->shares, alert_record_token(r), service);
+}
+
+/* Charges an alert that holds no slots to the share where it now belongs or, if memory runs out, to its old one. */
+static void hold(struct alert_table *table, struct alert *alert)
+{
+    struct fair_share *share = share_for(table, alert->newest, !list_is_empty(&alert->evictable));
+    if (share != NULL) {
+        fair_put(&table->shares, alert->share);
+        alert->share = share;
+    }
+    fair_hold(alert->share, &alert->held, alert->newest->n_slots);
+}
+
+/* Moves the alert to the end of the list, as the most recently updated one. */
+static void mark_changed(struct alert_table *table, struct alert *alert)
+{
+    table->n_changes++;
+    alert->change = table->n_changes;
+    list_remove(&alert->link);
+    list_push(&table->all, &alert->link);
+}
+
+int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out)
+{
+    char key[KEY_MAX];
+    size_t len = make_key(r->event.service, r->event.subject, key);
+    struct alert *alert = malloc(sizeof(*alert) + len + 1);
+    if (alert == NULL)
+        return ERR_NOMEM;
+    *alert = (struct alert){.newest = r, .began_us = r->event.wall_us, .severity = r->event.severity};
+    alert->share = share_for(table, r, false);
+    if (alert->share == NULL) {
+        free(alert);
+        return ERR_NOMEM;
+    }
+    if (r->event.service != NULL)
+        alert->service_hash = hash_bytes(key, strcspn(key, "/"), table->hash_key);
+    memcpy(alert->key, key, len + 1);
+    list_init(&alert->link);
+    list_init(&alert->evictable);
+    list_init(&alert->looping);
+    map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
+    fair_hold(alert->share, &alert->held, r->n_slots);
+    mark_changed(table, alert);
+    *out = alert;
+    return 0;
+}
+
+void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r)
+{
+    fair_release(alert->share, &alert->held, alert->newest->n_slots);
+    alert_record_unref(alert->newest);
+    alert->newest = r;
+    hold(table, alert);
+    mark_changed(table, alert);
+}
+
+void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable)
+{
+    bool was_evictable = !list_is_empty(&alert->evictable);
+    if (is_evictable == was_evictable)
+        return;
+    list_remove(&alert->evictable);
+    alert->evictable_ms = 0;
+    if (is_evictable)
+        list_push(&table->evictable, &alert->evictable);
+    fair_release(alert->share, &alert->held, alert->newest->n_slots);
+    hold(table, alert);
+}
+
+void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified)
+{
+    if (is_unverified == alert->is_unverified)
+        return;
+    if (is_unverified)
+        table->n_unverified++;
+    else
+        table->n_unverified--;
+    alert->is_unverified = is_unverified;
+}
+
+void alerts_remove(struct alert_table *table, struct alert *alert)
+{
+    alerts_set_unverified(table, alert, false);
+    map_remove(&table->by_key, &alert->by_key);
+    list_remove(&alert->link);
+    list_remove(&alert->evictable);
+    list_remove(&alert->looping);
+    fair_release(alert->share, &alert->held, alert->newest->n_slots);
+    fair_put(&table->shares, alert->share);
+    alert_record_unref(alert->newest);
+    free(alert);
+}
+
+/* Returns true if evicting the alert would keep a notification from being sent, provided that any notifier wants it. */
+static bool is_unsent(const struct alert *alert)
+{
+    return has_pending_notification(alert) || (alert_is_active(alert) && alert->notified == 0);
+}
+
+static struct alert *held_alert(struct list *link)
+{
+    return CONTAINER_OF(link, struct alert, held);
+}
+
+/* Returns the oldest evictable alert of the token that is charged for `r`, or NULL. */
+static struct alert *oldest_evictable(struct alert_table *table, const struct alert_record *r)
+{
+    struct fair_share *share = fair_get(&table->shares, alert_record_token(r), EVICTABLE_ALERTS);
+    struct alert *oldest = NULL;
+    if (share != NULL && !list_is_empty(&share->waiting))
+        oldest = held_alert(share->waiting.next);
+    fair_put(&table->shares, share);
+    return oldest;
+}
+
+/* Returns the alert that a full table misses least. Of a service's active alerts, that is the newest, for which the
+ * notifiers are least likely to expect a recovery. The alert about the whole service goes last. */
+static struct alert *choose_victim(struct alert_table *table)
+{
+    struct fair_share *largest = fair_largest(&table->shares);
+    struct alert *oldest = held_alert(largest->waiting.next);
+    struct alert *newest = held_alert(largest->waiting.prev);
+    if (!list_is_empty(&oldest->evictable))
+        return oldest;
+    struct alert *evictable = oldest_evictable(table, oldest->newest);
+    if (evictable != NULL && !is_unsent(evictable))
+        return evictable;
+    if (newest != oldest && newest->newest->event.subject == NULL)
+        return held_alert(newest->held.prev);
+    return newest;
+}
+
+void alerts_trim(struct alert_table *table)
+{
+    while (table->shares.root.running > table->shares.limit) {
+        struct alert *victim = choose_victim(table);
+        if (is_unsent(victim))
+            table->dropped[victim->newest->event.kind]++;
+        alerts_remove(table, victim);
+    }
+}
+
+/* Notes the time in the alerts that have become evictable since the last call, which are at the end of the list. */
+static void stamp_evictable(struct alert_table *table, uint64_t now_ms)
+{
+    for (struct list *at = table->evictable.prev; at != &table->evictable; at = at->prev) {
+        struct alert *alert = CONTAINER_OF(at, struct alert, evictable);
+        if (alert->evictable_ms != 0)
+            break;
+        alert->evictable_ms = now_ms;
+    }
+}
+
+void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms)
+{
+    stamp_evictable(table, now_ms);
+    while (!list_is_empty(&table->evictable)) {
+        struct alert *oldest = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+        if (now_ms - oldest->evictable_ms < after_ms)
+            return;
+        if (has_pending_notification(oldest)) { /* Keep it for another period. */
+            oldest->evictable_ms = now_ms;
+            list_remove(&oldest->evictable);
+            list_push(&table->evictable, &oldest->evictable);
+        } else {
+            alerts_remove(table, oldest);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+/* The table of active and recently resolved alerts, with one entry per instance, service or server component.
+ * alert_event.c fills it, and notify.c tracks each notifier's delivery state in it. Control thread only. */
+#ifndef CONTROL_NOTIFY_ALERTS_H
+#define CONTROL_NOTIFY_ALERTS_H
+
+#include "model/access/access.h"
+#include "base/fair.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "control/notify/alert_event.h"
+
+#define ALERTS_MAX 10000 /* capacity of the alert table, in slots */
+/* A record takes one slot, and another for this much of a spec that it keeps in memory. */
+#define ALERT_SLOT_BYTES   4096
+#define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
+
+/* An instance is in a crash loop from this crash on, until CRASH_LOOP_GAP_US pass without another. */
+#define CRASH_LOOP_CRASHES 3
+#define CRASH_LOOP_GAP_US  (5 * 60 * UINT64_C(1000000))
+
+/* A reference-counted alert event that owns its strings. */
+struct alert_record {
+    uint32_t refs;
+    struct alert_event event;
+    struct instance_spec *spec; /* reference to the spec of the instance that caused the event, or NULL */
+    uint32_t n_slots;
+    struct list in_history; /* in its token's share of the event history */
+    char strings[];
+};
+
+/* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. Returns 0 or ERR_NOMEM. */
+int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
+/* Takes another reference to the record, and returns `r`. */
+struct alert_record *alert_record_ref(struct alert_record *r);
+void alert_record_unref(struct alert_record *r); /* accepts NULL */
+/* Returns the token that is charged for the record, as fair_get expects it: the author of its instance. */
+const char *alert_record_token(const struct alert_record *r);
+
+struct alert {
+    struct map_node by_key;
+    struct list link;             /* in alert_table.all, least recently updated first */
+    struct list evictable;        /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    struct list held;             /* in `share` */
+    struct fair_share *share;     /* of its token and service, or of its token's evictable alerts */
+    uint64_t evictable_ms;        /* approximate monotonic time at which it became evictable; 0 until stamped */
+    struct alert_record *newest;  /* the latest event: a failure or its recovery */
+    uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
+    uint64_t change;              /* value of alert_table.n_changes at the last update */
+    struct list looping;          /* in alert_table.looping during a crash loop of its instance */
+    uint64_t last_crash_us;       /* wall time of the instance's latest crash, or 0 */
+    uint32_t n_crashes;           /* crashes in a row, each within CRASH_LOOP_GAP_US of the one before */
+    enum alert_severity severity; /* severity of the failure, retained after recovery */
+    bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
+    bool is_unverified;           /* possibly resolved already; must be compared with the registry */
+    /* The subject left the registry through lease expiry or a check's `remove=`. */
+    bool left_without_deregistering;
+    /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
+    uint64_t notified, due;
+    /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
+    uint64_t sent, sent_active;
+    uint64_t matched;      /* bitmask of the notifiers whose filters match the alert */
+    uint64_t excluded;     /* see struct condition */
+    bool is_silenced;      /* a silence covers the alert */
+    uint64_t service_hash; /* hash of the service name, or 0 for an alert about the server */
+    char key[];            /* normalised "service/id", "service/" or "/component" */
+};
+
+struct alert_table {
+    struct map by_key;
+    struct list all, evictable;
+    struct list looping; /* in the order of last_crash_us */
+    struct fair_queue shares;
+    uint64_t hash_key, n_changes;
+    uint32_t n_unverified;
+    uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
+};
+
+static inline bool alert_is_active(const struct alert *alert) /* True if the alert's latest event is a failure. */
+{
+    return alert_kind_is_failure(alert->newest->event.kind);
+}
+
+static inline bool alert_is_looping(const struct alert *alert) /* True if the alert's instance is in a crash loop. */
+{
+    return !list_is_empty(&alert->looping);
+}
+
+int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
+void alerts_fini(struct alert_table *table);
+/* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
+struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);
+/* Adds an alert, taking ownership of `r` on success. The table may exceed ALERTS_MAX until alerts_trim. Returns 0 or
+ * ERR_NOMEM. */
+int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out) MUST_CHECK;
+/* Iterates over the alerts, least recently updated first. Pass NULL to start; returns NULL at the end. */
+struct alert *alerts_next(const struct alert_table *table, const struct alert *after);
+/* Returns the first alert updated after change number `change`, or NULL. */
+struct alert *alerts_since(const struct alert_table *table, uint64_t change);
+/* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
+void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r);
+/* Adds the alert to the list of those that may expire or make room in a full table, or removes it from that list. */
+void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
+/* Sets whether the alert must still be compared with the registry, and maintains table->n_unverified. */
+void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified);
+/* Removes the alert from the table and frees it. */
+void alerts_remove(struct alert_table *table, struct alert *alert);
+/* Evicts alerts of the tokens that have the most, until the table is within ALERTS_MAX. */
+void alerts_trim(struct alert_table *table);
+/* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
+void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
+
+/* Returns the alert table, which the tracker owns. */
+struct alert_table *alert_tracker_table(struct alert_tracker *tracker);
+/* Returns the event's service, or NULL if it is not in the registry. */
+const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event);
+/* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
+ * unverified. Returns NULL if memory runs out. */
+struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
+                                    enum alert_severity severity);
+/* Rebuilds, after a restart, the alerts of unregistered instances that expired and of unregistered services that went
+ * down. Uses the last day of the restored history, because the notifiers' saved state may lack these alerts. Also
+ * resumes crash loops. Adds no events to the history. */
+void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
+/* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
+const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
+/* Iterates over the instances of `service` that left the registry without deregistering or, if `service` is NULL, over
+ * the services whose last instance did. Returns the latest event of the next one that client `c` may read, or NULL at
+ * the end. `service` must be normalised by label_fold. `*at` is the cursor, which starts as NULL and is advanced. */
+const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,
+                                              const char *service, struct alert **at);
+/* Compares unverified alerts with the registry, and confirms, changes or resolves them. Until the registry is fully
+ * loaded (`is_complete`), only registered instances and services whose health is known are verified. */
+void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us);
+/* Ends the crash loops whose last crash is long enough ago, and marks their active alerts as unverified. Returns the
+ * milliseconds until the next loop can end, or UINT64_MAX if there is none. */
+uint64_t alert_tracker_end_loops(struct alert_tracker *tracker, uint64_t wall_us);
+
+#endif

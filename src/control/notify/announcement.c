@@ -1,0 +1,135 @@
+#include "control/notify/announcement.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "control/notify/alert_line.h"
+#include "control/notify/private.h"
+
+#define NOTIFIER_WORD "notifier "
+#define SUBJECT_MAX   255
+
+/* ── writing ── */
+
+/* Returns true for an active alert about this node that the other nodes cannot observe themselves. */
+static bool is_announced(const struct alert *alert)
+{
+    const struct alert_event *event = &alert->newest->event;
+    bool is_about_this_node = event->service == NULL && !alert->is_cluster_wide;
+    if (!is_about_this_node || alert->is_unverified || !alert_is_active(alert))
+        return false;
+    return strcmp(event->subject, CONDITION_ETCD) != 0; /* It would arrive only after the outage. */
+}
+
+/* Appends the alert's line. Its subject names this node, so that it differs from the reader's own. */
+static void write_alert(const struct notify *n, const struct alert *alert, struct buf *out)
+{
+    const struct alert_event *event = &alert->newest->event;
+    buf_printf(out, "alert %d %s", (int)alert->severity, event->subject);
+    bool names_node = strstr(event->subject, " of node ") != NULL || strstr(event->subject, " seen by ") != NULL;
+    if (!names_node)
+        buf_printf(out, " of node %s", n->sender);
+    buf_printf(out, "\t%.*s\n", ERR_TEXT_MAX, event->reason);
+}
+
+void announcement_write(const struct notify *n, struct buf *out)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
+        if (n->notifiers[i].config != NULL)
+            buf_printf(out, NOTIFIER_WORD "%s\n", n->notifiers[i].id);
+    LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link)
+        if (is_announced(alert) && out->len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX)
+            write_alert(n, alert, out);
+}
+
+/* ── notifiers ── */
+
+/* Returns the next notifier ID from *at, which points into `line`, or NULL at the end. */
+static const char *next_notifier(const struct announcement *a, const char **at, char line[ALERT_LINE_MAX])
+{
+    while (alert_line_next(at, a->text + a->len, line))
+        if (strncmp(line, NOTIFIER_WORD, strlen(NOTIFIER_WORD)) == 0)
+            return line + strlen(NOTIFIER_WORD);
+    return NULL;
+}
+
+bool announcement_has_notifier(const struct announcement *a, const char *id)
+{
+    char line[ALERT_LINE_MAX];
+    const char *at = a->text;
+    for (const char *next = next_notifier(a, &at, line); next != NULL; next = next_notifier(a, &at, line))
+        if (strcmp(next, id) == 0)
+            return true;
+    return false;
+}
+
+uint64_t announcement_notifiers(const struct announcement *a, const struct notify *n)
+{
+    char line[ALERT_LINE_MAX];
+    const char *at = a->text;
+    uint64_t mask = 0;
+    for (const char *id = next_notifier(a, &at, line); id != NULL; id = next_notifier(a, &at, line))
+        mask |= notify_bit_of(n, id);
+    return mask;
+}
+
+/* ── alerts ── */
+
+/* Parses the next alert from *at into `out`, whose strings point into `line`. Returns false at the end. */
+static bool next_alert(const struct announcement *a, const char **at, char line[ALERT_LINE_MAX], struct condition *out)
+{
+    while (alert_line_next(at, a->text + a->len, line)) {
+        unsigned severity;
+        int subject_at = 0;
+        if (sscanf(line, "alert %1u %n", &severity, &subject_at) != 1 || severity > SEVERITY_CRITICAL)
+            continue;
+        char *subject = line + subject_at;
+        size_t len = strcspn(subject, "\t");
+        if (len == 0 || len >= SUBJECT_MAX || subject[len] != '\t')
+            continue;
+        subject[len] = '\0';
+        *out = (struct condition){.subject = subject,
+                                  .severity = (enum alert_severity)severity,
+                                  .is_cluster_wide = true,
+                                  .reason = subject + len + 1};
+        return true;
+    }
+    return false;
+}
+
+void announcement_raise_alerts(const struct announcement *a, struct notify *n, uint64_t wall_us)
+{
+    char line[ALERT_LINE_MAX];
+    struct condition c;
+    const char *at = a->text;
+    while (next_alert(a, &at, line, &c)) {
+        c.excluded = announcement_notifiers(a, n);
+        alert_tracker_condition(n->tracker, &c, wall_us);
+    }
+}
+
+static bool has_alert(const struct announcement *a, const char *subject)
+{
+    char line[ALERT_LINE_MAX];
+    struct condition c;
+    const char *at = a->text;
+    while (next_alert(a, &at, line, &c))
+        if (strcmp(c.subject, subject) == 0)
+            return true;
+    return false;
+}
+
+void announcement_resolve_alerts(const struct announcement *old, const struct announcement *next, struct notify *n,
+                                 uint64_t wall_us)
+{
+    char line[ALERT_LINE_MAX];
+    struct condition c;
+    const char *at = old->text;
+    while (next_alert(old, &at, line, &c)) {
+        if (has_alert(next, c.subject))
+            continue;
+        c.reason = NULL;
+        c.excluded = announcement_notifiers(old, n);
+        alert_tracker_condition(n->tracker, &c, wall_us);
+    }
+}

@@ -1,0 +1,29 @@
+/* What a cluster node tells the others about its alerting, so that any node with a notifier can send any alert.
+ *
+ *     notifier ops@5c0f31a7                                          one line for each notifier; see notify_receiver.id
+ *     alert 1 registry certificate of node b<TAB>expires at ...      severity, subject and reason of its own alerts
+ *
+ * Unknown and invalid lines are skipped. Control thread only; performs no I/O and reads no clock. */
+#ifndef CONTROL_NOTIFY_ANNOUNCEMENT_H
+#define CONTROL_NOTIFY_ANNOUNCEMENT_H
+
+#include "control/notify/notify.h"
+
+struct announcement {
+    const char *text; /* not NUL-terminated */
+    size_t len;       /* 0 for a node that has announced nothing */
+};
+
+/* Appends the announcement of this node, which takes at most NOTIFY_VALUE_MAX bytes. */
+void announcement_write(const struct notify *n, struct buf *out);
+/* Returns true if the announcement has the notifier with this ID. */
+bool announcement_has_notifier(const struct announcement *a, const char *id);
+/* Returns the mask of this node's notifiers that the other node has too. */
+uint64_t announcement_notifiers(const struct announcement *a, const struct notify *n);
+/* Raises the other node's alerts on this one, for the notifiers that the other node lacks. May be repeated. */
+void announcement_raise_alerts(const struct announcement *a, struct notify *n, uint64_t wall_us);
+/* Resolves the alerts of `old` that `next` no longer has. */
+void announcement_resolve_alerts(const struct announcement *old, const struct announcement *next, struct notify *n,
+                                 uint64_t wall_us);
+
+#endif

@@ -1,0 +1,261 @@
+/* Composes one message from many alerts. It lists each token's most severe and oldest alerts, and counts all.
+ *
+ * The message ID is the number of the newest event, which is the same on all nodes. A retry or a new leader therefore
+ * produces the same ID, and receivers can drop duplicates. A message with node-local alerts gets a node-specific ID so
+ * that it is not mistaken for a duplicate. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "control/notify/private.h"
+
+#define DETAIL_SLOTS_MAX 64 /* The listed events show about 256 KiB of large specs, so that a receiver accepts them. */
+
+/* ── selecting alerts ── */
+
+/* Returns true if the alert belongs in the next message of a reminder: it is active, the notifier has received it, this
+ * node sends it, and it is not muted. Excludes the alerts of unregistered instances. */
+static bool should_repeat(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
+{
+    if (alert->change <= to->repeat_cursor) /* An earlier message of this reminder had it. */
+        return false;
+    if (alert->change > to->repeat_end) /* Otherwise changing alerts could prolong the reminder forever. */
+        return false;
+    if (!alert_is_active(alert) || (alert->notified & to->bit) == 0)
+        return false;
+    /* The alert of an expired instance is not repeated, because the operator cannot resolve it. An instance in a crash
+     * loop is unregistered only for the moment. */
+    const struct alert_event *event = &alert->newest->event;
+    bool is_about_instance = event->service != NULL && event->subject != NULL;
+    bool is_unregistered = !list_is_empty(&alert->evictable);
+    if (is_about_instance && is_unregistered && !alert_is_looping(alert))
+        return false;
+    return (notify_responsibility(n, alert) & to->bit) != 0 && !notify_is_muted(to, alert);
+}
+
+/* Withdraws a due alert that need not be sent any more: the notifier already knows that it is active, or the notifier's
+ * `events` filter excludes its recovery. */
+static void withdraw_if_obsolete(const struct notify_receiver *to, struct alert *alert)
+{
+    if (alert_is_active(alert)) {
+        if ((alert->notified & to->bit) != 0)
+            alert->due &= ~to->bit;
+    } else if (!notify_wants_kind(to, alert->newest->event.kind)) {
+        alert->due &= ~to->bit;
+        alert->notified &= ~to->bit;
+    }
+}
+
+/* Returns true if the alert belongs in the reminder or, for a regular message, if it is due. In the second case, an
+ * alert that need not be sent any more first loses its `due` bit. */
+static bool select_alert(const struct notify *n, const struct notify_receiver *to, struct alert *alert)
+{
+    if (to->is_repeat)
+        return should_repeat(n, to, alert);
+    if ((alert->due & to->bit) != 0)
+        withdraw_if_obsolete(to, alert);
+    return (alert->due & to->bit) != 0;
+}
+
+/* ── building the message ── */
+
+/* Stores the number of distinct services among the alerts in *out. Returns 0 or ERR_NOMEM. */
+static int count_services(struct alert *const *selected, size_t n_selected, uint32_t *out)
+{
+    size_t cap = 2 * n_selected + 1;             /* The set stays less than half full, so probing always ends. */
+    uint64_t *seen = calloc(cap, sizeof(*seen)); /* a hash set with linear probing; 0 is an empty slot */
+    if (seen == NULL)
+        return ERR_NOMEM;
+    *out = 0;
+    for (size_t i = 0; i < n_selected; i++) {
+        uint64_t hash = selected[i]->service_hash;
+        if (hash == 0) /* The alert is about the server. */
+            continue;
+        size_t slot = hash % cap;
+        while (seen[slot] != 0 && seen[slot] != hash)
+            slot = (slot + 1) % cap;
+        if (seen[slot] == 0) {
+            seen[slot] = hash;
+            (*out)++;
+        }
+    }
+    free(seen);
+    return 0;
+}
+
+/* Counts an event by kind, and raises the message's ID and severity to the event's number and severity. */
+static void count_event(struct notify_message *m, const struct alert_event *event)
+{
+    m->n_by_kind[event->kind]++;
+    m->id = MAX(m->id, event->number);
+    m->severity = MAX(m->severity, event->severity);
+}
+
+/* Adds to the message's counts the alerts that the table had no room for since the last delivery, unless the notifier
+ * has a service or tag filter, because their services are unknown. Always notes the totals in to->dropped_in_flight. */
+static void count_dropped(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
+{
+    memcpy(to->dropped_in_flight, n->alerts->dropped, sizeof(to->dropped_in_flight));
+    if (to->config->n_services > 0 || to->config->n_tags > 0)
+        return;
+    for (size_t k = 0; k < ALERT_KINDS; k++)
+        m->n_by_kind[k] += to->dropped_in_flight[k] - to->dropped[k];
+}
+
+/* Returns true for an Alertmanager webhook. It tracks and resolves each alert separately, so its messages cannot reduce
+ * alerts to a count. */
+static bool is_alertmanager(const struct config_notify *c)
+{
+    return c->type == CONFIG_NOTIFY_WEBHOOK && c->format == CONFIG_FORMAT_ALERTMANAGER;
+}
+
+/* An alert in the queue that orders a message. */
+struct turn {
+    struct list link;
+    struct alert *alert;
+};
+
+/* Orders the alerts so that their tokens take turns, each with its most severe and then its oldest alerts first. A
+ * message that has room for only some of them then omits those of the token with the most. Returns 0 or ERR_NOMEM. */
+static int order_alerts(struct alert **alerts, size_t n_alerts, struct turn *turns, struct fair_queue *queue)
+{
+    for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
+        for (size_t i = 0; i < n_alerts; i++) {
+            const struct alert_record *r = alerts[i]->newest;
+            if (r->event.severity != (enum alert_severity)severity)
+                continue;
+            struct fair_share *share = fair_get(queue, alert_record_token(r), NULL); /* fair_fini frees it. */
+            if (share == NULL)
+                return ERR_NOMEM;
+            turns[i].alert = alerts[i];
+            fair_push(share, &turns[i].link);
+        }
+    }
+    for (size_t i = 0; i < n_alerts; i++)
+        alerts[i] = CONTAINER_OF(fair_pop(queue), struct turn, link)->alert;
+    return 0;
+}
+
+/* Calls order_alerts with temporary storage. Returns 0 or ERR_NOMEM. */
+static int sort_alerts(const struct notify *n, struct alert **alerts, size_t n_alerts)
+{
+    struct fair_queue queue;
+    int rc = fair_init(&queue, 0, n->alerts->hash_key);
+    if (rc != 0)
+        return rc;
+    struct turn *turns = calloc(n_alerts, sizeof(*turns));
+    rc = ERR_NOMEM;
+    if (turns != NULL)
+        rc = order_alerts(alerts, n_alerts, turns, &queue);
+    free(turns);
+    fair_fini(&queue);
+    return rc;
+}
+
+/* Fills the message's event list, with at most NOTIFY_LISTED events except for Alertmanager. The list is stored in
+ * n->listed and replaces that of the previous message. Returns 0 or ERR_NOMEM. */
+static int list_events(struct notify *n, const struct notify_receiver *to, struct alert *const *all, size_t n_all,
+                       struct notify_message *m)
+{
+    size_t n_listed = n_all;
+    if (!is_alertmanager(to->config))
+        n_listed = MIN(n_all, NOTIFY_LISTED);
+    free(n->listed);
+    n->listed = calloc(n_listed, sizeof(*n->listed));
+    if (n->listed == NULL)
+        return ERR_NOMEM;
+    uint32_t n_detail_slots = 0;
+    for (size_t i = 0; i < n_listed; i++) {
+        const struct alert_record *r = all[i]->newest;
+        n->listed[i] = r->event;
+        bool has_large_spec = r->event.spec != NULL && r->n_slots > 1;
+        if (has_large_spec) {
+            n_detail_slots += r->n_slots - 1;
+            if (n_detail_slots > DETAIL_SLOTS_MAX)
+                n->listed[i].spec = NULL;
+        }
+        if (to->omits_details) { /* The receiver has rejected a message, so omit all client text except names. */
+            n->listed[i].reason = "";
+            n->listed[i].spec = NULL;
+        }
+    }
+    m->events = n->listed;
+    m->n_events = n_listed;
+    return 0;
+}
+
+/* Collects the alerts that the notifier should receive in `out`, oldest first, and returns their number. A reminder for
+ * Alertmanager takes at most NOTIFY_ALERTS; if it is full, cursor_in_flight records where it ends. */
+static size_t select_alerts(struct notify *n, struct notify_receiver *to, struct alert **out)
+{
+    size_t max = SIZE_MAX;
+    if (to->is_repeat && is_alertmanager(to->config))
+        max = NOTIFY_ALERTS;
+    if (to->repeat_cursor == 0)
+        to->repeat_end = n->alerts->n_changes;
+    size_t n_selected = 0;
+    LIST_FOR_EACH (struct alert, alert, &n->alerts->all, link) {
+        alert->sent &= ~to->bit;
+        if (n_selected < max && select_alert(n, to, alert))
+            out[n_selected++] = alert;
+    }
+    to->cursor_in_flight = 0;
+    if (n_selected == max) /* More alerts may follow in another message. */
+        to->cursor_in_flight = out[n_selected - 1]->change;
+    return n_selected;
+}
+
+/* Marks the alerts as in flight, and sets the message's ID, severity and counts. */
+static void include_alerts(const struct notify *n, const struct notify_receiver *to, struct alert *const *alerts,
+                           size_t n_alerts, struct notify_message *m)
+{
+    bool has_local = false;
+    for (size_t i = 0; i < n_alerts; i++) {
+        struct alert *alert = alerts[i];
+        count_event(m, &alert->newest->event);
+        alert->sent |= to->bit;
+        notify_set_bit(&alert->sent_active, to, alert_is_active(alert));
+        if (!alert->is_cluster_wide)
+            has_local = true;
+    }
+    if (to->is_repeat)
+        m->id = to->repeat_id;
+    if (has_local)
+        m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
+}
+
+/* Selects the alerts for the notifier, marks them as in flight, and fills in the message's events and counts.
+ * `selected` is scratch space for all alerts. Returns 0, ERR_NOTFOUND if there is nothing to send, or ERR_NOMEM. */
+static int fill_message(struct notify *n, struct notify_receiver *to, struct alert **selected, struct notify_message *m)
+{
+    size_t n_selected = select_alerts(n, to, selected);
+    if (n_selected == 0)
+        return ERR_NOTFOUND;
+    int rc = sort_alerts(n, selected, n_selected);
+    if (rc != 0)
+        return rc;
+    if (is_alertmanager(to->config)) /* The others stay due. */
+        n_selected = MIN(n_selected, NOTIFY_ALERTS);
+    include_alerts(n, to, selected, n_selected, m);
+    rc = list_events(n, to, selected, n_selected, m);
+    if (rc != 0)
+        return rc;
+    rc = count_services(selected, n_selected, &m->n_services);
+    if (rc != 0)
+        return rc;
+    count_dropped(n, to, m);
+    return 0;
+}
+
+int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m)
+{
+    *m = (struct notify_message){
+        .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
+    struct alert **selected = malloc((n->alerts->by_key.len + 1) * sizeof(*selected));
+    if (selected == NULL)
+        return ERR_NOMEM;
+    int rc = fill_message(n, to, selected, m);
+    free(selected);
+    return rc;
+}

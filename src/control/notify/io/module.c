@@ -1,0 +1,603 @@
+/* A standalone server sends its own notifications; in a cluster, see control/notify/senders.h. If the store fails to
+ * save the delivery state, a notification may be repeated after a restart.
+ *
+ * Every saved value starts with VERSION_LINE, which this file adds and removes. A value with another first line is not
+ * loaded, and stays in the store as it is. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "base/must.h"
+#include "base/text/ascii.h"
+#include "control/notify/io/module.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "platform/config/shared.h"
+#include "control/notify/alerts.h"
+#include "control/notify/announcement.h"
+#include "platform/sys/random.h"
+#include "platform/sys/secret.h"
+
+#define HISTORY              1000 /* number of alert events kept in memory */
+#define SELF_CHECK_MS        100  /* minimum interval between self-checks */
+#define CERTIFICATE_CHECK_MS (3600 * 1000)
+#define RENEWAL_CHECK_MS     (60 * 1000) /* the same while one expires; etcd's is renewed without a reload */
+
+#define STATE_VERSION    "1" /* covers the formats of history.h, state.c, silence.c and announcement.h */
+#define VERSION_LINE     "version " STATE_VERSION "\n"
+#define VERSION_LINE_LEN (sizeof(VERSION_LINE) - 1)
+#define SAVED_VALUE_MAX  (VERSION_LINE_LEN + NOTIFY_VALUE_MAX)
+
+_Static_assert(HISTORY_CHUNK <= NOTIFY_VALUE_MAX && SAVED_VALUE_MAX <= KV_VALUE_MAX, "a saved value must fit");
+
+/* An upgrade replaces the store, so the pointer must not be kept. */
+static struct store *current_store(const struct alerting *n)
+{
+    return core_deps(n->deps.core)->store;
+}
+
+static bool is_alert_state(const char *key)
+{
+    return ascii_has_prefix(key, HISTORY_KEY) || ascii_has_prefix(key, NOTIFY_STATE_KEY);
+}
+
+static bool is_clustered(const struct alerting *n)
+{
+    return n->deps.nodes != NULL;
+}
+
+/* ── callbacks ── */
+
+static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
+{
+    notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
+}
+
+/* Queues a value for the store, with the version line in front, or the deletion of the key if `len` is 0. Saves neither
+ * delivery state nor history while the store has some of an unknown format version. */
+static void on_save(void *arg, const char *key, const void *value, size_t len)
+{
+    struct alerting *n = arg;
+    if (n->has_unknown_state && is_alert_state(key))
+        return;
+    char saved[SAVED_VALUE_MAX];
+    size_t saved_len = 0;
+    if (len > 0) {
+        must(len <= NOTIFY_VALUE_MAX);
+        memcpy(saved, VERSION_LINE, VERSION_LINE_LEN);
+        memcpy(saved + VERSION_LINE_LEN, value, len);
+        saved_len = VERSION_LINE_LEN + len;
+    }
+    struct store *store = current_store(n);
+    /* Errors are ignored: at worst, a notification is repeated after a restart. */
+    if (store->vtable->kv_put(store, key, saved, saved_len) == 0)
+        main_loop_wake(n->deps.main_loop); /* the store writes queued values only when the event loop polls it */
+}
+
+/* Converts a wall clock time to minutes since local midnight, for quiet hours. */
+static unsigned on_minute(void *arg, uint64_t wall_us)
+{
+    time_t now = (time_t)(wall_us / 1000000);
+    struct tm local = {.tm_hour = 0};
+    (void)localtime_r(&now, &local);
+    return (unsigned)(local.tm_hour * 60 + local.tm_min);
+}
+
+/* Called with the result of a delivery. Passes it to the scheduler, logs a success or the first failure in a row, and
+ * wakes the main loop so that the next message or retry is scheduled. */
+static void on_sent(void *arg, const struct notifier_result *r)
+{
+    struct alerting *n = arg;
+    char id[NOTIFY_ID_LEN + 1];
+    const struct notify_outcome o = {.code = r->code, .reason = r->reason, .retry_after_s = r->retry_after_s};
+    bool should_log = notify_sent(n->notify, r->notifier, r->message, &o, n->deps.time);
+    if (r->code == 0) {
+        bool is_partial = r->remedy[0] != '\0'; /* The mail server rejected some of the recipients. */
+        log_event(is_partial ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier, "message",
+                  notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->reason, "duration_ms",
+                  LOG_NUM(r->duration_ms), NULL);
+    } else if (should_log) {
+        log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->reason, "impact",
+                  "delivery will be retried until it succeeds", NULL);
+    }
+    main_loop_wake(n->deps.main_loop);
+}
+
+static void log_silence(const struct silence_request *request)
+{
+    if (!log_admit("token", access_name(request->client)))
+        return;
+    const struct actor_fields by = actor_split(request->client->actor);
+    log_event(LOG_LEVEL_INFO, "silenced", "service", request->service, "duration", request->duration, ACTOR_LOG(by),
+              NULL);
+}
+
+/* ── saved state ── */
+
+static bool has_known_version(const void *value, size_t len)
+{
+    return len >= VERSION_LINE_LEN && memcmp(value, VERSION_LINE, VERSION_LINE_LEN) == 0;
+}
+
+static void log_unknown_version(const char *key, const char *impact)
+{
+    log_event(LOG_LEVEL_ERROR, "alert_state_unsupported", "key", key, "reason",
+              "the saved value does not have format version " STATE_VERSION
+              "; run the release of rollcalld that wrote it, or delete the key from the store",
+              "impact", impact, NULL);
+}
+
+/* An empty value is a deletion. One of an unknown format version is logged, and ends the silence on this node. */
+static void load_silence(struct alerting *n, const char *key, const void *value, size_t len)
+{
+    if (has_known_version(value, len)) {
+        notify_load(n->notify, 0, key, (const char *)value + VERSION_LINE_LEN, len - VERSION_LINE_LEN);
+        return;
+    }
+    if (len > 0)
+        log_unknown_version(key, "the silence is left unchanged, but does not apply");
+    notify_load(n->notify, 0, key, "", 0); /* Forget the previous silence, whose expiry would delete the key. */
+}
+
+/* An announcement of an unknown format version counts as empty, so this node may repeat the other's notifications. */
+static int load_announcement(struct alerting *n, const char *node, const char *value, size_t len)
+{
+    if (!node_name_is_valid(node))
+        return 0;
+    size_t skipped = len;
+    if (has_known_version(value, len))
+        skipped = VERSION_LINE_LEN;
+    n->has_announcement_changed = true;
+    n->may_have_orphans = true;
+    return senders_load(&n->senders, node, value + skipped, len - skipped, n->deps.time->wall_us);
+}
+
+int alerting_load_value(struct alerting *n, const char *key, const void *value, size_t len)
+{
+    if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY))
+        load_silence(n, key, value, len);
+    else if (ascii_has_prefix(key, SENDERS_KEY) && is_clustered(n))
+        return load_announcement(n, key + strlen(SENDERS_KEY), value, len);
+    return 0;
+}
+
+/* What restore_state loads besides the silences. */
+struct restore_scope {
+    bool has_history;
+    uint64_t notifiers; /* mask of those whose delivery state is loaded */
+};
+
+/* Loads a value of the history or of a notifier's delivery state. A value of an unknown format version is logged
+ * instead, and stops this node from saving alert state. */
+static void load_alert_state(struct alerting *n, const struct kv_entry *entry, struct restore_scope scope)
+{
+    const char *body = "";
+    size_t len = 0;
+    if (has_known_version(entry->data, entry->len)) {
+        body = entry->data + VERSION_LINE_LEN;
+        len = entry->len - VERSION_LINE_LEN;
+    } else if (entry->len > 0) {
+        log_unknown_version(entry->key, "the saved alerts and events are left unchanged, and new ones are not saved; "
+                                        "notifications may be repeated");
+        n->has_unknown_state = true;
+        return;
+    }
+    if (scope.has_history)
+        history_load(&n->history, entry->key, body, len);
+    notify_load(n->notify, scope.notifiers, entry->key, body, len);
+}
+
+/* Called for each stored value. Copies it into the struct kv `arg`. */
+static int gather(void *arg, const char *key, const void *value, size_t len)
+{
+    return kv_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
+}
+
+static int by_key(const void *a, const void *b)
+{
+    return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
+}
+
+/* Loads the silences and the values in `scope` from `all`. Works in the order of the keys,
+ * which the history needs, and recomputes has_unknown_state. Loads nothing if memory runs out. */
+static void apply_state(struct alerting *n, const struct kv *all, struct restore_scope scope)
+{
+    const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
+    if (sorted == NULL)
+        return;
+    size_t count = 0;
+    LIST_FOR_EACH (const struct kv_entry, entry, &all->values, link)
+        sorted[count++] = entry;
+    qsort(sorted, count, sizeof(*sorted), by_key);
+    n->has_unknown_state = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_entry *entry = sorted[i];
+        if (ascii_has_prefix(entry->key, NOTIFY_SILENCE_KEY))
+            load_silence(n, entry->key, entry->data, entry->len);
+        else if (is_alert_state(entry->key))
+            load_alert_state(n, entry, scope);
+    }
+    free(sorted);
+}
+
+/* Reads the silences and the values in `scope` from the store. If reading fails, logs a
+ * warning and applies what has been read. */
+static void restore_state(struct alerting *n, struct restore_scope scope)
+{
+    struct store *store = current_store(n);
+    struct kv all;
+    struct err e = {.code = 0};
+    int rc = kv_init(&all);
+    if (rc == 0)
+        rc = store->vtable->kv_load(store, gather, &all, &e);
+    if (rc != 0) {
+        const char *reason = e.text;
+        if (reason[0] == '\0')
+            reason = err_string(rc);
+        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", reason, "impact",
+                  "notifications that were already delivered may be sent again", NULL);
+    }
+    apply_state(n, &all, scope);
+    kv_fini(&all);
+}
+
+/* ── this node's role ── */
+
+/* Tells the scheduler whether this node leads, and through which notifiers it sends. Loads the history at the first
+ * call and whenever the node becomes the leader, and the delivery state of the notifiers that it takes over. The first
+ * call also rebuilds the alerts of expired instances and services from the history. */
+static void update_role(struct alerting *n)
+{
+    bool is_leader = n->deps.role->is_leader;
+    bool becomes_leader = is_leader && !n->is_leader;
+    uint64_t was_sending = notify_sending(n->notify);
+    uint64_t sending = NOTIFY_ALL;
+    if (is_clustered(n))
+        sending = senders_choose(&n->senders, is_leader, was_sending, n->deps.time->mono_ms);
+    const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
+                                        .notifiers = sending & ~was_sending};
+    if (scope.has_history || scope.notifiers != 0)
+        restore_state(n, scope);
+    if (!n->has_begun)
+        alert_tracker_recall(n->tracker, n->deps.time->wall_us);
+    n->has_begun = true;
+    n->is_leader = is_leader;
+    notify_set_leader(n->notify, is_leader);
+    notify_set_sending(n->notify, sending, n->deps.time);
+}
+
+/* Saves this node's announcement, unless the store has it. */
+static void announce(struct alerting *n)
+{
+    char key[KV_KEY_MAX];
+    struct buf text;
+    buf_init(&text, 0);
+    announcement_write(n->notify, &text);
+    n->has_announcement_changed = text.failed;
+    if (!text.failed && !senders_is_announced(&n->senders, buf_cstr(&text), text.len)) {
+        snprintf(key, sizeof(key), SENDERS_KEY "%s", n->deps.node_name);
+        on_save(n, key, text.data, text.len);
+        if (senders_load(&n->senders, n->deps.node_name, buf_cstr(&text), text.len, n->deps.time->wall_us) != 0)
+            n->has_announcement_changed = true;
+        n->may_have_orphans = true;
+    }
+    buf_fini(&text);
+}
+
+struct orphans {
+    const struct senders *senders;
+    struct kv keys;
+};
+
+/* Called for each stored value. Notes its key in the struct orphans `arg` if no node has its notifier. */
+static int find_orphan(void *arg, const char *key, const void *value, size_t len)
+{
+    struct orphans *orphans = arg;
+    char id[NOTIFY_NOTIFIER_ID_MAX + 1];
+    unsigned index;
+    if (len == 0 || !notify_parse_key(key, id, &index) || senders_has_notifier(orphans->senders, id))
+        return 0;
+    return kv_set(&orphans->keys, key, "", 0);
+}
+
+/* Deletes the delivery state of the notifiers that no node has any more. If one of them came back, it would take
+ * today's alerts for those that it sent long ago. */
+static void delete_orphans(struct alerting *n)
+{
+    struct store *store = current_store(n);
+    struct orphans orphans = {.senders = &n->senders};
+    if (kv_init(&orphans.keys) == 0 && store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
+        LIST_FOR_EACH (const struct kv_entry, entry, &orphans.keys.values, link)
+            on_save(n, entry->key, NULL, 0);
+        n->may_have_orphans = false;
+    }
+    kv_fini(&orphans.keys);
+}
+
+/* Exchanges alerts and notifiers with the other nodes, and takes over or gives up notifiers accordingly. */
+static void coordinate(struct alerting *n)
+{
+    if (n->has_announcement_changed)
+        announce(n);
+    update_role(n);
+    senders_raise_alerts(&n->senders, n->deps.time->wall_us);
+    if (n->is_leader && n->may_have_orphans && !n->has_announcement_changed)
+        delete_orphans(n);
+    if (notify_sending(n->notify) != n->senders.wanted) /* A takeover is waiting. */
+        n->is_check_pending = true;
+}
+
+uint64_t alerting_notifiers_of(const struct alerting *n, const char *node)
+{
+    return senders_notifiers_of(&n->senders, node);
+}
+
+/* ── self-checks ── */
+
+void alerting_report(struct alerting *n, const struct condition *c)
+{
+    const struct alert_table *alerts = alert_tracker_table(n->tracker);
+    uint64_t n_changes = alerts->n_changes;
+    alert_tracker_condition(n->tracker, c, n->deps.time->wall_us);
+    if (!c->is_cluster_wide && alerts->n_changes != n_changes)
+        n->has_announcement_changed = true;
+}
+
+/* Reports the condition of a certificate. In a cluster, the subject names the node, because each has its own.
+ * A name with an endpoint is that of another program's certificate, which the node has only seen. */
+static void report_certificate(void *arg, const struct condition *c)
+{
+    struct alerting *n = arg;
+    char subject[CERTIFICATE_NAME_MAX + sizeof(" of node ") + NODE_NAME_MAX];
+    struct condition named = *c;
+    if (is_clustered(n)) {
+        bool has_endpoint = strchr(c->subject, ':') != NULL;
+        const char *relation = has_endpoint ? "seen by" : "of node";
+        snprintf(subject, sizeof(subject), "%s %s %s", c->subject, relation, n->deps.node_name);
+        named.subject = subject;
+    }
+    alerting_report(n, &named);
+}
+
+void alerting_check_certificate(void *alerting, const char *name, uint64_t expiry_us)
+{
+    struct alerting *n = alerting;
+    certificates_report(&n->certificates, name, expiry_us, n->deps.time->wall_us);
+    if (certificates_expiring(&n->certificates, n->deps.time->wall_us) > 0)
+        n->certificate_check_ms = clock_earlier(n->certificate_check_ms, n->deps.time->mono_ms + RENEWAL_CHECK_MS);
+}
+
+static void check_certificates(struct alerting *n)
+{
+    n->certificate_check_ms = n->deps.time->mono_ms + CERTIFICATE_CHECK_MS;
+    certificates_begin_round(&n->certificates);
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_CERTIFICATE_CHECK);
+    certificates_end_round(&n->certificates);
+}
+
+/* Raises an alert while the local store is failing, and another while it reports damage. Does nothing for a shared
+ * store, which the cluster module checks. */
+static void check_local_store(struct alerting *n)
+{
+    struct store *store = current_store(n);
+    struct store_status now = {.writes = 0};
+    if (store->vtable->is_shared || store->vtable->status == NULL)
+        return;
+    store->vtable->status(store, &now);
+    const char *reason = now.error[0] != '\0' ? now.error : NULL;
+    alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .reason = reason});
+    const char *damage = now.damage[0] != '\0' ? now.damage : NULL;
+    alerting_report(n, &(struct condition){.subject = "store file", .severity = SEVERITY_CRITICAL, .reason = damage});
+}
+
+/* Checks the store, and has the other modules check themselves and, when due, their certificates. A call within
+ * SELF_CHECK_MS of the last check only sets is_check_pending. Every state change wakes the event loop, so an idle
+ * server needs no periodic check. */
+static void run_self_checks(struct alerting *n)
+{
+    uint64_t now_ms = n->deps.time->mono_ms;
+    n->is_check_pending = now_ms < n->check_ms;
+    if (n->is_check_pending)
+        return;
+    n->check_ms = now_ms + SELF_CHECK_MS;
+    check_local_store(n);
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SELF_CHECK);
+    if (now_ms >= n->certificate_check_ms)
+        check_certificates(n);
+    if (is_clustered(n))
+        coordinate(n);
+}
+
+/* ── module ── */
+
+/* Gets the secret of a password_file or secret_file option: from the shared settings, or else from the file. */
+static int load_secret(const char *value, const char *option, char **out, struct err *e)
+{
+    if (!shared_is_content(value))
+        return password_load(value, option, out, e);
+    *out = shared_content_decode(value);
+    if (*out == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
+}
+
+/* Reads each notifier's password and signing secret from their files into the configuration. Sets *files to the
+ * configuration, so that `unload` can free them. Returns 0 or the first error. */
+static int load(struct config *c, void **files, struct err *e)
+{
+    struct config_notify *to = config_values(c, &notify_section)->items;
+    *files = c;
+    for (size_t i = 0; i < notify_config_count(c); i++) {
+        struct err reason;
+        int rc = load_secret(to[i].password_file, "password_file", &to[i].password, &reason);
+        if (rc == 0)
+            rc = load_secret(to[i].secret_file, "secret_file", &to[i].secret, &reason);
+        if (rc != 0)
+            return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
+    }
+    return 0;
+}
+
+/* Frees the passwords and secrets that `load` has read into the configuration, which may be NULL. */
+static void unload(void *config)
+{
+    const struct config *c = config;
+    for (size_t i = 0; c != NULL && i < notify_config_count(c); i++) {
+        secret_free(notify_config(c)[i].password);
+        secret_free(notify_config(c)[i].secret);
+    }
+}
+
+int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
+                        const struct module_settings *settings, struct err *e)
+{
+    const struct notify_callbacks callbacks = {
+        .arg = n, .send = on_send, .save = on_save, .minute = on_minute, .log_silence = log_silence};
+    const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
+    n->deps = *deps;
+    n->certificates.report = report_certificate;
+    n->certificates.arg = n;
+    int rc = notifiers_new(&notifiers, &n->notifiers);
+    if (rc != 0)
+        return rc;
+    rc = alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry, &n->tracker);
+    if (rc != 0)
+        return rc;
+    rc = notify_new(&callbacks, n->tracker, deps->node_name, &n->notify);
+    if (rc != 0)
+        return rc;
+    history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
+    if (!is_clustered(n))
+        return 0;
+    notify_join_cluster(n->notify);
+    return senders_init(&n->senders, n->notify, deps->nodes);
+}
+
+/* Applies the [notify] sections to the transports and then to the scheduler. After an error, neither has changed. */
+static int configure(void *self, const struct module_settings *settings, struct err *e)
+{
+    struct alerting *n = self;
+    const struct config *c = settings->config;
+    int rc = notifiers_configure(n->notifiers, c, e);
+    if (rc != 0)
+        return rc;
+    notify_configure(n->notify, notify_config(c), notify_config_count(c), n->deps.time);
+    n->has_announcement_changed = true;
+    n->check_ms = 0; /* A changed notifier may now be another node's to send. */
+    return 0;
+}
+
+/* Has the certificates checked, which the reload may have replaced. */
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    ((struct alerting *)self)->certificate_check_ms = 0;
+}
+
+/* Returns false while this node is still joining its cluster, and once an upgrade has handed the registry to a new
+ * process. Alerts are not processed then. */
+static bool is_active(const struct alerting *n)
+{
+    return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && !n->deps.role->is_joining;
+}
+
+/* Does the work of one event loop iteration: follows the leadership, runs the self-checks, sends due notifications and,
+ * on the leader, saves the history. Announces new alert events to the other modules. */
+static void process_alerts(struct alerting *n)
+{
+    if (!n->has_begun || n->is_leader != n->deps.role->is_leader)
+        update_role(n);
+    run_self_checks(n);
+    notify_tick(n->notify, n->deps.time);
+    n->history_ms = UINT64_MAX;
+    if (n->is_leader)
+        n->history_ms = history_tick(&n->history, n->deps.time);
+    const struct alert_event *newest = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1));
+    if (newest != NULL && newest->number > n->seen) {
+        n->seen = newest->number;
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_HISTORY_CHANGED);
+    }
+}
+
+/* Saves at once the delivery state of the notifiers through which this node sends and, on the leader, the history. */
+static void save_state(struct alerting *n)
+{
+    if (n->has_begun)
+        notify_flush(n->notify, n->deps.time);
+    if (n->is_leader)
+        history_flush(&n->history);
+}
+
+/* Processes alerts after each round of registry changes, loads the saved state once the registry is restored, and saves
+ * the state before the store is released. */
+static void on_event(void *self, enum module_event event)
+{
+    struct alerting *n = self;
+    if (event == MODULE_AFTER_CORE && is_active(n))
+        process_alerts(n);
+    else if (event == MODULE_RESTORED && is_active(n))
+        update_role(n);
+    else if (event == MODULE_SAVE)
+        save_state(n);
+}
+
+/* Called for every registry change. Raises or resolves the alerts of its instance and its service. */
+static void on_change(void *self, const struct effect *change)
+{
+    struct alerting *n = self;
+    alert_tracker_change(n->tracker, change, n->deps.time->wall_us);
+}
+
+/* Returns the monotonic time of the next notification work, history write or self-check, or UINT64_MAX while alerts are
+ * not processed. */
+static uint64_t next_ms(const void *self)
+{
+    const struct alerting *n = self;
+    if (!is_active(n))
+        return UINT64_MAX;
+    uint64_t check_ms = n->is_check_pending ? n->check_ms : n->certificate_check_ms;
+    return clock_earlier(clock_earlier(notify_next_ms(n->notify), n->history_ms), check_ms);
+}
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    const struct alerting *n = self;
+    notify_collect(n->notify, sink);
+    certificates_collect(&n->certificates, n->deps.time->wall_us, sink);
+}
+
+/* Frees the notifiers, which cancels their deliveries. With a local store, then saves the alert state; a cluster node
+ * has done so before it left the cluster. */
+static void stop(void *self)
+{
+    struct alerting *n = self;
+    notifiers_free(n->notifiers);
+    if (!current_store(n)->vtable->is_shared) /* a node saves its state before it leaves the cluster */
+        save_state(n);
+}
+
+static void fini(void *self)
+{
+    struct alerting *n = self;
+    if (n->senders.nodes != NULL)
+        senders_fini(&n->senders);
+    notify_free(n->notify);
+    alert_tracker_free(n->tracker);
+}
+
+const struct module notify_module = {
+    .size = sizeof(struct alerting),
+    .load = load,
+    .unload = unload,
+    .configure = configure,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .on_change = on_change,
+    .next_ms = next_ms,
+    .collect = collect,
+    .stop = stop,
+    .fini = fini,
+};

@@ -1,0 +1,506 @@
+/* SMTP and webhook delivery through libcurl.
+ *
+ * Each delivery has its own libcurl multi handle on the event loop. For mail, libcurl only connects, negotiates TLS and
+ * authenticates; smtp.c does the rest. Errors include the server's last error reply. A rejected recipient does not
+ * prevent delivery to the others.
+ *
+ * This code must not block. When libcurl closes a connection that failed before authentication, it waits up to two
+ * minutes for the reply to QUIT, so the socket is shut down for reading first. CA certificates are loaded once
+ * (platform/net/tls.h), because libcurl would spend 14 ms loading them for each multi handle. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <arpa/inet.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "platform/net/curl_loop.h"
+#include "platform/net/dial.h"
+#include "control/notify/io/transfer.h"
+
+#define TIMEOUT_MS        30000L /* covers a whole webhook request, or SMTP up to authentication */
+#define CONNECT_MS        20000L /* connect timeout; for SMTP it includes the server's greeting */
+#define SECURE_PORT       ":465" /* SMTP with implicit TLS (RFC 8314 section 7.3) */
+#define RETRY_AFTER_MAX_S 600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
+#define BODY_MAX          65536  /* maximum bytes read of an HTTP response body */
+
+/* ── results ── */
+
+/* Extracts the host and optional port, such as "hooks.example.com", from the webhook URL or mail server option. */
+static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1])
+{
+    const char *at = c->type == CONFIG_NOTIFY_WEBHOOK ? c->url : c->server;
+    if (at == NULL)
+        at = "localhost";
+    const char *scheme_end = strstr(at, "://");
+    if (scheme_end != NULL)
+        at = scheme_end + strlen("://");
+    (void)snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)strcspn(at, "/?#"), at);
+}
+
+/* Returns true if the mail server has replied that it requires authentication (RFC 4954 section 6). */
+static bool needs_login(const struct transfer *t)
+{
+    return ascii_has_prefix(t->error_reply, "530");
+}
+
+/* Returns a suggested fix for a failed transfer, or "". */
+static const char *remedy_of(const struct transfer *t, CURLcode code)
+{
+    static const char firewall[] = "check that the server listens on this address and that no firewall blocks it";
+    bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
+    double connected_s = 0.;
+    switch (code) {
+    case CURLE_USE_SSL_FAILED:
+        return "the server does not offer STARTTLS; use server = smtps://..., or tls = no on a trusted network";
+    case CURLE_PEER_FAILED_VERIFICATION:
+    case CURLE_SSL_CACERT_BADFILE:
+        return "set ca_file to the CA that signed the server's certificate, "
+               "and check that the certificate matches the host name";
+    case CURLE_LOGIN_DENIED:
+        return "the login was rejected; check user and password_file";
+    case CURLE_COULDNT_RESOLVE_HOST:
+        return "check the host name";
+    case CURLE_COULDNT_CONNECT:
+        return firewall;
+    case CURLE_SSL_CONNECT_ERROR:
+        return "if the server does not use TLS on this port, use smtp:// or http://";
+    case CURLE_OPERATION_TIMEDOUT:
+        curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
+        if (connected_s == 0.)
+            return firewall;
+        if (is_mail && t->last_command[0] == '\0') /* The server sent no greeting. */
+            return "if the server uses implicit TLS, use smtps://";
+        return "";
+    default:
+        if (needs_login(t))
+            return "the server requires a login; set user and password_file";
+        return "";
+    }
+}
+
+/* Returns the most specific description of a failure: the server's reply, the system's error, or that of libcurl. */
+static const char *reason_of(const struct transfer *t, CURLcode code)
+{
+    if (t->error_reply[0] != '\0')
+        return t->error_reply;
+    if (code == CURLE_COULDNT_CONNECT) {
+        long os_errno = 0;
+        (void)curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
+        if (os_errno != 0)
+            return dial_strerror((int)os_errno);
+    }
+    if (t->error[0] != '\0')
+        return t->error;
+    return curl_easy_strerror(code);
+}
+
+/* Ends the delivery as failed, with the reason and a suggested fix. The result is ERR_BADARG (permanent) for an SMTP
+ * 5xx rejection of the recipients or the message, unless the server only asks for a login, and otherwise ERR_IO. */
+static void end_failed(struct transfer *t, CURLcode code)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    char host[CONFIG_HOST_MAX + 1];
+    host_of(c, host);
+    bool is_about_mail = ascii_has_prefix(t->last_command, "RCPT") || ascii_has_prefix(t->last_command, "DATA");
+    bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
+    int result = is_permanent ? ERR_BADARG : ERR_IO;
+    size_t n_rejected = (size_t)__builtin_popcount(t->rejected);
+    if (n_rejected > 0 && n_rejected == c->n_to)
+        delivery_end(t->delivery, result, remedy_of(t, code), "%s rejected all recipients: %s", host,
+                     buf_cstr(&t->rejections));
+    else
+        delivery_end(t->delivery, result, remedy_of(t, code), "%s: %s", host, reason_of(t, code));
+}
+
+/* Ends the delivery of a mail as successful, because at least one recipient was accepted. The result lists the accepted
+ * and any rejected recipients. */
+static void end_delivered(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    struct buf accepted;
+    buf_init(&accepted, 0);
+    for (size_t i = 0; i < c->n_to; i++)
+        if (!transfer_is_rejected(t, i))
+            buf_printf(&accepted, "%s%s", accepted.len > 0 ? ", " : "", c->to[i]);
+    if (t->rejected == 0)
+        delivery_end(t->delivery, 0, "", "%s", buf_cstr(&accepted));
+    else
+        delivery_end(t->delivery, 0, "check the recipient address", "%s; rejected: %s", buf_cstr(&accepted),
+                     buf_cstr(&t->rejections));
+    buf_fini(&accepted);
+}
+
+/* Returns true if the HTTP status rejects the content of the message, so that sending it again cannot help. */
+static bool rejects_content(long status)
+{
+    return status == 400 || status == 413 || status == 415 || status == 422;
+}
+
+/* Returns a suggested fix for an HTTP error status, or "". */
+static const char *remedy_of_status(long status)
+{
+    if (rejects_content(status))
+        return "check that the format option matches what the webhook expects";
+    if (status == 401 || status == 403)
+        return "check the webhook's user, password_file or secret_file";
+    if (status == 404)
+        return "check the path in the url option";
+    if (status >= 300 && status < 400)
+        return "redirects are not followed; set url to the redirect target";
+    return "";
+}
+
+/* Ends a webhook delivery according to the HTTP status: success for 2xx, ERR_BADARG (permanent) if the content was
+ * rejected, and otherwise ERR_IO. Also records the delay that a Retry-After header asks for. */
+static void end_webhook(struct transfer *t)
+{
+    struct delivery *d = t->delivery;
+    curl_off_t wait_s = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
+    if (wait_s > 0) /* a Retry-After date in the past is negative */
+        d->retry_after_s = (uint32_t)MIN(wait_s, RETRY_AFTER_MAX_S);
+
+    char host[CONFIG_HOST_MAX + 1];
+    host_of(d->owner->config, host);
+    long status = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    if (status >= 200 && status < 300) {
+        delivery_end(d, 0, "", "%s", host);
+        return;
+    }
+    int result = rejects_content(status) ? ERR_BADARG : ERR_IO;
+    const char *colon = t->error_reply[0] != '\0' ? ": " : "";
+    delivery_end(d, result, remedy_of_status(status), "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
+}
+
+/* Called when libcurl has finished a webhook request. Redacts the transcript and ends the delivery with its result. */
+static void on_webhook_done(void *arg, CURL *easy, CURLcode code)
+{
+    struct transfer *t = arg;
+    t->is_running = false;
+    transfer_redact(t);
+    bool is_truncated = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the HTTP status is still valid */
+    if (code != CURLE_OK && !is_truncated)
+        end_failed(t, code);
+    else
+        end_webhook(t);
+}
+
+void transfer_end_mail(struct transfer *t, CURLcode code)
+{
+    transfer_redact(t);
+    if (code != CURLE_OK)
+        end_failed(t, code);
+    else
+        end_delivered(t);
+}
+
+/* Called when libcurl has connected and logged in to the mail server, or has failed to. Starts the mail transaction, or
+ * ends the delivery with the failure. */
+static void on_connected(void *arg, CURL *easy, CURLcode code)
+{
+    if (code != CURLE_OK)
+        transfer_end_mail(arg, code);
+    else
+        smtp_begin(arg);
+}
+
+void transfer_free(struct transfer *t)
+{
+    if (t == NULL)
+        return;
+    smtp_stop(t);
+    transfer_stop_reading(t);
+    if (t->is_running)
+        curl_loop_remove(t->loop, t->easy);
+    curl_easy_cleanup(t->easy);
+    curl_loop_free(t->loop);
+    curl_slist_free_all(t->headers);
+    buf_fini(&t->smtp.out);
+    buf_fini(&t->smtp.in);
+    buf_fini(&t->rejections);
+    buf_fini(&t->response);
+    free(t);
+}
+
+/* ── setup ── */
+
+/* Creates a socket for libcurl, and records it for transfer_stop_reading. Returns CURL_SOCKET_BAD (-1) on failure or if
+ * all slots are in use. */
+static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
+{
+    struct transfer *t = arg;
+    int i = 0;
+    while (i < SOCKETS_MAX && t->sockets[i] >= 0)
+        i++;
+    if (i == SOCKETS_MAX)
+        return CURL_SOCKET_BAD;
+    t->sockets[i] = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
+    return t->sockets[i];
+}
+
+/* Closes a socket for libcurl, and frees its slot in t->sockets. Returns the result of close. */
+static int close_socket(void *arg, curl_socket_t fd)
+{
+    struct transfer *t = arg;
+    for (int i = 0; i < SOCKETS_MAX; i++)
+        if (t->sockets[i] == fd)
+            t->sockets[i] = -1;
+    return close(fd);
+}
+
+/* Receives part of an HTTP response body from libcurl, and keeps its beginning for error messages. Returns the number
+ * of bytes, or 0 to abort the transfer once the body exceeds BODY_MAX. */
+static size_t on_body(char *data, size_t size, size_t n, void *arg)
+{
+    struct transfer *t = arg;
+    transfer_on_response(t, data, size * n);
+    t->received += size * n;
+    if (t->received > BODY_MAX)
+        return 0; /* aborts the transfer */
+    return size * n;
+}
+
+/* Called by libcurl before a TLS handshake. Makes the SSL_CTX `ctx` use the CA certificates of the struct tls `arg`. */
+static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
+{
+    tls_share_ca_store(arg, ctx);
+    return CURLE_OK;
+}
+
+/* Sets the libcurl options that mail and webhooks share. Returns false if memory runs out. */
+static bool set_common(struct transfer *t)
+{
+    CURL *e = t->easy;
+    struct tls *trust = t->delivery->owner->trust;
+    if (trust == NULL)
+        trust = t->delivery->owner->system;
+    if (curl_easy_setopt(e, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) != CURLE_OK) /* the minimum */
+        return false;
+    return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_debug) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DEBUGDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* do not wait for resolver threads */
+           curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, set_trust_store) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, trust) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
+}
+
+/* Returns true if `host`, which may have a port, is localhost, in 127.0.0.0/8 or [::1]. Such servers skip certificate
+ * checks: traffic stays on the host, and certificates rarely name "localhost". */
+static bool is_loopback(const char *host)
+{
+    char name[CONFIG_HOST_MAX + 1];
+    uint8_t address[4];
+    (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
+    if (inet_pton(AF_INET, name, address) == 1)
+        return address[0] == IN_LOOPBACKNET;
+    return strcmp(name, "localhost") == 0 || ascii_has_prefix(host, "[::1]");
+}
+
+/* The scheme of the `server` option decides whether the connection starts with TLS. Without one, the port decides. */
+static bool uses_implicit_tls(const char *server, const char *host)
+{
+    if (server == NULL || ascii_has_prefix(server, "smtp://"))
+        return false;
+    if (ascii_has_prefix(server, "smtps://"))
+        return true;
+    const char *port = strrchr(host, ':');
+    return port != NULL && strcmp(port, SECURE_PORT) == 0;
+}
+
+/* Sets the libcurl options that connect and log in to the mail server, without sending the mail. For a loopback server,
+ * STARTTLS is optional and the certificate is not verified. Returns false if memory runs out. */
+static bool set_mail(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
+    host_of(c, host);
+    (void)snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
+    long starttls = CURLUSESSL_ALL;
+    long verify_peer = 1;
+    long verify_host = 2;
+    if (is_loopback(host)) {
+        starttls = CURLUSESSL_TRY;
+        verify_peer = 0;
+        verify_host = 0;
+    }
+    if (!c->has_tls)
+        starttls = CURLUSESSL_NONE;
+    curl_loop_stay_connected(t->loop);
+    return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "smtp,smtps") == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USE_SSL, starttls) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verify_peer) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verify_host) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
+}
+
+/* Adds a header line to the webhook request. Returns false if memory runs out. */
+static bool add_header(struct transfer *t, const char *text)
+{
+    struct curl_slist *list = curl_slist_append(t->headers, text);
+    if (list == NULL)
+        return false;
+    t->headers = list;
+    return true;
+}
+
+/* Adds a header with an HMAC-SHA256 signature of the body, as GitHub's webhooks do. Returns false on failure. */
+static bool add_signature(struct transfer *t, const char *secret)
+{
+    const struct buf *body = &t->delivery->body;
+    unsigned char sum[EVP_MAX_MD_SIZE];
+    unsigned n = 0;
+    char header[64 + 2 * EVP_MAX_MD_SIZE] = "X-Rollcall-Signature: sha256=";
+    if (HMAC(EVP_sha256(), secret, (int)strlen(secret), body->data, body->len, sum, &n) == NULL)
+        return false;
+    ascii_to_hex(sum, n, header + strlen(header));
+    return add_header(t, header);
+}
+
+/* Adds an Authorization header with a bearer token. Returns false if memory runs out. */
+static bool add_token(struct transfer *t, const char *token)
+{
+    struct buf header;
+    buf_init(&header, 0);
+    buf_printf(&header, "Authorization: Bearer %s", token);
+    bool is_added = false;
+    if (!header.failed)
+        is_added = add_header(t, buf_cstr(&header));
+    buf_fini(&header);
+    return is_added;
+}
+
+/* Sets the URL of a webhook request. For Matrix, appends the message ID as the transaction ID, which the server uses to
+ * drop duplicates. Returns false if memory runs out. */
+static bool set_url(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    struct buf url;
+    buf_init(&url, 0);
+    buf_puts(&url, c->url);
+    if (c->format == CONFIG_FORMAT_MATRIX) {
+        if (c->url[strlen(c->url) - 1] != '/')
+            buf_putc(&url, '/');
+        buf_puts(&url, t->delivery->id);
+    }
+    CURLcode code = CURLE_OUT_OF_MEMORY;
+    if (!url.failed)
+        code = curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url));
+    buf_fini(&url);
+    return code == CURLE_OK;
+}
+
+/* Adds the headers of a webhook request, except for the authorization. They include a signature if a secret is
+ * configured. Returns false on failure. */
+static bool add_headers(struct transfer *t)
+{
+    char id[64];
+    (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
+    const char *const headers[] = {"Content-Type: application/json", "Expect:", id};
+    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++)
+        if (!add_header(t, headers[i]))
+            return false;
+    const char *secret = t->delivery->owner->config->secret;
+    if (secret == NULL)
+        return true;
+    return add_signature(t, secret);
+}
+
+/* Sets up HTTP Basic authentication if a user is configured, or a bearer token if only a password is. Returns false if
+ * memory runs out. */
+static bool set_webhook_login(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    if (c->user != NULL)
+        return curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
+               curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
+    if (c->password != NULL)
+        return add_token(t, c->password);
+    return true;
+}
+
+/* Sets the URL, headers, credentials and body of a webhook request, which is a POST, or a PUT for Matrix. Returns false
+ * if memory runs out. */
+static bool set_webhook(struct transfer *t)
+{
+    if (!set_url(t))
+        return false;
+    if (!add_headers(t))
+        return false;
+    if (!set_webhook_login(t))
+        return false;
+    const struct buf *body = &t->delivery->body;
+    const char *method = NULL; /* POST */
+    if (t->delivery->owner->config->format == CONFIG_FORMAT_MATRIX)
+        method = "PUT";
+    return curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+           /* Redaction searches for the configured path, so libcurl must not normalise it. */
+           curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)body->len) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_POSTFIELDS, body->data) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, method) == CURLE_OK;
+}
+
+/* Creates the libcurl handles of a transfer, and sets their options. Returns false if memory runs out. */
+static bool set_up(struct transfer *t)
+{
+    const struct notifier *n = t->delivery->owner;
+    bool is_mail = n->config->type == CONFIG_NOTIFY_MAIL;
+    t->easy = curl_easy_init();
+    if (t->easy == NULL)
+        return false;
+    if (curl_loop_new(n->loop, 1, is_mail ? on_connected : on_webhook_done, t, &t->loop) != 0)
+        return false;
+    if (!set_common(t))
+        return false;
+    if (is_mail)
+        return set_mail(t);
+    return set_webhook(t);
+}
+
+int transfer_start(struct delivery *d)
+{
+    struct transfer *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return ERR_NOMEM;
+    d->transfer = t; /* the delivery frees the transfer, even if this function fails */
+    t->delivery = d;
+    buf_init(&t->smtp.out, 0);
+    buf_init(&t->smtp.in, 0);
+    buf_init(&t->rejections, 0);
+    buf_init(&t->response, 0);
+    for (int i = 0; i < SOCKETS_MAX; i++)
+        t->sockets[i] = -1;
+    if (!set_up(t))
+        return ERR_NOMEM;
+    if (curl_loop_add(t->loop, t->easy) != 0)
+        return ERR_NOMEM;
+    t->is_running = true;
+    return 0;
+}

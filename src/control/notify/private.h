@@ -1,0 +1,162 @@
+/* Internal interface between notify.c (scheduling), compose.c (messages), state.c (persistence) and silence.c. */
+#ifndef CONTROL_NOTIFY_PRIVATE_H
+#define CONTROL_NOTIFY_PRIVATE_H
+
+#include "control/notify/alerts.h"
+#include "control/notify/notify.h"
+
+#define NEVER_MS   UINT64_MAX
+#define VALUES_MAX 64 /* saved values per notifier, usually enough for ALERTS_MAX; unsaved alerts are resent */
+
+struct silence {
+    struct map_node by_name;
+    struct list link;         /* in notify.silences */
+    struct list pattern_link; /* in notify.patterns if the name is a pattern, otherwise unlinked */
+    struct list held;         /* in `share` */
+    struct fair_share *share;
+    uint32_t n_slots;
+    uint64_t until_us;
+    char token[AUTHOR_SIZE];            /* of the client that created it, or "" for an administrator */
+    char service[SERVICE_NAME_MAX + 1]; /* name or pattern, normalised by label_fold */
+    char note[SILENCE_NOTE_MAX + 1];
+};
+
+/* Progress of saving a notifier's delivery state, which is split over several store values (state.c). */
+struct notifier_values {
+    bool is_dirty;               /* the saved state is out of date */
+    bool is_writing;             /* a save is in progress */
+    uint64_t next_ms;            /* earliest monotonic time of the next save */
+    uint64_t after;              /* during a save, the change number of the last alert processed */
+    uint64_t end;                /* during a save, the newest change number at its start */
+    uint32_t n_stored;           /* number of values in the store */
+    uint32_t next;               /* during a save, the index of the next value to write */
+    uint64_t hashes[VALUES_MAX]; /* hash of each stored value, to skip unchanged ones; 0 if unknown */
+};
+
+/* Scheduling state of one notifier. Times are monotonic. */
+struct notify_receiver {
+    const struct config_notify *config; /* NULL if the slot is unused */
+    char name[CONFIG_NOTIFY_NAME_MAX + 1];
+    /* Identifies the notifier in the store. In a cluster, it is "NAME@HASH" (notify_config_hash), because a notifier
+     * can stand in for another node's only if it sends the same alerts. */
+    char id[NOTIFY_NOTIFIER_ID_MAX + 1];
+    uint64_t bit;              /* this notifier's bit in the masks of struct alert */
+    uint64_t window_end_ms;    /* end of the grouping window, or NEVER_MS if none is open */
+    bool has_due;              /* some alerts may be due for delivery */
+    uint64_t repeat_ms;        /* time of the next reminder of active alerts */
+    uint64_t repeat_id;        /* message ID of the pending reminder, or 0 if none is due */
+    uint64_t repeat_cursor;    /* in a multi-message reminder, change number of the last alert delivered, or 0 */
+    uint64_t repeat_end;       /* change number of the last alert that belongs to the reminder */
+    uint64_t cursor_in_flight; /* next repeat_cursor, or 0 if the message in flight ends the reminder */
+    uint64_t retry_ms;         /* earliest time of the next delivery attempt */
+    uint32_t backoff_ms;       /* current retry delay, or 0 if the last attempt did not fail */
+    uint64_t in_flight;        /* ID of the message being delivered, or 0 if none */
+    bool is_reminder_next;     /* the reminder has waited for a regular message, and goes before the next one */
+    bool has_closed_window;    /* a grouping window has closed since the last delivery attempt */
+    bool is_repeat;            /* the current message is a reminder */
+    bool omits_details;        /* omit check output and metadata, because the receiver rejected a message */
+    bool is_in_quiet_hours;    /* as of the last tick; delays alerts that are not critical */
+    struct notifier_values values;
+    /* alert_table.dropped as of the last delivered message, and as of the message in flight. */
+    uint32_t dropped[ALERT_KINDS];
+    uint32_t dropped_in_flight[ALERT_KINDS];
+    uint64_t sent, failed;
+    char failing[ERR_TEXT_MAX]; /* error of the latest delivery attempt, or "" if it did not fail */
+};
+
+struct notify {
+    struct notify_callbacks callbacks;
+    struct alert_tracker *tracker;
+    struct alert_table *alerts; /* owned by the tracker */
+    const char *sender;
+    bool is_clustered, is_leader;
+    uint64_t sending;     /* see notify_set_sending */
+    uint64_t settle_ms;   /* until this time the registry may be incomplete, and unverified alerts block sending */
+    uint64_t loop_end_ms; /* monotonic time at which the next crash loop can end, or NEVER_MS */
+    /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
+    uint64_t evaluated;
+    /* After a change of the silences, the alerts with change numbers in (swept, sweep_end] are evaluated again. */
+    uint64_t swept, sweep_end;
+    bool have_silences_changed; /* Another such sweep must follow. */
+    struct notify_receiver notifiers[CONFIG_NOTIFY_MAX];
+    size_t next_notifier; /* Notifiers take turns; the index of the first one to look at. */
+    struct list silences, patterns;
+    struct map silences_by_name;
+    struct fair_queue silence_shares;
+    size_t n_patterns;
+    struct alert_event *listed; /* storage for the events of the most recently composed message */
+};
+
+/* Returns the bitmask of the notifiers through which this node sends the alert. Every node sends its own local ones. */
+static inline uint64_t notify_responsibility(const struct notify *n, const struct alert *alert)
+{
+    if (alert->is_cluster_wide)
+        return n->sending & ~alert->excluded;
+    return ~alert->excluded;
+}
+
+/* Sets or clears a notifier's bit in one of the masks of struct alert. */
+static inline void notify_set_bit(uint64_t *mask, const struct notify_receiver *to, bool is_set)
+{
+    if (is_set)
+        *mask |= to->bit;
+    else
+        *mask &= ~to->bit;
+}
+
+/* Returns true if the notifier's `events` option includes this kind of event. */
+static inline bool notify_wants_kind(const struct notify_receiver *to, enum alert_kind kind)
+{
+    return (to->config->events & (UINT32_C(1) << kind)) != 0;
+}
+
+/* Returns the bitmask of the notifiers that still need the alert's current state, except those for which it is already
+ * due (queued for the next message). Omits those for which another node sends the alert. */
+static inline uint64_t notify_unreported(const struct notify *n, const struct alert *alert)
+{
+    uint64_t candidates = notify_responsibility(n, alert) & ~alert->due;
+    if (alert_is_active(alert))
+        return candidates & alert->matched & ~alert->notified;
+    return candidates & alert->notified; /* A recovery goes to the notifiers that received the alert. */
+}
+
+/* Returns true if a silence or quiet hours delay the alert. Quiet hours do not delay a critical alert. */
+static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *alert)
+{
+    return alert->is_silenced || (to->is_in_quiet_hours && alert->severity < SEVERITY_CRITICAL);
+}
+
+/* notify.c */
+struct notify_receiver *notify_find(struct notify *n, const char *name); /* returns NULL for an unknown name */
+/* Matches changed alerts against the notifiers' filters and the silences, and opens grouping windows. The work per call
+ * is bounded; returns true once all alerts are evaluated. */
+bool notify_evaluate(struct notify *n, const struct loop_time *t);
+
+/* Composes a message of the due alerts, or of the active alerts for a reminder, and marks them as in flight. The
+ * message is valid until the next call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or
+ * ERR_NOMEM. */
+int notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t,
+                   struct notify_message *m) MUST_CHECK;
+
+/* Saves the next piece of delivery state to the store. Returns false if no save is due. */
+bool notify_save(struct notify *n, const struct loop_time *t);
+/* Returns the monotonic time at which the notifier's delivery state must next be saved: 0 while a save is in progress,
+ * and NEVER_MS if the saved state is current. */
+uint64_t notify_next_save_ms(const struct notify_receiver *from);
+/* Deletes a removed notifier's delivery state from the store. */
+void notify_delete_state(struct notify *n, struct notify_receiver *from);
+
+/* silence.c */
+
+/* Returns true if any silence matches the alert's service. */
+bool silence_covers(const struct notify *n, const struct alert *alert);
+/* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
+bool notify_matches(const char *pattern, const char *name);
+/* Removes expired silences, and then has all alerts evaluated again. The leader also deletes them from the store. */
+void silences_tick(struct notify *n, const struct loop_time *t);
+/* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
+void silence_restore(struct notify *n, const char *service, const char *value, size_t len);
+int silences_init(struct notify *n) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void silences_free(struct notify *n);
+
+#endif

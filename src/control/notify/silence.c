@@ -1,0 +1,271 @@
+/* Silences suppress a service's notifications for a limited time. Each has its own store key, which any node may
+ * write. Its value is "UNTIL NOTE", or "UNTIL:TOKEN NOTE" if a token without admin rights has created it. */
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/duration.h"
+#include "base/hash.h"
+#include "base/text/ascii.h"
+#include "control/notify/private.h"
+
+#define SILENCES_MAX      1000
+#define SILENCE_MS_MAX    (UINT64_C(366) * 24 * 3600 * 1000)
+#define SILENCE_VALUE_MAX (24 + AUTHOR_SIZE + SILENCE_NOTE_MAX)
+/* Every alert is matched against every pattern, so a token's pattern counts as this many silences towards its share. */
+#define PATTERN_SLOTS 25
+
+bool notify_matches(const char *pattern, const char *name)
+{
+    if (strlen(pattern) > TAG_MAX || strlen(name) > TAG_MAX)
+        return false;
+    char folded_pattern[TAG_MAX + 1], folded_name[TAG_MAX + 1];
+    return fnmatch(label_fold(pattern, folded_pattern), label_fold(name, folded_name), 0) == 0;
+}
+
+static uint64_t name_hash(const struct notify *n, const char *folded)
+{
+    return hash_bytes(folded, strlen(folded), n->alerts->hash_key);
+}
+
+static struct silence *find(const struct notify *n, const char *folded)
+{
+    MAP_FOR_EACH_HASH (struct silence, s, &n->silences_by_name, by_name, name_hash(n, folded))
+        if (strcmp(s->service, folded) == 0)
+            return s;
+    return NULL;
+}
+
+/* Creates a silence with the name and token of `silence`. Returns NULL if out of memory. */
+static struct silence *add(struct notify *n, const struct notify_silence *silence)
+{
+    struct silence *s = calloc(1, sizeof(*s));
+    if (s == NULL)
+        return NULL;
+    s->share = fair_get(&n->silence_shares, silence->token, silence->service);
+    if (s->share == NULL) {
+        free(s);
+        return NULL;
+    }
+    strcpy(s->service, silence->service);
+    if (silence->token != NULL)
+        snprintf(s->token, sizeof(s->token), "%s", silence->token);
+    bool is_pattern = strchr(s->service, '*') != NULL;
+    list_init(&s->pattern_link);
+    if (is_pattern) {
+        list_push(&n->patterns, &s->pattern_link);
+        n->n_patterns++;
+    }
+    s->n_slots = 1;
+    if (is_pattern && silence->token != NULL)
+        s->n_slots = PATTERN_SLOTS;
+    fair_hold(s->share, &s->held, s->n_slots);
+    list_push(&n->silences, &s->link);
+    map_insert(&n->silences_by_name, &s->by_name, name_hash(n, s->service));
+    n->have_silences_changed = true;
+    return s;
+}
+
+/* Unlinks and frees a silence. Does not change the store. */
+static void drop(struct notify *n, struct silence *s)
+{
+    if (!list_is_empty(&s->pattern_link))
+        n->n_patterns--;
+    list_remove(&s->pattern_link);
+    list_remove(&s->link);
+    map_remove(&n->silences_by_name, &s->by_name);
+    fair_release(s->share, &s->held, s->n_slots);
+    fair_put(&n->silence_shares, s->share);
+    free(s);
+    n->have_silences_changed = true;
+}
+
+int silences_init(struct notify *n)
+{
+    list_init(&n->silences);
+    list_init(&n->patterns);
+    int rc = map_init(&n->silences_by_name);
+    if (rc != 0)
+        return rc;
+    return fair_init(&n->silence_shares, SILENCES_MAX, n->alerts->hash_key);
+}
+
+void silences_free(struct notify *n)
+{
+    while (!list_is_empty(&n->silences))
+        drop(n, CONTAINER_OF(n->silences.next, struct silence, link));
+    map_fini(&n->silences_by_name);
+    fair_fini(&n->silence_shares);
+}
+
+/* Adds, replaces or, if until_us is 0, removes a silence in memory. The service name must be valid and normalised.
+ * Returns 0, ERR_LIMIT or ERR_NOMEM. */
+static int apply(struct notify *n, const struct notify_silence *silence, struct err *e)
+{
+    struct silence *s = find(n, silence->service);
+    if (silence->until_us == 0) {
+        if (s != NULL)
+            drop(n, s);
+        return 0;
+    }
+    if (s == NULL) {
+        if (n->silences_by_name.len == SILENCES_MAX)
+            return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
+        s = add(n, silence);
+        if (s == NULL)
+            return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    }
+    s->until_us = silence->until_us;
+    strcpy(s->note, silence->note);
+    return 0;
+}
+
+/* Writes the silence with this normalised name to the store, or deletes it there if `s` is NULL. */
+static void save(struct notify *n, const char *name, const struct silence *s)
+{
+    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
+    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", name);
+    if (s != NULL && s->token[0] != '\0')
+        snprintf(value, sizeof(value), "%" PRIu64 ":%s %s", s->until_us, s->token, s->note);
+    else if (s != NULL)
+        snprintf(value, sizeof(value), "%" PRIu64 " %s", s->until_us, s->note);
+    n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
+}
+
+/* Returns 0 for a valid service name or a pattern with '*', and otherwise an error with a message in `e`. */
+static int check_pattern(const char *service, struct err *e)
+{
+    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_*";
+    if (strchr(service, '*') == NULL)
+        return service_name_check(service, e);
+    if (strlen(service) <= SERVICE_NAME_MAX && service[strspn(service, letters)] == '\0')
+        return 0;
+    return err_set(e, ERR_BADARG, "invalid value \"%.70s\": expected a service name or a pattern, such as db-* or *",
+                   service);
+}
+
+/* Returns true if the token has half of the silences that the others have left. Only the node that receives a request
+ * tests this, because the nodes may load silences in different orders. */
+static bool is_share_full(struct notify *n, const char *token)
+{
+    struct fair_share *share = fair_get(&n->silence_shares, token, NULL);
+    bool is_full = share != NULL && fair_is_full(&n->silence_shares, share);
+    fair_put(&n->silence_shares, share);
+    return is_full;
+}
+
+int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
+{
+    int rc = check_pattern(s->service, e);
+    if (rc != 0)
+        return rc;
+    if (strlen(s->note) > SILENCE_NOTE_MAX)
+        return err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
+    char folded[SERVICE_NAME_MAX + 1];
+    struct notify_silence silence = {.service = label_fold(s->service, folded), .note = s->note, .token = s->token};
+    if (s->until_us > t->wall_us) /* A time in the past ends the silence. */
+        silence.until_us = s->until_us;
+    bool is_new = silence.until_us != 0 && find(n, folded) == NULL;
+    if (is_new && s->token != NULL && is_share_full(n, s->token))
+        return err_set(e, ERR_LIMIT, "too many alert silences: token %s has used its share of %d", s->token,
+                       SILENCES_MAX);
+    rc = apply(n, &silence, e);
+    if (rc != 0)
+        return rc;
+    save(n, folded, find(n, folded));
+    return 0;
+}
+
+int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
+                           const struct loop_time *t, struct err *e)
+{
+    const char *actor = request->client->actor;
+    struct notify_silence silence = {.service = request->service, .note = request->note != NULL ? request->note : ""};
+    uint64_t duration_ms;
+    int rc = duration_parse(request->duration, &duration_ms);
+    if (rc != 0 || duration_ms > SILENCE_MS_MAX)
+        return err_set(e, ERR_BADARG,
+                       "invalid duration \"%.32s\": expected at most a year, such as 2h; 0 ends a silence",
+                       request->duration);
+    if (!access_allows(request->client, RIGHT_ADMIN, NULL))
+        silence.token = access_name(request->client);
+    if (duration_ms == 0) {
+        rc = quota_admit_recovery(r, actor, t->now_ms, e);
+    } else {
+        silence.until_us = t->wall_us + duration_ms * 1000;
+        rc = quota_admit_change(r, actor, t->now_ms, e);
+    }
+    if (rc != 0)
+        return rc;
+    rc = notify_silence(n, &silence, t, e);
+    if (rc != 0)
+        return rc;
+    quota_count_value(r, actor, strlen(silence.note), t->now_ms);
+    if (n->callbacks.log_silence != NULL)
+        n->callbacks.log_silence(request);
+    return 0;
+}
+
+void silence_restore(struct notify *n, const char *service, const char *value, size_t len)
+{
+    char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
+    if (check_pattern(service, NULL) != 0 || len >= sizeof(text))
+        return;
+    memcpy(text, value, len);
+    if (text[0] != '\0' && !ascii_is_digit(text[0]))
+        return;
+    char *note;
+    uint64_t until_us = strtoull(text, &note, 10); /* An empty value yields 0, which removes the silence. */
+    const char *token = NULL;
+    if (*note == ':') {
+        token = note + 1;
+        note += strcspn(note, " ");
+    }
+    if (*note == ' ') {
+        *note = '\0';
+        note++;
+    }
+    if (strlen(note) > SILENCE_NOTE_MAX)
+        return;
+    const struct notify_silence silence = {
+        .service = label_fold(service, folded), .until_us = until_us, .note = note, .token = token};
+    (void)!apply(n, &silence, NULL); /* on failure, the service's alerts are merely not silenced */
+}
+
+void silences_tick(struct notify *n, const struct loop_time *t)
+{
+    LIST_FOR_EACH_SAFE (struct silence, s, &n->silences, link) {
+        if (s->until_us > t->wall_us)
+            continue;
+        if (n->is_leader)
+            save(n, s->service, NULL);
+        drop(n, s);
+    }
+}
+
+/* An alert about the server has an empty service name, which the pattern "*" matches. */
+bool silence_covers(const struct notify *n, const struct alert *alert)
+{
+    char service[SERVICE_NAME_MAX + 1];
+    snprintf(service, sizeof(service), "%.*s", (int)strcspn(alert->key, "/"), alert->key);
+    if (find(n, service) != NULL)
+        return true;
+    LIST_FOR_EACH (const struct silence, s, &n->patterns, pattern_link)
+        if (fnmatch(s->service, service, 0) == 0)
+            return true;
+    return false;
+}
+
+bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out)
+{
+    LIST_FOR_EACH (const struct silence, s, &n->silences, link) {
+        if (index == 0) {
+            *out = (struct notify_silence){.service = s->service, .until_us = s->until_us, .note = s->note};
+            return true;
+        }
+        index--;
+    }
+    return false;
+}

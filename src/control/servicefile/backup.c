@@ -1,0 +1,149 @@
+/* A backup lists each override as `rollcall ls --overrides --json` does:
+ *
+ *     {"service": "web", "id": "a", "weight": 7, "priority": 2}
+ *     {"service": "web", "answer": "balanced"}
+ *     {"host": "10.0.0.5", "reason": "kernel update"}
+ *
+ * It lists each stored token with the hash of its secret:
+ *
+ *     {"name": "shop", "hash": "9f86...", "rights": "read=* write=web"}
+ *     {"name": "old", "hash": "60303...", "revoked": true} */
+#include "control/servicefile/backup.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "model/access/access.h"
+
+/* Nodes that write at the same time can take a cluster somewhat above its limits. */
+#define BACKUP_OVERRIDES_MAX (2 * OVERRIDES_MAX)
+#define BACKUP_TOKENS_MAX    (2 * STORED_TOKENS_MAX)
+
+int backup_check_version(struct decoder *d, const struct field_value *v, void *target)
+{
+    const json_t *version = json_object_get(v->pos.value, "version");
+    if (json_integer_value(version) == BACKUP_VERSION)
+        return 0;
+    if (!json_is_integer(version))
+        return decoder_error(d, &v->pos, "expected an object with \"version\": %d; use the rollcall that wrote it",
+                             BACKUP_VERSION);
+    return decoder_error(d, &v->pos,
+                         "unknown version %lld: this rollcall reads only version %d; use the one that wrote it",
+                         (long long)json_integer_value(version), BACKUP_VERSION);
+}
+
+struct override_fields {
+    struct field_value service, id, host, weight, priority, answer, reason;
+};
+
+#define AT(member) .arg = offsetof(struct override_fields, member)
+static const struct field override_rows[] = {
+    {"service", FIELD_STRING, AT(service)},   {"id", FIELD_STRING, AT(id)},
+    {"host", FIELD_STRING, AT(host)},         {"weight", FIELD_NUMBER, AT(weight)},
+    {"priority", FIELD_NUMBER, AT(priority)}, {"answer", FIELD_STRING, AT(answer)},
+    {"reason", FIELD_STRING, AT(reason)},
+};
+static const struct field_table override_table = {"an override", override_rows, FIELD_COUNT(override_rows)};
+
+/* Decodes and validates one element of a backup's list of overrides. */
+static int read_override(struct decoder *d, const struct json_pos *p, struct override *out)
+{
+    struct override_fields f = {0};
+    int rc = fields_decode(d, p, &override_table, &f);
+    if (rc != 0)
+        return rc;
+    bool is_for_host = f.host.text != NULL && f.service.text == NULL && f.id.text == NULL;
+    bool is_for_service = f.host.text == NULL && f.service.text != NULL;
+    if (!is_for_host && !is_for_service)
+        return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
+    const struct override_request q = {
+        .weight = f.weight.text, .priority = f.priority.text, .answer = f.answer.text, .reason = f.reason.text};
+    struct err cause;
+    if (override_parse(f.service.text, is_for_host ? f.host.text : f.id.text, &q, out, &cause) != 0)
+        return decoder_error(d, p, "%s", cause.text);
+    return 0;
+}
+
+int backup_read_overrides(struct decoder *d, const struct json_pos *list, struct service_file *file)
+{
+    size_t n = json_array_size(list->value);
+    if (!json_is_array(list->value) || n > BACKUP_OVERRIDES_MAX)
+        return decoder_error(d, list, "expected a list of at most %d overrides", BACKUP_OVERRIDES_MAX);
+    file->overrides = calloc(n + 1, sizeof(*file->overrides));
+    if (file->overrides == NULL)
+        return decoder_nomem(d);
+    struct json_pos_iter iter = json_pos_iter(list);
+    for (struct json_pos p; json_pos_next(&iter, &p);) {
+        int rc = read_override(d, &p, &file->overrides[file->n_overrides]);
+        if (rc != 0)
+            return rc;
+        file->n_overrides++;
+    }
+    return 0;
+}
+
+struct token_fields {
+    struct field_value name, hash, rights, revoked;
+};
+
+static const struct field token_rows[] = {
+    {"name", FIELD_STRING, .arg = offsetof(struct token_fields, name)},
+    {"hash", FIELD_STRING, .arg = offsetof(struct token_fields, hash)},
+    {"rights", FIELD_STRING, .arg = offsetof(struct token_fields, rights)},
+    {"revoked", FIELD_FLAG, .arg = offsetof(struct token_fields, revoked)},
+};
+static const struct field_table token_table = {"a token", token_rows, FIELD_COUNT(token_rows)};
+
+static int read_rights(struct decoder *d, const struct field_value *v, struct backup_token *out)
+{
+    struct err cause;
+    bool is_admin;
+    if (strlen(v->text) > TOKEN_RIGHTS_MAX)
+        return decoder_error(d, &v->pos, "more than %d bytes", TOKEN_RIGHTS_MAX);
+    int rc = access_rights_check(v->text, &is_admin, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc != 0)
+        return decoder_error(d, &v->pos, "%s", cause.text);
+    strcpy(out->rights, v->text);
+    return 0;
+}
+
+/* Decodes and validates one element of a backup's list of tokens into `out`, which is zeroed. */
+static int read_token(struct decoder *d, const struct json_pos *p, struct backup_token *out)
+{
+    struct token_fields f = {0};
+    struct err cause;
+    int rc = fields_decode(d, p, &token_table, &f);
+    if (rc != 0)
+        return rc;
+    bool is_revoked = f.revoked.text != NULL;
+    bool has_rights = f.rights.text != NULL;
+    if (f.name.text == NULL || f.hash.text == NULL || is_revoked == has_rights)
+        return decoder_error(d, p, "expected \"name\", \"hash\", and either \"rights\" or \"revoked\": true");
+    if (token_name_check(f.name.text, &cause) != 0)
+        return decoder_error(d, &f.name.pos, "%s", cause.text);
+    if (!token_hash_is_valid(f.hash.text, strlen(f.hash.text)))
+        return decoder_error(d, &f.hash.pos, "expected %d lower-case hexadecimal digits", TOKEN_HASH_LEN);
+    strcpy(out->name, f.name.text);
+    strcpy(out->hash, f.hash.text);
+    return is_revoked ? 0 : read_rights(d, &f.rights, out);
+}
+
+int backup_read_tokens(struct decoder *d, const struct json_pos *list, struct service_file *file)
+{
+    size_t n = json_array_size(list->value);
+    if (!json_is_array(list->value) || n > BACKUP_TOKENS_MAX)
+        return decoder_error(d, list, "expected a list of at most %d tokens", BACKUP_TOKENS_MAX);
+    file->tokens = calloc(n + 1, sizeof(*file->tokens));
+    if (file->tokens == NULL)
+        return decoder_nomem(d);
+    struct json_pos_iter iter = json_pos_iter(list);
+    for (struct json_pos p; json_pos_next(&iter, &p);) {
+        int rc = read_token(d, &p, &file->tokens[file->n_tokens]);
+        if (rc != 0)
+            return rc;
+        file->n_tokens++;
+    }
+    return 0;
+}

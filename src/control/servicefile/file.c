@@ -1,0 +1,766 @@
+/* The top-level forms of a service file, and the rules that apply to definitions in files: required fields, leases
+ * and unique instances. definition.c decodes each definition, in strict mode. */
+#include "control/servicefile/file.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/hash.h"
+#include "base/must.h"
+#include "control/servicefile/backup.h"
+#include "control/servicefile/definition.h"
+
+#define ENDPOINT_ADDRESS_MIN 3 /* characters before the colon of "ADDRESS:PORT" */
+
+struct service_reader {
+    struct decoder decoder;
+    const struct service_file_options *options;
+    struct service_file *file;
+    size_t cap; /* capacity of file->items */
+    bool has_warned_remove;
+    /* The top-level checks. They have their own decoder, because the other one frees its strings after each service. */
+    struct decoder check_decoder;
+    struct definition top;
+};
+
+/* ── commands ── */
+
+/* The decoder's add_command. Adds a copy of `args` to the file in d->command_arg. */
+static int add_command(struct decoder *d, const json_t *args, const char **name)
+{
+    struct service_file *file = d->command_arg;
+    size_t n = json_array_size(args);
+    size_t text_size = 0;
+    for (size_t i = 0; i < n; i++)
+        text_size += json_string_length(json_array_get(args, i)) + 1;
+    struct service_command *c = calloc(1, sizeof(*c) + (n + 1) * sizeof(*c->argv) + text_size);
+    if (c == NULL)
+        return decoder_nomem(d);
+    char *text = (char *)&c->argv[n + 1];
+    for (size_t i = 0; i < n; i++) {
+        c->argv[i] = strcpy(text, json_string_value(json_array_get(args, i)));
+        text += strlen(text) + 1;
+    }
+    snprintf(c->name, sizeof(c->name), "args.%016" PRIx64, hash_bytes(c->argv[0], text_size, 0));
+    c->next = file->commands;
+    file->commands = c;
+    *name = c->name;
+    return 0;
+}
+
+const struct service_command *service_file_command(const struct service_file *f, const struct check_spec *check)
+{
+    if (check->type != CHECK_SCRIPT)
+        return NULL;
+    const struct service_command *c = f->commands;
+    while (c != NULL && strcmp(c->name, check->script) != 0)
+        c = c->next;
+    return c;
+}
+
+/* ── one instance ── */
+
+/* Validates `in`, and reports any error at source position `p`. */
+static int validate_at(struct service_reader *r, const struct spec_input *in, const struct json_pos *p)
+{
+    struct instance_spec *spec;
+    struct err cause;
+    int rc = spec_new(in, r->options->limits, &spec, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(&r->decoder);
+    if (rc != 0)
+        return json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
+    spec_unref(spec);
+    return 0;
+}
+
+/* Returns the position for a message about an item. An item that the decoder added has none, and uses the port's. */
+static const struct json_pos *position_of(const struct definition *def, const struct definition_item *item)
+{
+    if (item->pos.value == NULL)
+        return &def->port.pos;
+    return &item->pos;
+}
+
+/* Reports why spec_new has rejected the definition, at the source position of the invalid value. spec_new does not say
+ * which value that is, so this adds one at a time until validation fails. Always returns an error. */
+static int locate_error(struct service_reader *r, const struct definition *def, uint32_t lease_ms)
+{
+    struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
+    struct attribute_lists lists;
+    int rc = definition_lists(&r->decoder, def, &lists);
+    if (rc != 0)
+        return rc;
+    rc = validate_at(r, &in, &def->address.pos);
+    if (rc != 0)
+        return rc;
+    in.port = def->port.text;
+    rc = validate_at(r, &in, &def->port.pos);
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        for (const struct definition_item *item = def->first[id]; rc == 0 && item != NULL; item = item->next) {
+            attribute_add(&in, &lists, id, item->key, item->value);
+            rc = validate_at(r, &in, position_of(def, item));
+        }
+    must(rc != 0);
+    return rc;
+}
+
+/* Returns an ID such as "myhost-80", which is stored in `out`. Unlike one that is derived from the default address, it
+ * stays the same when that changes, so the instance keeps its drain and its overrides. */
+static const char *id_on_host(const char *host_name, const char *port, char out[INSTANCE_ID_MAX + 1])
+{
+    char text[ADDRESS_TEXT_MAX + sizeof("-65535")];
+    snprintf(text, sizeof(text), "%.*s-%s", ADDRESS_TEXT_MAX, host_name, port);
+    if (instance_id_check(text, NULL) != 0)
+        return instance_id_derive(text, out);
+    return strcpy(out, text);
+}
+
+/* Applies the defaults of the file's options to the definition at `p`, and builds its spec. */
+static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
+                      struct instance_spec **out)
+{
+    struct decoder *d = &r->decoder;
+    struct spec_input in;
+    struct err cause;
+    char id[INSTANCE_ID_MAX + 1];
+    bool has_default_address = def->address.text == NULL;
+    if (has_default_address)
+        def->address = (struct field_value){.pos = *p, .text = r->options->address};
+    if (def->address.text == NULL)
+        return json_pos_error(&d->text, p, ERR_NOTFOUND, "\"address\" is missing; add it, or set a default with %s",
+                              r->options->address_option);
+    if (def->port.text == NULL)
+        return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
+    if (def->lease.ms > UINT32_MAX)
+        return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
+    int rc = definition_input(d, def, &in);
+    if (rc != 0)
+        return rc;
+    if (has_default_address && in.id == NULL && r->options->host_name != NULL)
+        in.id = id_on_host(r->options->host_name, in.port, id);
+    if (in.author == NULL)
+        in.author = r->options->author;
+    if (r->options->allows_leases && def->lease.text != NULL)
+        in.lease_ms = (uint32_t)def->lease.ms;
+    else if (r->options->allows_leases)
+        in.lease_ms = r->options->lease_default_ms;
+    rc = spec_new(&in, r->options->limits, out, &cause);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc != 0)
+        return locate_error(r, def, in.lease_ms);
+    return 0;
+}
+
+#define STAYS_REGISTERED "an instance stays registered as long as its file defines it"
+
+/* Warns about the fields that have no effect in the services directory. */
+static void warn_static(struct service_reader *r, const struct definition *def, const struct instance_spec *spec)
+{
+    struct json_source *text = &r->decoder.text;
+    if (def->lease.text != NULL)
+        json_pos_warn(text, &def->lease.pos, "ignored: " STAYS_REGISTERED);
+    if (def->draining.text != NULL)
+        json_pos_warn(text, &def->draining.pos, "ignored: use DRAIN to drain an instance defined in a service file");
+    const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
+    for (size_t i = 0; !r->has_warned_remove && i < spec->n_checks; i++, check = check->next) {
+        r->has_warned_remove = spec->more->checks[i].remove_ms != 0;
+        if (r->has_warned_remove)
+            json_pos_warn(text, position_of(def, check),
+                          "automatic removal (deregister_critical_service_after) is ignored: " STAYS_REGISTERED);
+    }
+}
+
+/* Builds the spec of the definition at `p`, and appends it to the file's items. `service` must be a valid name. On
+ * success, this resets the decoder's arena, which invalidates `def`. */
+static int add_instance(struct service_reader *r, const struct json_pos *p, const char *service, struct definition *def)
+{
+    struct service_file_item *items = array_reserve(r->file->items, sizeof(*items), r->file->n, &r->cap, 16);
+    if (items == NULL)
+        return decoder_nomem(&r->decoder);
+    r->file->items = items;
+    struct service_file_item *item = &r->file->items[r->file->n];
+    int rc = build_spec(r, p, def, &item->spec);
+    if (rc != 0)
+        return rc;
+    r->file->n++;
+    item->line = json_pos_line(&r->decoder.text, p);
+    item->is_draining = def->draining.text != NULL && r->options->allows_leases;
+    memcpy(item->service, service, strlen(service) + 1);
+    if (!r->options->allows_leases)
+        warn_static(r, def, item->spec);
+    arena_reset(&r->decoder.arena, 0);
+    return 0;
+}
+
+/* ── Consul's IDs and top-level checks ── */
+
+/* Decodes a top-level check into r->top, where it waits for its service. A skipped check has no spec. */
+static int read_top_check(struct service_reader *r, const struct json_pos *p)
+{
+    struct decoder *d = &r->check_decoder;
+    struct definition_check c = {.spec = NULL};
+    if (!json_is_object(p->value))
+        return decoder_error(d, p, "expected an object with \"service_id\"");
+    const json_t *service_id = field_member(p, "service_id");
+    if (service_id == NULL) {
+        json_pos_warn(&d->text, p, "this node check is ignored; add \"service_id\", or move the check into a service");
+        return 0;
+    }
+    if (!json_is_string(service_id))
+        return decoder_error(d, p, "\"service_id\" must be a string");
+    if (!definition_skips_check(d, p)) {
+        int rc = definition_decode_check(d, p, &c);
+        if (rc != 0)
+            return rc;
+        if (c.id == NULL)
+            c.id = c.name;
+        if (c.id == NULL)
+            return decoder_error(d, p, "\"id\" or \"name\" is missing");
+    }
+    c.service_id = json_string_value(service_id);
+    int rc = definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec);
+    if (rc != 0)
+        return rc;
+    r->top.last[ATTRIBUTE_CHECK]->check = c;
+    r->top.last[ATTRIBUTE_CHECK]->pos = (struct json_pos){.value = p->value, .at = p->at};
+    return 0;
+}
+
+/* Reads the top-level key "check" or "checks". Either may hold one check or a list. */
+static int read_top_checks(struct decoder *d, const struct field_value *v, void *reader)
+{
+    if (json_pos_is_empty(&v->pos))
+        return 0;
+    if (!json_is_array(v->pos.value))
+        return read_top_check(reader, &v->pos);
+    struct json_pos_iter checks = json_pos_iter(&v->pos);
+    for (struct json_pos p; json_pos_next(&checks, &p);) {
+        int rc = read_top_check(reader, &p);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Moves the top-level checks of a service into its definition. */
+static int take_top_checks(struct service_reader *r, struct definition *def, const char *service_id)
+{
+    struct definition_item **link = &r->top.first[ATTRIBUTE_CHECK];
+    while (*link != NULL) {
+        struct definition_item *item = *link;
+        if (strcmp(item->check.service_id, service_id) != 0) {
+            link = &item->next;
+            continue;
+        }
+        *link = item->next;
+        if (item->check.spec == NULL) {
+            def->has_skipped_check = true;
+            continue;
+        }
+        int rc = definition_name_checks(&r->decoder, def, service_id); /* The new check may replace one by its ID. */
+        if (rc != 0)
+            return rc;
+        rc = definition_put_check(&r->decoder, def, &item->check);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Adds a TCP check of the port if all checks were skipped, because a dead instance would otherwise be served. */
+static int replace_skipped_checks(struct decoder *d, struct definition *def)
+{
+    bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
+    if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port)
+        return 0;
+    return definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
+}
+
+/* Notes that the file has a service to which the checks of other files can refer. */
+static int keep_service_id(struct service_reader *r, const char *service_id)
+{
+    struct service_file_parts *parts = &r->file->parts;
+    if (!r->options->keeps_parts)
+        return 0;
+    if (parts->service_ids == NULL)
+        parts->service_ids = json_object();
+    if (json_object_set_new(parts->service_ids, service_id, json_null()) != 0)
+        return decoder_nomem(&r->decoder);
+    return 0;
+}
+
+/* Keeps the top-level checks that no service has taken. They are validated now, so that an error counts against their
+ * own file, which then keeps its last valid contents. */
+static int keep_loose_checks(struct service_reader *r)
+{
+    struct loose_check **link = &r->file->parts.loose_checks;
+    for (struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next) {
+        const struct spec_input in = {
+            .address = "192.0.2.1", .port = "1", .author = AUTHOR_ADMIN, .checks = &item->value, .n_checks = 1};
+        int rc = 0;
+        if (item->value != NULL)
+            rc = validate_at(r, &in, &item->pos);
+        if (rc != 0)
+            return rc;
+        struct loose_check *c = malloc(sizeof(*c));
+        if (c == NULL)
+            return decoder_nomem(&r->decoder);
+        *c = (struct loose_check){.value = json_incref(item->pos.value),
+                                  .service_id = item->check.service_id,
+                                  .line = json_pos_line(&r->decoder.text, &item->pos)};
+        *link = c;
+        link = &c->next;
+    }
+    return 0;
+}
+
+static void warn_of_loose_checks(struct service_reader *r)
+{
+    for (const struct definition_item *item = r->top.first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+        json_pos_warn(&r->decoder.text, &item->pos,
+                      "this check is ignored: the file has no service with the ID \"%.48s\"; move the check to the "
+                      "file of its service, or give the directory to `rollcall agent`",
+                      item->check.service_id);
+}
+
+/* Returns whether a TTL check is written in Consul's form, so that its heartbeats will refer to it by its CheckID. */
+static bool has_consul_ttl_check(const struct definition *def)
+{
+    for (const struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
+        if (!json_is_string(item->pos.value) && strncmp(item->value, "ttl ", strlen("ttl ")) == 0)
+            return true;
+    return false;
+}
+
+/* Adds the service's top-level checks to its definition, and the metadata for its ServiceID and CheckIDs. A ServiceID
+ * that is not a valid instance ID is replaced with a derived one. To save memory, it is stored only in that case, or if
+ * the heartbeats of a TTL check refer to it. */
+static int add_consul_ids(struct service_reader *r, struct definition *def)
+{
+    struct decoder *d = &r->decoder;
+    struct definition_item *id = def->first[ATTRIBUTE_ID];
+    const char *service_id = id != NULL ? id->value : def->name.text;
+    bool needs_derived_id = id != NULL && instance_id_check(service_id, NULL) != 0;
+    if (needs_derived_id) {
+        char label[INSTANCE_ID_MAX + 1];
+        int rc = decoder_copy(d, instance_id_derive(service_id, label), &id->value);
+        if (rc != 0)
+            return rc;
+    }
+    int rc = keep_service_id(r, service_id);
+    if (rc == 0)
+        rc = take_top_checks(r, def, service_id);
+    if (rc == 0)
+        rc = replace_skipped_checks(d, def);
+    if (rc != 0)
+        return rc;
+    if (!needs_derived_id && !has_consul_ttl_check(def))
+        return definition_describe_checks(d, def, NULL);
+    rc = definition_name_checks(d, def, service_id);
+    if (rc != 0)
+        return rc;
+    rc = definition_add_meta(d, def, META_ID, "", service_id);
+    if (rc != 0)
+        return rc;
+    return definition_describe_checks(d, def, service_id);
+}
+
+/* ── top-level forms ── */
+
+static int validate_name(struct decoder *d, const struct json_pos *p, const char *name)
+{
+    struct err cause;
+    int rc = service_name_check(name, &cause);
+    if (rc != 0)
+        return json_pos_error(&d->text, p, rc, "%s", cause.text);
+    return 0;
+}
+
+/* Reads one of Consul's service definitions, and adds it to the file as an instance. Its port defaults to 0. */
+static int read_service(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct definition def = {.n_items = 0};
+    if (!json_is_object(v->pos.value))
+        return decoder_error(d, &v->pos, "expected an object; use \"services\" for a list");
+    int rc = definition_decode(d, &v->pos, &def);
+    if (rc != 0)
+        return rc;
+    if (def.name.text == NULL)
+        return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
+    rc = validate_name(d, &def.name.pos, def.name.text);
+    if (rc != 0)
+        return rc;
+    if (def.port.text == NULL)
+        def.port = (struct field_value){.pos = v->pos, .text = "0"};
+    rc = add_consul_ids(reader, &def);
+    if (rc != 0)
+        return rc;
+    return add_instance(reader, &v->pos, def.name.text, &def);
+}
+
+/* Finds the address in "ADDRESS:PORT" or "[IPv6]:PORT", given its last colon. Returns false if it is neither. */
+static bool find_address(const char *text, const char *colon, const char **address, size_t *address_len)
+{
+    size_t len = (size_t)(colon - text);
+    if (len < ENDPOINT_ADDRESS_MIN)
+        return false;
+    bool has_closing_bracket = text[len - 1] == ']';
+    if (text[0] == '[') {
+        *address = text + 1;
+        *address_len = len - 2;
+        return has_closing_bracket;
+    }
+    *address = text;
+    *address_len = len;
+    return !has_closing_bracket && memchr(text, ':', len) == NULL;
+}
+
+/* Decodes an instance that is written as "ADDRESS:PORT". */
+static int decode_endpoint(struct decoder *d, const struct json_pos *p, struct definition *def)
+{
+    if (!json_is_string(p->value))
+        return decoder_error(d, p, "expected \"ADDRESS:PORT\" or an object");
+    const char *text = json_string_value(p->value);
+    const char *colon = strrchr(text, ':');
+    const char *address = NULL;
+    size_t address_len = 0;
+    bool is_valid = false;
+    if (colon != NULL)
+        is_valid = find_address(text, colon, &address, &address_len);
+    if (!is_valid)
+        return decoder_error(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
+    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, address, address_len)};
+    if (def->address.text == NULL)
+        return decoder_nomem(d);
+    def->port = (struct field_value){.pos = *p, .text = colon + 1};
+    return 0;
+}
+
+/* Reads one element of a service's list of instances: an object or an endpoint. */
+static int read_listed_instance(struct service_reader *r, const struct json_pos *p, const char *service)
+{
+    struct decoder *d = &r->decoder;
+    struct definition def = {.n_items = 0};
+    int rc;
+    if (json_is_object(p->value))
+        rc = definition_decode(d, p, &def);
+    else
+        rc = decode_endpoint(d, p, &def);
+    if (rc != 0)
+        return rc;
+    if (def.name.text != NULL)
+        return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
+    rc = replace_skipped_checks(d, &def);
+    if (rc == 0)
+        rc = definition_describe_checks(d, &def, NULL);
+    if (rc != 0)
+        return rc;
+    return add_instance(r, p, service, &def);
+}
+
+/* Reads "NAME": [INSTANCE, ...]. */
+static int read_named(struct decoder *d, const struct json_pos *p, struct service_reader *r)
+{
+    int rc = validate_name(d, p, p->key);
+    if (rc != 0)
+        return rc;
+    if (!json_is_array(p->value))
+        return decoder_error(d, p, "expected a list of instances, such as [\"10.0.0.5:8080\"]");
+    struct json_pos_iter instances = json_pos_iter(p);
+    for (struct json_pos one; json_pos_next(&instances, &one);) {
+        rc = read_listed_instance(r, &one, p->key);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Reads "services", which is a list of Consul's definitions or maps service names to instances. */
+static int read_services(struct decoder *d, const struct field_value *v, void *reader)
+{
+    bool is_map = json_is_object(v->pos.value);
+    if (!is_map && !json_is_array(v->pos.value))
+        return decoder_error(d, &v->pos, "expected a list of services, or {\"NAME\": [instances]}");
+    struct json_pos_iter services = json_pos_iter(&v->pos);
+    for (struct field_value one = *v; json_pos_next(&services, &one.pos);) {
+        int rc;
+        if (is_map)
+            rc = read_named(d, &one.pos, reader);
+        else
+            rc = read_service(d, &one, reader);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Reads "service". Converters from HCL write that block as a list of one, which Consul accepts. */
+static int read_service_block(struct decoder *d, const struct field_value *v, void *reader)
+{
+    if (json_array_size(v->pos.value) == 1)
+        return read_services(d, v, reader);
+    return read_service(d, v, reader);
+}
+
+/* A field callback that accepts any value and stores nothing. */
+static int skip_field(struct decoder *d, const struct field_value *v, void *reader)
+{
+    return 0;
+}
+
+/* Copies a string to the member of the file's backup metadata at offset v->field->arg. */
+static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (strlen(v->text) >= BACKUP_TEXT_MAX)
+        return decoder_error(d, &v->pos, "more than %d bytes", BACKUP_TEXT_MAX - 1);
+    memcpy((char *)&r->file->backup + v->field->arg, v->text, strlen(v->text) + 1);
+    return 0;
+}
+
+/* Reads the "overrides" of a backup. If the options do not allow overrides, it only warns. */
+static int read_overrides(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (r->options->allows_overrides)
+        return backup_read_overrides(d, &v->pos, r->file);
+    json_pos_warn(&d->text, &v->pos, "a service file cannot set overrides; use `rollcall restore`");
+    return 0;
+}
+
+static int read_tokens(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (r->options->is_restore)
+        return backup_read_tokens(d, &v->pos, r->file);
+    json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores tokens");
+    return 0;
+}
+
+static int read_settings(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct service_reader *r = reader;
+    if (!r->options->is_restore) {
+        json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores shared settings");
+        return 0;
+    }
+    r->file->settings = strdup(v->text);
+    return r->file->settings != NULL ? 0 : decoder_nomem(d);
+}
+
+static const struct field backup_rows[] = {
+    {"version", FIELD_ANY, .store = skip_field}, /* read_root has checked it. */
+    {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
+    {"time", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, time)},
+};
+static const struct field_table backup_table = {"a backup", backup_rows, FIELD_COUNT(backup_rows)};
+
+static const struct field file_rows[] = {
+    {"service", FIELD_ANY, .store = read_service_block},
+    {"services", FIELD_ANY, .store = read_services},
+    {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"version\": 1, \"registry\": ID, \"time\": TIME}"},
+    {"overrides", FIELD_ANY, .store = read_overrides},
+    {"tokens", FIELD_ANY, .store = read_tokens},
+    {"settings", FIELD_STRING, .store = read_settings},
+};
+static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
+
+static const struct field top_check_rows[] = {
+    {"backup", FIELD_ANY, .store = backup_check_version},
+    {"check", FIELD_ANY, .store = read_top_checks},
+    {"checks", FIELD_ANY, .store = read_top_checks},
+};
+static const struct field_table top_check_table = {"a service file", top_check_rows, FIELD_COUNT(top_check_rows)};
+
+/* Returns whether `p` is a member of the root object. As a skips_unknown callback, it tolerates any key there. */
+static bool is_top_level(struct decoder *d, const struct json_pos *p)
+{
+    return p->up->up == NULL;
+}
+
+/* Returns whether an unknown key is tolerated, which only top-level keys are: "check" and "checks", which read_root has
+ * already read, and with a warning the settings of a Consul agent. Those are recognized by their first word, because a
+ * mistyped "services" must remain an error. */
+static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
+{
+    static const char words[] =
+        " acl addresses advertise alt atlas audit auto autopilot bind bootstrap ca cache cert check client cloud "
+        "config connect data datacenter default disable discard discovery dns dogstatsd domain enable encrypt "
+        "experiments gossip http key leave license limits locality log max node non partition peering performance "
+        "pid ports primary protocol raft read reconnect recursor recursors rejoin reporting retry rpc segment "
+        "segments serf server session skip snapshot start statsd statsite syslog tagged telemetry tls translate ui "
+        "unix use verify watches xds ";
+    char word[32];
+    snprintf(word, sizeof(word), " %.*s ", (int)strcspn(p->key, "_"), p->key);
+    if (!is_top_level(d, p))
+        return false;
+    if (field_key_equals(p->key, "check") || field_key_equals(p->key, "checks"))
+        return true;
+    if (strstr(words, word) == NULL)
+        return false;
+    json_pos_warn(&d->text, p, "this setting of the Consul agent is ignored; see rollcalld.conf(5)");
+    return true;
+}
+
+/* Reads the whole file in two passes. The first reads the top-level checks, because they may follow their services, and
+ * checks a backup's version, on which everything else depends. */
+static int read_root(struct service_reader *r, const struct json_pos *root)
+{
+    if (r->options->allows_commands) {
+        r->decoder.add_command = add_command;
+        r->decoder.command_arg = r->file;
+    }
+    r->check_decoder = r->decoder;
+    r->check_decoder.skips_unknown = is_top_level;
+    r->decoder.skips_unknown = skips_agent_setting;
+    int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
+    const json_t *outside = r->options->outside_checks;
+    for (size_t i = 0; rc == 0 && i < json_array_size(outside); i++)
+        rc = read_top_check(r, &(struct json_pos){.value = json_array_get(outside, i)});
+    if (rc == 0)
+        rc = fields_decode(&r->decoder, root, &file_table, r);
+    if (rc == 0 && r->options->keeps_parts)
+        rc = keep_loose_checks(r);
+    else if (rc == 0)
+        warn_of_loose_checks(r);
+    arena_fini(&r->check_decoder.arena);
+    return rc;
+}
+
+/* ── whole file ── */
+
+int service_file_compare(const struct service_file_item *a, const struct service_file_item *b)
+{
+    char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
+    int rc = strcmp(label_fold(a->service, x), label_fold(b->service, y));
+    if (rc != 0)
+        return rc;
+    return strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
+}
+
+/* Orders pointers to items like service_file_compare, and equal instances by their position in the file. */
+static int compare_pointers(const void *a, const void *b)
+{
+    const struct service_file_item *x = *(const struct service_file_item *const *)a;
+    const struct service_file_item *y = *(const struct service_file_item *const *)b;
+    int rc = service_file_compare(x, y);
+    if (rc != 0)
+        return rc;
+    return (x > y) - (x < y);
+}
+
+/* Returns ERR_BADARG if the file defines an instance twice, or ERR_NOMEM. The order of the items does not change. */
+static int reject_duplicates(struct service_reader *r)
+{
+    size_t n = r->file->n;
+    const struct service_file_item **sorted =
+        arena_zalloc(&r->decoder.arena, (n + 1) * sizeof(struct service_file_item *));
+    if (sorted == NULL)
+        return decoder_nomem(&r->decoder);
+    for (size_t i = 0; i < n; i++)
+        sorted[i] = &r->file->items[i];
+    qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);
+    for (size_t i = 1; i < n; i++)
+        if (service_file_compare(sorted[i - 1], sorted[i]) == 0)
+            return err_set(r->decoder.text.err, ERR_BADARG,
+                           "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
+                           r->decoder.text.label, sorted[i]->line, sorted[i]->spec->id, sorted[i]->service,
+                           sorted[i - 1]->line);
+    return 0;
+}
+
+/* Completes the file's parts. Only Consul's definitions can receive checks, so other files need no copy of the text. */
+static int keep_text(struct service_reader *r, size_t len)
+{
+    struct service_file_parts *parts = &r->file->parts;
+    parts->has_commands = r->file->commands != NULL;
+    parts->label = strdup(r->options->label);
+    if (parts->label == NULL)
+        return decoder_nomem(&r->decoder);
+    if (parts->service_ids == NULL)
+        return 0;
+    parts->len = len;
+    parts->text = strndup(r->decoder.text.text, len);
+    if (parts->text == NULL)
+        return decoder_nomem(&r->decoder);
+    return 0;
+}
+
+/* Returns 0 after a warning, or ERR_BADARG. Consul's directory usually has consul.hcl, without any service. */
+static int report_hcl(const struct service_file_options *o, struct buf *warnings, struct err *e)
+{
+    struct err problem;
+    (void)err_set(&problem, ERR_BADARG,
+                  "%.100s: HCL is not supported, so this file registers nothing; rewrite any services in it as JSON "
+                  "(see rollcall-services(5))",
+                  o->label);
+    if (o->rejects_hcl)
+        return err_set(e, ERR_BADARG, "%s", problem.text);
+    if (warnings != NULL)
+        buf_printf(warnings, "%s\n", problem.text);
+    return 0;
+}
+
+int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
+                       struct buf *warnings, struct err *e)
+{
+    struct service_reader r = {
+        .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
+    struct json_pos root;
+    *out = (struct service_file){.n = 0};
+    size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
+    if (len > size_max)
+        return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
+    const char *extension = strrchr(o->label, '.');
+    if (extension != NULL && strcmp(extension, ".hcl") == 0)
+        return report_hcl(o, warnings, e);
+    int rc = json_source_parse(&r.decoder.text, len, &root);
+    if (rc != 0)
+        return rc;
+    rc = read_root(&r, &root);
+    if (rc == 0)
+        rc = reject_duplicates(&r);
+    if (rc == 0 && o->keeps_parts)
+        rc = keep_text(&r, len);
+    if (rc != 0)
+        service_file_fini(out);
+    arena_fini(&r.decoder.arena);
+    json_source_fini(&r.decoder.text);
+    return rc;
+}
+
+static void parts_fini(struct service_file_parts *parts)
+{
+    while (parts->loose_checks != NULL) {
+        struct loose_check *next = parts->loose_checks->next;
+        json_decref(parts->loose_checks->value);
+        free(parts->loose_checks);
+        parts->loose_checks = next;
+    }
+    json_decref(parts->service_ids);
+    json_decref(parts->outside_checks);
+    free(parts->label);
+    free(parts->text);
+}
+
+void service_file_fini(struct service_file *f)
+{
+    parts_fini(&f->parts);
+    for (size_t i = 0; i < f->n; i++)
+        spec_unref(f->items[i].spec);
+    while (f->commands != NULL) {
+        struct service_command *next = f->commands->next;
+        free(f->commands);
+        f->commands = next;
+    }
+    free(f->items);
+    free(f->overrides);
+    free(f->tokens);
+    free(f->settings);
+    *f = (struct service_file){.n = 0};
+}

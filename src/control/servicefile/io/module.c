@@ -1,0 +1,577 @@
+/* Synchronises the registry with the directory of service files.
+ *
+ * After any change, all files are read. Those whose contents changed are parsed and compared with the instances already
+ * applied. If the files are large, a thread does that, and the control thread applies the differences in steps:
+ *
+ *     STAGE_IDLE ──► STAGE_PLAN (thread) ──► STAGE_STEP (once per iteration) ──► STAGE_FINISH (thread) ──► STAGE_IDLE
+ *
+ * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
+ * directory cannot be listed, nothing changes. If memory runs out, the scan is retried after a few seconds. */
+#include "control/servicefile/io/module.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/hash.h"
+#include "base/log.h"
+#include "control/core/core.h"
+#include "control/servicefile/io/watch.h"
+#include "control/store/options.h"
+#include "platform/sys/thread.h"
+
+enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
+
+struct services {
+    struct servicefile_module_deps deps; /* for `rollcalld -t`, without loop, main_loop and core */
+    const struct config *config;         /* NULL if the module is disabled */
+    struct services_watch *watch;
+    struct static_set *set;
+    struct effects effects;
+    void (*report)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
+    unsigned n_errors;                /* number of errors reported */
+    bool has_dir;
+    char dir_id[SERVICES_DIR_ID_SIZE]; /* of the directory that the last completed scan has read */
+    struct static_counts counts;       /* as of the last completed scan */
+    bool is_due, is_reload_due;        /* another scan must follow the current one */
+
+    /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
+    enum scan_stage stage;
+    char *dir, address[ADDRESS_TEXT_MAX];
+    bool is_forced, is_large;
+    int rc;
+    pthread_t thread; /* While has_thread is set, it owns `set`, `rc`, `has_dir` and `n_errors`. */
+    bool has_thread;
+    atomic_bool is_thread_done;
+};
+
+/* State of one scan of the directory. */
+struct dir_scan {
+    struct services *v;
+    char **names; /* owned, sorted names of the files found */
+    size_t n_names, cap_names;
+};
+
+/* ── reporting ── */
+
+/* Reports an error. `impact` explains to the operator which definitions remain in effect. */
+static void report_error(struct services *v, const char *text, const char *impact)
+{
+    v->n_errors++;
+    if (v->report != NULL)
+        v->report(text);
+    else
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", text, "impact", impact, NULL);
+}
+
+static void report_file_error(struct services *v, const char *name, const char *text)
+{
+    if (static_set_has_effect(v->set, name))
+        report_error(v, text, "the file's last valid contents remain in effect");
+    else
+        report_error(v, text, "the file is ignored");
+}
+
+static void log_file(const char *status, const char *name, size_t n)
+{
+    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", status, "instances", LOG_NUM((long long)n), NULL);
+}
+
+/* Logs each line of `warnings`, modifying the buffer in the process. */
+static void log_warnings(struct buf *warnings)
+{
+    char *rest = NULL;
+    buf_putc(warnings, '\0');
+    if (warnings->failed)
+        return; /* out of memory: drop the warnings */
+    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+        log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
+}
+
+/* ── one file ── */
+
+/* Files are parsed on behalf of an administrator. An instance without an address gets this host's default address. */
+static struct service_file_options options_for(const struct services *v, const char *name)
+{
+    return (struct service_file_options){
+        .label = name,
+        .limits = &spec_default_limits,
+        .address = v->address,
+        .host_name = v->deps.host_name,
+        .author = AUTHOR_ADMIN,
+        .allows_commands = true,
+        .keeps_parts = true,
+    };
+}
+
+static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
+                 struct buf *warnings, struct err *e)
+{
+    const struct service_file_options o = options_for(v, name);
+    int rc = service_file_parse(text, len, &o, out, warnings, e);
+    if (out->commands != NULL)
+        buf_printf(warnings, "%s: the server ignores this file, because only `rollcall agent` runs checks with args\n",
+                   name);
+    return rc;
+}
+
+/* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
+ * ERR_NOMEM. */
+static int load_file(struct dir_scan *r, const char *name, const char *text, size_t len, uint64_t hash)
+{
+    struct services *v = r->v;
+    bool is_unchanged = static_set_is_unchanged(v->set, name, hash);
+    struct service_file content;
+    struct buf warnings;
+    struct err e;
+    if (is_unchanged && !v->is_forced)
+        return 0;
+    buf_init(&warnings, 0);
+    int rc = parse(v, name, text, len, &content, &warnings, &e);
+    if (rc == 0) {
+        bool is_new;
+        rc = static_set_put(v->set, name, hash, &content, &is_new);
+        if (rc == 0 && is_new)
+            log_file("loaded", name, static_set_n_defined(v->set, name));
+        else if (rc == 0 && !is_unchanged)
+            log_file("changed", name, static_set_n_defined(v->set, name));
+        log_warnings(&warnings);
+    } else if (rc != ERR_NOMEM) {
+        report_file_error(v, name, e.text);
+        rc = static_set_invalidate(v->set, name, hash);
+    }
+    buf_fini(&warnings);
+    return rc;
+}
+
+static int add_name(struct dir_scan *r, const char *name)
+{
+    char **names = array_reserve(r->names, sizeof(*names), r->n_names, &r->cap_names, 16);
+    if (names == NULL)
+        return ERR_NOMEM;
+    r->names = names;
+    r->names[r->n_names] = strdup(name);
+    if (r->names[r->n_names] == NULL)
+        return ERR_NOMEM;
+    r->n_names++;
+    return 0;
+}
+
+/* Called for each file of the directory. Notes its name and loads it. An unreadable file (`text` is NULL) keeps its
+ * last valid contents, and its error is reported if it is new or the scan is forced. Returns 0 or ERR_NOMEM. */
+static int on_file(void *arg, const struct services_file *f)
+{
+    struct dir_scan *r = arg;
+    const char *name = f->name;
+    const struct err *error = &f->error;
+    int rc = add_name(r, name);
+    if (rc != 0)
+        return rc;
+    if (f->text != NULL)
+        return load_file(r, name, f->text, f->len, hash_bytes(f->text, f->len, 0));
+    uint64_t hash = hash_bytes(error->text, strlen(error->text), 1); /* hash the error so that a new one is logged */
+    if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
+        report_file_error(r->v, name, error->text);
+    return static_set_invalidate(r->v->set, name, hash);
+}
+
+/* ── directory scan ── */
+
+static int compare_names(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+/* Returns whether the scan `arg` has found a file with this name. */
+static bool has_name(void *arg, const char *name)
+{
+    const struct dir_scan *r = arg;
+    return r->n_names > 0 && bsearch(&name, r->names, r->n_names, sizeof(*r->names), compare_names) != NULL;
+}
+
+static void on_file_removed(void *arg, const char *name)
+{
+    log_file("removed", name, 0);
+}
+
+/* Records whether the directory exists. A missing one is logged as a warning if it existed before, and otherwise only
+ * at startup or on a reload (`is_forced`). */
+static void record_dir_presence(struct services *v, bool exists, bool is_forced)
+{
+    const char *path = v->dir;
+    bool is_missing = path != NULL && !exists;
+    if (is_missing && (v->has_dir || is_forced)) {
+        log_event(v->has_dir ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
+                  "the directory does not exist, so no service files are loaded", NULL);
+    }
+    v->has_dir = exists;
+}
+
+static void on_merged(void *arg, const struct service_file *file, const struct err *e)
+{
+    if (e != NULL)
+        report_error(arg, e->text, "the checks that other files have for this file are not applied");
+    else if (file->commands != NULL && !file->parts.has_commands)
+        log_event(LOG_LEVEL_WARN, "service_file", "file", file->parts.label, "text",
+                  "the server ignores this file, because another file gives it a check with args, which only "
+                  "`rollcall agent` runs",
+                  NULL);
+}
+
+static int merge_files(struct services *v)
+{
+    const struct service_file_options o = options_for(v, NULL);
+    struct buf warnings = {0};
+    int rc = static_set_merge(v->set, &o, &(struct merge_sink){.arg = v, .warnings = &warnings, .changed = on_merged});
+    log_warnings(&warnings);
+    buf_fini(&warnings);
+    return rc;
+}
+
+/* Loads the directory's files into the set, and drops those that are gone. A missing or unconfigured directory counts
+ * as empty. Returns 0, ERR_NOMEM, or the error of a directory that cannot be listed, which it also reports. */
+static int scan_dir(struct dir_scan *r)
+{
+    struct services *v = r->v;
+    const char *path = v->dir;
+    struct err e;
+    int rc = ERR_NOTFOUND;
+    if (path != NULL)
+        rc = services_dir_read(path, on_file, r, &e);
+    if (rc == 0 || rc == ERR_NOTFOUND) {
+        record_dir_presence(v, rc == 0, v->is_forced);
+        static_set_prune(v->set, has_name, on_file_removed, r);
+        return merge_files(v);
+    }
+    if (rc != ERR_NOMEM)
+        report_error(v, e.text, "the previously loaded service files remain in effect");
+    return rc;
+}
+
+/* Adds or replaces a static instance in the registry, and executes the effects. Fails with ERR_BADARG if an imported
+ * etcd key defines the instance. */
+static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
+{
+    struct services *v = arg;
+    const char *key = registry_origin(v->deps.registry, item->service, item->spec->id, ORIGIN_ETCD);
+    if (key != NULL) {
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->spec->id,
+                       item->service, key);
+    }
+    int rc =
+        registry_add_static(v->deps.registry, item->service, item->spec, file, v->deps.time->now_ms, &v->effects, e);
+    if (v->deps.core != NULL)
+        core_effects(v->deps.core, &v->effects, v->deps.time);
+    effects_clear(&v->effects);
+    return rc;
+}
+
+/* Removes a static instance from the registry, executes the effects, and deletes its saved health. */
+static int on_remove(void *arg, const char *service, const char *id)
+{
+    struct services *v = arg;
+    int rc = registry_remove_static(v->deps.registry, service, id, v->deps.time->now_ms, &v->effects);
+    if (v->deps.core != NULL) {
+        core_effects(v->deps.core, &v->effects, v->deps.time);
+        core_delete_saved_health(v->deps.core, service, id);
+    }
+    effects_clear(&v->effects);
+    return rc;
+}
+
+static void on_error(void *arg, const char *text)
+{
+    report_error(arg, text, "the rest of the file is applied");
+}
+
+/* ── stages of a scan ── */
+
+static struct static_sink sink_of(struct services *v)
+{
+    return (struct static_sink){.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
+}
+
+/* Runs STAGE_PLAN, which reads the directory and finds the differences, or STAGE_FINISH, which records what was
+ * applied. Neither uses the registry. The result is in v->rc. */
+static void run_stage(struct services *v)
+{
+    if (v->stage == STAGE_FINISH) {
+        v->rc = static_set_finish(v->set);
+        return;
+    }
+    const struct static_sink sink = sink_of(v);
+    struct dir_scan r = {.v = v};
+    v->rc = scan_dir(&r);
+    if (v->rc == 0)
+        v->rc = static_set_plan(v->set, &sink);
+    for (size_t i = 0; i < r.n_names; i++)
+        free(r.names[i]);
+    free(r.names);
+}
+
+/* Runs the current stage in the scan's own thread, and then wakes the control thread. */
+static void *run_thread(void *self)
+{
+    struct services *v = self;
+    run_stage(v);
+    v->is_thread_done = true;
+    main_loop_wake(v->deps.main_loop);
+    return NULL;
+}
+
+/* Runs a stage in a new thread if the scan is large, and otherwise at once. */
+static void enter_stage(struct services *v, enum scan_stage stage)
+{
+    v->stage = stage;
+    v->is_thread_done = false;
+    v->has_thread = false;
+    if (v->is_large)
+        v->has_thread = thread_start(&v->thread, NULL, run_thread, v) == 0;
+    if (!v->has_thread)
+        run_stage(v);
+}
+
+/* Ends a scan and updates the counts for the metrics. If memory ran out, it logs that and schedules another scan. */
+static void end_scan(struct services *v)
+{
+    v->stage = STAGE_IDLE;
+    v->is_forced = false;
+    static_set_counts(v->set, &v->counts);
+    services_dir_id(v->dir, v->dir_id);
+    if (v->rc == ERR_NOMEM && v->watch != NULL) {
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
+                  "loading the service files will be retried shortly", NULL);
+        services_watch_retry(v->watch);
+    }
+}
+
+/* Applies a part of the plan to the registry. Returns true if more remains. Until then, the registry asks clients to
+ * retry their writes of static instances. */
+static bool apply_step(struct services *v)
+{
+    const struct static_sink sink = sink_of(v);
+    bool has_more = static_set_step(v->set, &sink);
+    registry_set_changing_static(v->deps.registry, has_more);
+    return has_more;
+}
+
+/* Takes the scan through its stages: planning, applying the plan to the registry, and recording the result. A small
+ * scan is complete on return. A large one returns while its thread is running, and after each step that leaves more to
+ * apply. */
+static void continue_scan(struct services *v)
+{
+    while (v->stage != STAGE_IDLE && (!v->has_thread || v->is_thread_done)) {
+        if (v->has_thread)
+            pthread_join(v->thread, NULL);
+        v->has_thread = false;
+        if (v->stage == STAGE_FINISH || v->rc != 0) {
+            end_scan(v);
+            return;
+        }
+        v->stage = STAGE_STEP;
+        bool has_more = apply_step(v);
+        if (!has_more)
+            enter_stage(v, STAGE_FINISH);
+        else if (v->is_large)
+            return;
+    }
+}
+
+/* Returns whether a scan could take long enough to delay the control thread. */
+static bool is_large_scan(const struct services *v)
+{
+    if (v->counts.instances > STATIC_STEP_MAX)
+        return true;
+    return v->dir != NULL && !services_dir_is_small(v->dir);
+}
+
+static bool is_host_drained(const struct registry *registry, const char *address)
+{
+    uint64_t cursor = 0;
+    for (;;) {
+        const struct override *o = registry_next_override(registry, &cursor);
+        if (o == NULL)
+            return false;
+        if (o->target == OVERRIDE_HOST && strcmp(o->host, address) == 0)
+            return true;
+    }
+}
+
+/* Copies the default address for the next scan. Warns if the instances thereby leave a drained address. */
+static void adopt_address(struct services *v)
+{
+    const char *next = v->deps.default_address;
+    if (is_host_drained(v->deps.registry, v->address) && !is_host_drained(v->deps.registry, next))
+        log_event(LOG_LEVEL_WARN, "host_drain_left", "host", v->address, "address", next, "impact",
+                  "instances that follow this host's address are no longer drained", "remedy",
+                  "run rollcall drain --host with the new address", NULL);
+    snprintf(v->address, sizeof(v->address), "%s", next);
+}
+
+/* Starts a scan with the current configuration, and renews the watch on the directory. A forced scan parses unchanged
+ * files too. Without `may_wait`, the scan is complete on return. */
+static void begin_scan(struct services *v, bool is_forced, bool may_wait)
+{
+    const struct config *c = v->config;
+    if (v->watch != NULL)
+        services_watch_set(v->watch, c->registry.services_dir);
+    free(v->dir);
+    v->dir = NULL;
+    if (c->registry.services_dir != NULL)
+        v->dir = strdup(c->registry.services_dir);
+    if (v->dir == NULL && c->registry.services_dir != NULL) {
+        v->rc = ERR_NOMEM;
+        end_scan(v);
+        return;
+    }
+    adopt_address(v);
+    v->is_forced = is_forced;
+    v->is_large = may_wait && is_large_scan(v);
+    enter_stage(v, STAGE_PLAN);
+    continue_scan(v);
+}
+
+/* Before each run of the core, continues the current scan, and starts another if a change or a reload calls for it. */
+static void on_event(void *self, enum module_event event)
+{
+    struct services *v = self;
+    if (event == MODULE_DEFAULT_ADDRESS_CHANGED)
+        v->is_reload_due = true; /* Unchanged files must be parsed again too. */
+    if (event != MODULE_BEFORE_CORE)
+        return;
+    continue_scan(v);
+    if (v->stage == STAGE_IDLE && (v->is_due || v->is_reload_due)) {
+        begin_scan(v, v->is_reload_due, true);
+        v->is_due = v->is_reload_due = false;
+    }
+}
+
+/* Asks the event loop not to sleep (0) while steps of a scan remain. Otherwise the module has no deadline. */
+static uint64_t next_ms(const void *self)
+{
+    const struct services *v = self;
+    if (v->stage == STAGE_STEP)
+        return 0;
+    return UINT64_MAX;
+}
+
+/* Called when the directory may have changed. on_event then starts a scan. */
+static void on_changed(void *self)
+{
+    ((struct services *)self)->is_due = true;
+}
+
+/* ── module ── */
+
+static bool is_enabled(const struct config *c)
+{
+    return !config_is_cluster(c);
+}
+
+/* A services_file_fn that ends the scan at the first file. */
+static int warn_ignored(void *dir, const struct services_file *f)
+{
+    log_event(LOG_LEVEL_WARN, "services_dir", "path", (const char *)dir, "reason",
+              "a cluster node does not load service files", "remedy", "run `rollcall agent` on this host", NULL);
+    return ERR_BADARG;
+}
+
+/* Warns if the server is a cluster node and its services directory contains a service file. */
+static int load(struct config *c, void **files, struct err *e)
+{
+    if (is_enabled(c) || c->registry.services_dir == NULL)
+        return 0;
+    int rc = services_dir_read(c->registry.services_dir, warn_ignored, c->registry.services_dir, e);
+    return rc == ERR_NOMEM ? rc : 0;
+}
+
+int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                             const struct module_settings *settings, struct err *e)
+{
+    v->deps = *deps;
+    v->config = settings->config;
+    effects_init(&v->effects);
+    int rc = static_set_new(&v->set);
+    if (rc == 0)
+        rc = services_watch_new(deps->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
+                                &v->watch);
+    if (rc == 0)
+        begin_scan(v, true, false);
+    return rc;
+}
+
+/* Adopts the new configuration, and requests a scan that parses all files again. */
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    struct services *v = self;
+    v->config = settings->config;
+    v->is_reload_due = true;
+}
+
+/* Reports a reload as unfinished while the scan that follows it, which parses all files again, is due or running. */
+static void status(const void *self, struct module_status *out)
+{
+    const struct services *v = self;
+    out->is_reloading |= v->is_reload_due || v->is_forced;
+}
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    const struct services *v = self;
+    if (v->config != NULL)
+        services_collect(&v->counts, v->config->registry.services_dir, v->dir_id, sink);
+}
+
+static void stop(void *self)
+{
+    struct services *v = self;
+    if (v->has_thread)
+        pthread_join(v->thread, NULL);
+    free(v->dir);
+    services_watch_free(v->watch);
+    static_set_free(v->set);
+    effects_fini(&v->effects);
+}
+
+const struct module servicefile_module = {
+    .size = sizeof(struct services),
+    .is_enabled = is_enabled,
+    .load = load,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .next_ms = next_ms,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+};
+
+/* ── configuration test (rollcalld -t) ── */
+
+int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text))
+{
+    const struct loop_time time = {.now_ms = 0};
+    struct services v = {.deps = {.time = &time, .host_name = "localhost", .default_address = "127.0.0.1"},
+                         .config = c,
+                         .report = report};
+    if (c->registry.services_address != NULL)
+        v.deps.default_address = c->registry.services_address;
+    effects_init(&v.effects);
+    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &v.deps.registry);
+    if (rc == 0)
+        rc = static_set_new(&v.set);
+    if (rc == 0)
+        rc = registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
+    if (rc == 0) {
+        log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
+        begin_scan(&v, true, false);
+        rc = v.rc;
+        if (rc == 0 && v.n_errors > 0)
+            rc = ERR_BADARG;
+    }
+    if (rc == ERR_NOMEM)
+        report("out of memory");
+    stop(&v);
+    registry_free(v.deps.registry);
+    return rc;
+}

@@ -1,0 +1,42 @@
+/* Reads the service files at startup, on reload and when their directory changes, and applies the differences to the
+ * registry as static instances.
+ *
+ *     services_dir_read ──► service_file_parse ──► static_set_step ──► registry ──► core_effects
+ *
+ * If a file is invalid or unreadable, the error is logged and its last valid contents stay in effect. */
+#ifndef CONTROL_SERVICEFILE_IO_MODULE_H
+#define CONTROL_SERVICEFILE_IO_MODULE_H
+
+#include "control/core/core.h"
+#include "nameserver/publish/io/zones.h"
+#include "control/servicefile/reconcile.h"
+#include "platform/sys/module.h"
+
+struct services;
+
+struct servicefile_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct core *core;
+    struct registry *registry;
+    const char *host_name;       /* this server's name, for the IDs of instances without an address */
+    const char *default_address; /* for instances without one; changes with MODULE_DEFAULT_ADDRESS_CHANGED */
+};
+
+extern const struct module servicefile_module;
+/* Starts watching the directory, and applies its files before it returns. A failure of that first scan is only logged.
+ * Returns 0 or ERR_NOMEM. */
+int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                             const struct module_settings *settings, struct err *e) MUST_CHECK;
+
+/* For `rollcalld -t`: loads all service files into a temporary registry, and passes each error to `report`. Returns 0,
+ * ERR_BADARG if a file is invalid, or ERR_NOMEM. */
+int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text)) MUST_CHECK;
+
+extern const struct metric_table servicefile_metrics;
+/* Emits the service file metrics. `dir` may be NULL. */
+void services_collect(const struct static_counts *counts, const char *dir, const char *dir_id,
+                      struct metric_sink *sink);
+
+#endif

@@ -1,0 +1,57 @@
+/* Reads the directory of service files and watches it for changes. A watch belongs to the control thread.
+ *
+ * Only names that end in .json and do not begin with a dot are read. This excludes editors' temporary files and the
+ * internal directories of Kubernetes volumes. */
+#ifndef CONTROL_SERVICEFILE_IO_WATCH_H
+#define CONTROL_SERVICEFILE_IO_WATCH_H
+
+#include <ev.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/stat.h>
+
+#include "base/err.h"
+
+#define SERVICES_FILES_MAX 4096
+
+struct services_file {
+    const char *name;
+    const char *text; /* NULL if the file is unreadable */
+    size_t len;
+    struct stat stat; /* of the file that `text` was read from */
+    struct err error; /* why the file is unreadable */
+};
+typedef int services_file_fn(void *arg, const struct services_file *f);
+/* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
+ * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, ERR_IO or ERR_LIMIT if it
+ * cannot be listed, or ERR_NOMEM. */
+int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
+/* Returns whether the directory's service files are small enough to apply in a few milliseconds. A directory that
+ * cannot be opened counts as small. */
+bool services_dir_is_small(const char *path);
+
+#define SERVICES_DIR_ID_SIZE 17
+/* Formats a value that identifies the directory among all hosts until the next boot, under any path and in any mount
+ * namespace. It is "" if `path` is NULL or does not exist. Returns `out`. */
+char *services_dir_id(const char *path, char out[SERVICES_DIR_ID_SIZE]);
+
+/* ── change detection ── */
+
+struct services_watch;
+
+/* `changed` is called shortly after the directory or its contents may have changed. If watching is impossible (the
+ * parent directory is missing or inotify is unavailable), it is called every few seconds. */
+struct services_watch_callbacks {
+    void *arg;
+    void (*changed)(void *arg);
+};
+/* Creates a watch, which is idle until services_watch_set. Returns 0 or ERR_NOMEM. */
+int services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks,
+                       struct services_watch **out) MUST_CHECK;
+void services_watch_free(struct services_watch *w); /* accepts NULL */
+/* Sets the directory to watch, or none if `path` is NULL. Call before each scan so that no change is missed. */
+void services_watch_set(struct services_watch *w, const char *path);
+/* Schedules a call of `changed` in a few seconds, for example to retry after running out of memory. */
+void services_watch_retry(struct services_watch *w);
+
+#endif

@@ -1,0 +1,93 @@
+/* A file that receives checks is parsed again with them, so they follow the same rules as its own top-level checks. */
+#include "control/servicefile/merge.h"
+
+static bool has_service(const struct service_file *f, const char *service_id)
+{
+    return json_object_get(f->parts.service_ids, service_id) != NULL;
+}
+
+bool service_file_has_check_for(const struct service_file *from, const struct service_file *to)
+{
+    for (const struct loose_check *c = from->parts.loose_checks; c != NULL; c = c->next)
+        if (has_service(to, c->service_id))
+            return true;
+    return false;
+}
+
+/* Returns a new JSON array of the checks that `files` have for the services of `to`, or NULL if memory ran out. */
+static json_t *collect_checks(struct service_file *const *files, size_t n, const struct service_file *to)
+{
+    json_t *checks = json_array();
+    for (size_t i = 0; checks != NULL && i < n; i++)
+        for (const struct loose_check *c = files[i]->parts.loose_checks; c != NULL; c = c->next)
+            if (has_service(to, c->service_id) && json_array_append(checks, c->value) != 0) {
+                json_decref(checks);
+                return NULL;
+            }
+    return checks;
+}
+
+/* Replaces the items and commands of `f`, unless there is an error. */
+static int parse_again(struct service_file *f, json_t *checks, const struct service_file_options *o, struct err *e)
+{
+    struct service_file_options options = *o;
+    struct service_file merged;
+    options.label = f->parts.label;
+    options.keeps_parts = false;
+    options.outside_checks = checks;
+    int rc = service_file_parse(f->parts.text, f->parts.len, &options, &merged, NULL, e);
+    if (rc != 0)
+        return rc;
+    json_decref(f->parts.outside_checks);
+    merged.parts = f->parts;
+    merged.parts.outside_checks = json_incref(checks);
+    f->parts = (struct service_file_parts){.text = NULL};
+    service_file_fini(f);
+    *f = merged;
+    return 0;
+}
+
+static int merge_into(struct service_file *f, json_t *checks, const struct service_file_options *o,
+                      const struct merge_sink *sink)
+{
+    struct err e;
+    bool stays_without = json_array_size(checks) == 0 && f->parts.outside_checks == NULL;
+    if (stays_without || json_equal(checks, f->parts.outside_checks))
+        return 0;
+    int rc = parse_again(f, checks, o, &e);
+    if (rc == ERR_NOMEM)
+        return rc;
+    sink->changed(sink->arg, f, rc == 0 ? NULL : &e);
+    return 0;
+}
+
+static void warn_of_orphans(struct service_file *const *files, size_t n, struct service_file *f, struct buf *warnings)
+{
+    for (struct loose_check *c = f->parts.loose_checks; c != NULL; c = c->next) {
+        bool is_orphan = true;
+        for (size_t i = 0; is_orphan && i < n; i++)
+            is_orphan = !has_service(files[i], c->service_id);
+        if (is_orphan && !c->is_orphan)
+            buf_printf(warnings, "%s:%u: this check is ignored: no file has a service with the ID \"%.48s\"\n",
+                       f->parts.label, c->line, c->service_id);
+        c->is_orphan = is_orphan;
+    }
+}
+
+int service_files_merge(struct service_file *const *files, size_t n, const struct service_file_options *o,
+                        const struct merge_sink *sink)
+{
+    for (size_t i = 0; i < n; i++) {
+        warn_of_orphans(files, n, files[i], sink->warnings);
+        if (files[i]->parts.service_ids == NULL)
+            continue;
+        json_t *checks = collect_checks(files, n, files[i]);
+        if (checks == NULL)
+            return ERR_NOMEM;
+        int rc = merge_into(files[i], checks, o, sink);
+        json_decref(checks);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}

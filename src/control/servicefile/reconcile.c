@@ -1,0 +1,471 @@
+/* Reconciles the service files with the static instances in the registry.
+ *
+ * static_set_plan sorts the instances of all files by service, ID and file, and merges this list with the sorted list
+ * of applied instances. static_set_step then removes the instances that are no longer defined, and adds new or changed
+ * ones. If that takes several steps, it starts with the additions, so that a service is not empty in between.
+ *
+ * The applied list records only what succeeded. An instance that fails, because its name conflicts with a static name
+ * or a tag or because memory runs out, is therefore retried by the next call. */
+#include "control/servicefile/reconcile.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct static_file {
+    char *name;                  /* file name; owned */
+    uint64_t hash;               /* of the contents or the error in the latest scan */
+    struct service_file content; /* the last valid contents */
+    bool is_bad;                 /* the file was unreadable or invalid in the latest scan */
+    size_t n_rejected;           /* instances that could not be added to the registry */
+    bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
+};
+
+/* An instance and the file that defines it. A row in the applied list holds its own reference to item.spec. */
+struct static_row {
+    struct service_file_item item;
+    struct static_file *file;
+    const struct static_row *successor; /* in an applied row: the planned row for the same instance, or NULL */
+    bool is_done;                       /* a planned row is in the registry, or an applied row no longer is */
+};
+
+/* Each pass visits either the planned or the applied rows. PASS_ORPHANS removes the instances that still belong to a
+ * deleted file because another file's replacement was rejected. */
+enum static_pass { PASS_EARLY_ADD, PASS_REMOVE, PASS_ADD, PASS_RETRY, PASS_ORPHANS, PASS_END };
+
+struct static_set {
+    struct static_file **files; /* owned, sorted by name */
+    size_t n_files;
+    struct static_row *rows; /* the applied instances; owned, sorted by service and ID */
+    size_t n_rows;
+    /* From static_set_plan to static_set_finish. The planned rows are sorted too, and borrow their specs. */
+    struct static_row *planned, *merged;
+    struct static_row **changed; /* n_changed rows that differ: n_obsolete applied ones, then planned ones */
+    size_t n_planned, n_changed, n_obsolete, at;
+    enum static_pass pass;
+    int rc;
+};
+
+int static_set_new(struct static_set **out)
+{
+    *out = calloc(1, sizeof(**out));
+    if (*out == NULL)
+        return ERR_NOMEM;
+    return 0;
+}
+
+static void file_free(struct static_file *f)
+{
+    service_file_fini(&f->content);
+    free(f->name);
+    free(f);
+}
+
+static void rows_free(struct static_row *rows, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        spec_unref(rows[i].item.spec);
+    free(rows);
+}
+
+static void drop_plan(struct static_set *p)
+{
+    free(p->planned);
+    free(p->merged);
+    free(p->changed);
+    p->planned = p->merged = NULL;
+    p->changed = NULL;
+}
+
+void static_set_free(struct static_set *p)
+{
+    if (p == NULL)
+        return;
+    rows_free(p->rows, p->n_rows);
+    for (size_t i = 0; i < p->n_files; i++)
+        file_free(p->files[i]);
+    free(p->files);
+    drop_plan(p);
+    free(p);
+}
+
+/* ── files ── */
+
+/* Binary search: returns the index of the named file, or the index at which to insert it. */
+static size_t file_at(const struct static_set *p, const char *name)
+{
+    size_t low = 0, high = p->n_files;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (strcmp(p->files[middle]->name, name) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static struct static_file *file_find(const struct static_set *p, const char *name)
+{
+    size_t i = file_at(p, name);
+    if (i == p->n_files || strcmp(p->files[i]->name, name) != 0)
+        return NULL;
+    return p->files[i];
+}
+
+/* Returns the named file's entry, which is inserted in name order if it is new, or NULL if out of memory. */
+static struct static_file *file_find_or_create(struct static_set *p, const char *name)
+{
+    struct static_file *f = file_find(p, name);
+    if (f != NULL)
+        return f;
+    struct static_file **files = realloc(p->files, (p->n_files + 1) * sizeof(struct static_file *));
+    if (files == NULL)
+        return NULL;
+    p->files = files;
+    f = calloc(1, sizeof(*f));
+    char *copy = strdup(name);
+    if (f == NULL || copy == NULL) {
+        free(f);
+        free(copy);
+        return NULL;
+    }
+    f->name = copy;
+    f->is_deleted = true; /* counts as absent until the caller records contents or an error */
+    size_t i = file_at(p, name);
+    memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct static_file *));
+    files[i] = f;
+    p->n_files++;
+    return f;
+}
+
+bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash)
+{
+    const struct static_file *f = file_find(p, name);
+    if (f == NULL || f->is_deleted)
+        return false;
+    return f->hash == hash;
+}
+
+int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content, bool *is_new)
+{
+    struct static_file *f = file_find_or_create(p, name);
+    if (f == NULL) {
+        service_file_fini(content);
+        return ERR_NOMEM;
+    }
+    *is_new = f->is_deleted;
+    service_file_fini(&f->content);
+    f->content = *content;
+    *content = (struct service_file){.n = 0};
+    f->hash = hash;
+    f->is_bad = f->is_deleted = false;
+    return 0;
+}
+
+int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
+{
+    struct static_file *f = file_find_or_create(p, name);
+    if (f == NULL)
+        return ERR_NOMEM;
+    f->hash = hash;
+    f->is_bad = true;
+    f->is_deleted = false;
+    return 0;
+}
+
+static size_t count_defined(const struct static_file *f)
+{
+    return f->content.commands == NULL ? f->content.n : 0;
+}
+
+size_t static_set_n_defined(const struct static_set *p, const char *name)
+{
+    const struct static_file *f = file_find(p, name);
+    if (f == NULL)
+        return 0;
+    return count_defined(f);
+}
+
+bool static_set_has_effect(const struct static_set *p, const char *name)
+{
+    const struct static_file *f = file_find(p, name);
+    if (f == NULL)
+        return false;
+    return count_defined(f) > 0 || f->content.parts.loose_checks != NULL;
+}
+
+void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
+                      void (*removed)(void *arg, const char *name), void *arg)
+{
+    for (size_t i = 0; i < p->n_files; i++) {
+        struct static_file *f = p->files[i];
+        if (f->is_deleted || exists(arg, f->name))
+            continue;
+        f->is_deleted = true;
+        f->is_bad = false;
+        f->n_rejected = 0;
+        service_file_fini(&f->content);
+        removed(arg, f->name);
+    }
+}
+
+int static_set_merge(struct static_set *p, const struct service_file_options *o, const struct merge_sink *sink)
+{
+    struct service_file **contents = calloc(p->n_files + 1, sizeof(struct service_file *));
+    if (contents == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < p->n_files; i++)
+        contents[i] = &p->files[i]->content;
+    int rc = service_files_merge(contents, p->n_files, o, sink);
+    free(contents);
+    return rc;
+}
+
+/* Frees the entries of deleted files, which no row references after a successful plan. */
+static void free_deleted_files(struct static_set *p)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < p->n_files; i++)
+        if (p->files[i]->is_deleted)
+            file_free(p->files[i]);
+        else
+            p->files[n++] = p->files[i];
+    p->n_files = n;
+}
+
+void static_set_counts(const struct static_set *p, struct static_counts *out)
+{
+    *out = (struct static_counts){.instances = p->n_rows};
+    for (size_t i = 0; i < p->n_files; i++) {
+        const struct static_file *f = p->files[i];
+        if (f->is_deleted)
+            continue;
+        out->files++;
+        if (f->is_bad || f->n_rejected > 0)
+            out->files_bad++;
+    }
+}
+
+/* ── desired state ── */
+
+static int compare_rows(const void *a, const void *b)
+{
+    const struct static_row *x = a, *y = b;
+    int rc = service_file_compare(&x->item, &y->item);
+    if (rc != 0)
+        return rc;
+    return strcmp(x->file->name, y->file->name);
+}
+
+static void report_duplicate(const struct static_row *first, const struct static_row *row,
+                             const struct static_sink *sink)
+{
+    struct err e;
+    err_set(&e, ERR_BADARG,
+            "%.80s:%u: instance \"%s\" of service \"%s\" is already defined in %.80s:%u, which takes precedence",
+            row->file->name, row->item.line, row->item.spec->id, row->item.service, first->file->name,
+            first->item.line);
+    sink->report(sink->arg, e.text);
+}
+
+/* Builds the sorted list of all defined instances, reporting and dropping duplicates. The rows borrow their specs. */
+static int collect(struct static_set *p, const struct static_sink *sink, struct static_row **out, size_t *n_out)
+{
+    size_t total = 0, n = 0;
+    for (size_t i = 0; i < p->n_files; i++)
+        total += count_defined(p->files[i]);
+    struct static_row *rows = calloc(total + 1, sizeof(*rows));
+    if (rows == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < p->n_files; i++) {
+        p->files[i]->n_rejected = 0;
+        for (size_t k = 0; k < count_defined(p->files[i]); k++)
+            rows[n++] = (struct static_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
+    }
+    qsort(rows, n, sizeof(*rows), compare_rows);
+    size_t n_kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (n_kept > 0 && service_file_compare(&rows[n_kept - 1].item, &rows[i].item) == 0) {
+            rows[i].file->n_rejected++;
+            report_duplicate(&rows[n_kept - 1], &rows[i], sink);
+        } else {
+            rows[n_kept++] = rows[i];
+        }
+    }
+    *out = rows;
+    *n_out = n_kept;
+    return 0;
+}
+
+/* ── applying differences ── */
+
+/* Advances *next over the planned rows that sort before `old`. Returns the row for the same instance, or NULL. */
+static struct static_row *find_successor(struct static_set *p, const struct static_row *old, size_t *next)
+{
+    for (; *next < p->n_planned; (*next)++) {
+        int order = service_file_compare(&p->planned[*next].item, &old->item);
+        if (order == 0)
+            return &p->planned[*next];
+        if (order > 0)
+            break;
+    }
+    return NULL;
+}
+
+/* Links each applied row to its successor, marks the planned rows that are already applied as done, and lists the rows
+ * that differ in p->changed. Returns the number of instances to add, change or remove. */
+static size_t match_rows(struct static_set *p)
+{
+    size_t n_removed = 0;
+    size_t next = 0;
+    p->n_changed = 0;
+    for (size_t i = 0; i < p->n_rows; i++) {
+        struct static_row *old = &p->rows[i];
+        struct static_row *successor = find_successor(p, old, &next);
+        old->successor = successor;
+        if (successor == NULL)
+            n_removed++;
+        if (successor != NULL && old->file == successor->file && spec_equal(old->item.spec, successor->item.spec))
+            successor->is_done = true;
+        else
+            p->changed[p->n_changed++] = old;
+    }
+    p->n_obsolete = p->n_changed;
+    for (size_t k = 0; k < p->n_planned; k++)
+        if (!p->planned[k].is_done)
+            p->changed[p->n_changed++] = &p->planned[k];
+    return n_removed + p->n_changed - p->n_obsolete;
+}
+
+int static_set_plan(struct static_set *p, const struct static_sink *sink)
+{
+    int rc = collect(p, sink, &p->planned, &p->n_planned);
+    if (rc != 0)
+        return rc;
+    p->merged = calloc(p->n_planned + p->n_rows + 1, sizeof(*p->merged));
+    p->changed = calloc(p->n_planned + p->n_rows + 1, sizeof(struct static_row *));
+    if (p->merged == NULL || p->changed == NULL) {
+        drop_plan(p);
+        return ERR_NOMEM;
+    }
+    size_t n_changes = match_rows(p);
+    p->pass = n_changes > STATIC_STEP_MAX ? PASS_EARLY_ADD : PASS_REMOVE;
+    p->at = 0;
+    p->rc = 0;
+    return 0;
+}
+
+/* Returns whether an applied instance belongs to a deleted file, and another file has failed to replace it. */
+static bool is_orphan(const struct static_row *old)
+{
+    return old->file->is_deleted && old->successor != NULL && !old->successor->is_done;
+}
+
+/* Removes an applied instance: in PASS_REMOVE if no file defines it, and in PASS_ORPHANS if it is an orphan. Returns
+ * whether it called the sink. */
+static bool remove_row(struct static_set *p, struct static_row *old, const struct static_sink *sink)
+{
+    if (p->pass == PASS_REMOVE && old->successor != NULL)
+        return false;
+    if (p->pass == PASS_ORPHANS && !is_orphan(old))
+        return false;
+    p->rc = sink->remove(sink->arg, old->item.service, old->item.spec->id);
+    old->is_done = p->rc == 0;
+    return true;
+}
+
+/* Adds a new or changed instance, and reports an error only in the last attempt. Returns whether it called the sink. */
+static bool add_row(struct static_set *p, struct static_row *row, const struct static_sink *sink)
+{
+    struct err cause, e;
+    if (row->is_done)
+        return false;
+    int rc = sink->add(sink->arg, &row->item, row->file->name, &cause);
+    row->is_done = rc == 0;
+    if (rc == ERR_NOMEM) {
+        p->rc = rc;
+    } else if (rc != 0 && p->pass == PASS_RETRY) {
+        row->file->n_rejected++;
+        err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, cause.text);
+        sink->report(sink->arg, e.text);
+    }
+    return true;
+}
+
+/* Visits the next row of the current pass, or starts the next pass if there is none. Returns whether it called the
+ * sink. */
+static bool advance(struct static_set *p, const struct static_sink *sink)
+{
+    size_t i = p->at++;
+    if (p->pass == PASS_REMOVE || p->pass == PASS_ORPHANS) {
+        if (i < p->n_obsolete)
+            return remove_row(p, p->changed[i], sink);
+    } else if (p->n_obsolete + i < p->n_changed) {
+        return add_row(p, p->changed[p->n_obsolete + i], sink);
+    }
+    p->pass++;
+    p->at = 0;
+    return false;
+}
+
+bool static_set_step(struct static_set *p, const struct static_sink *sink)
+{
+    unsigned n_calls = 0;
+    while (p->pass != PASS_END && p->rc == 0) {
+        if (n_calls > STATIC_STEP_MAX)
+            return true;
+        bool has_called_sink = advance(p, sink);
+        if (has_called_sink)
+            n_calls++;
+    }
+    return false;
+}
+
+/* Compares applied row `i` with planned row `k`. An index at the end of its list sorts last. */
+static int compare_at(const struct static_set *p, size_t i, size_t k)
+{
+    if (k == p->n_planned)
+        return -1;
+    if (i == p->n_rows)
+        return 1;
+    return service_file_compare(&p->rows[i].item, &p->planned[k].item);
+}
+
+/* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed.
+ * Returns its length. */
+static size_t merge(const struct static_set *p, struct static_row *out)
+{
+    size_t n = 0, i = 0, k = 0;
+    while (i < p->n_rows || k < p->n_planned) {
+        int order = compare_at(p, i, k);
+        const struct static_row *old = NULL;
+        const struct static_row *planned = NULL;
+        if (order <= 0)
+            old = &p->rows[i++];
+        if (order >= 0)
+            planned = &p->planned[k++];
+        if (planned != NULL && planned->is_done)
+            out[n] = *planned;
+        else if (old != NULL && !old->is_done)
+            out[n] = *old;
+        else
+            continue;
+        spec_ref(out[n].item.spec);
+        out[n].is_done = false;
+        n++;
+    }
+    return n;
+}
+
+int static_set_finish(struct static_set *p)
+{
+    size_t n = merge(p, p->merged);
+    rows_free(p->rows, p->n_rows);
+    p->rows = p->merged;
+    p->n_rows = n;
+    p->merged = NULL;
+    drop_plan(p);
+    if (p->rc == 0)
+        free_deleted_files(p);
+    return p->rc;
+}

@@ -1,0 +1,73 @@
+/* The set of static instances: the last valid contents of each service file, and which of these instances are in the
+ * registry. Performs no I/O. Only static_set_step needs the registry, so another thread may make the other calls.
+ *
+ *     directory scan   ──► static_set_put, static_set_invalidate, static_set_prune    update the desired state
+ *     static_set_plan  ──► static_set_step, repeatedly ──► static_set_finish          apply the differences
+ *
+ * If two files define the same instance, the first in name order wins. The other file counts as in error while the
+ * conflict lasts, but its remaining instances apply. A file with commands is the agent's, and counts as empty. */
+#ifndef CONTROL_SERVICEFILE_RECONCILE_H
+#define CONTROL_SERVICEFILE_RECONCILE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "control/servicefile/merge.h"
+
+#define STATIC_STEP_MAX 256 /* An update with at most this many changes takes one step. */
+
+struct static_set;
+
+/* Callbacks through which static_set_step changes the registry. */
+struct static_sink {
+    void *arg;
+    /* Adds or replaces an instance. After ERR_BADARG or ERR_LIMIT (with a message in `e`), each later plan retries the
+     * instance. ERR_NOMEM aborts the current plan. */
+    int (*add)(void *arg, const struct service_file_item *item, const char *file, struct err *e);
+    int (*remove)(void *arg, const char *service, const char *id); /* returns 0 or ERR_NOMEM */
+    /* Reports an instance that could not be applied, as "web.json:7: ...". */
+    void (*report)(void *arg, const char *text);
+};
+
+struct static_counts {
+    uint64_t files, files_bad; /* a bad file is unreadable or invalid, or was not fully applied */
+    uint64_t instances;        /* static instances in the registry */
+};
+
+/* Creates an empty set. Returns 0 or ERR_NOMEM. */
+int static_set_new(struct static_set **out) MUST_CHECK;
+void static_set_free(struct static_set *p); /* accepts NULL */
+
+/* Returns true if the file had the same content hash when it was last read, whether or not it was valid. */
+bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash);
+/* Sets a file's contents, taking ownership even on error. Sets *is_new for an unknown file. Returns 0 or ERR_NOMEM. */
+int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content,
+                   bool *is_new) MUST_CHECK;
+/* Marks a file as unreadable or invalid, and keeps its last valid contents. Returns 0 or ERR_NOMEM. */
+int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash) MUST_CHECK;
+/* Returns the number of instances in the file's last valid contents. */
+size_t static_set_n_defined(const struct static_set *p, const char *name);
+/* Returns whether the file's last valid contents have an instance, or a check for another file. */
+bool static_set_has_effect(const struct static_set *p, const char *name);
+/* Removes each file for which `exists` returns false, and reports it to `removed`. */
+void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
+                      void (*removed)(void *arg, const char *name), void *arg);
+/* Calls service_files_merge with all files. Returns 0 or ERR_NOMEM. */
+int static_set_merge(struct static_set *p, const struct service_file_options *o,
+                     const struct merge_sink *sink) MUST_CHECK;
+
+/* Compares the files with the applied instances, and plans the changes. It uses `sink` only to report duplicate
+ * instances. Returns 0 or ERR_NOMEM. After 0, the set accepts only static_set_step, static_set_finish and
+ * static_set_free. */
+int static_set_plan(struct static_set *p, const struct static_sink *sink) MUST_CHECK;
+/* Applies the next part of the plan through `sink`: removals, then additions and changes, then one retry of rejected
+ * instances. A large plan first tries the additions. Returns true if more remains, and false at the end or after
+ * ERR_NOMEM. */
+bool static_set_step(struct static_set *p, const struct static_sink *sink);
+/* Records which instances the steps have applied, and frees the plan. Returns 0, or ERR_NOMEM if a step ran out of
+ * memory; the applied changes then remain, and the caller should plan again. */
+int static_set_finish(struct static_set *p) MUST_CHECK;
+void static_set_counts(const struct static_set *p, struct static_counts *out);
+
+#endif

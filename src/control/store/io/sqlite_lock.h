@@ -1,0 +1,28 @@
+/* FILE.lock, next to the store's SQLite file. It stays locked while the file is open, which excludes other servers.
+ *
+ * It also records the last commit. SQLite silently drops the part of a WAL that follows a damaged frame, and an emptied
+ * file looks new, so such losses can only be noticed from outside the database. */
+#ifndef CONTROL_STORE_IO_SQLITE_LOCK_H
+#define CONTROL_STORE_IO_SQLITE_LOCK_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/err.h"
+
+struct sqlite_commit_mark {
+    uint64_t registry_id, commit_number;
+};
+
+/* Creates the lock file of the database at `path` if it is missing. Leaves errors for sqlite_lock_take to report. */
+void sqlite_lock_create(const char *path);
+bool sqlite_lock_exists(const char *path);
+/* Locks the database with this real path, without waiting, and sets *fd, which the caller closes. If `is_read_only` and
+ * the lock file cannot be opened, succeeds with -1. Returns 0, ERR_IO, or ERR_UNAVAILABLE if another server has it. */
+int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e) MUST_CHECK;
+/* Returns false if the lock file has no valid mark. */
+bool sqlite_lock_read_mark(int fd, struct sqlite_commit_mark *out);
+/* Records a commit that is already on disk. The mark is not synced and errors are ignored, so it may lag behind. */
+void sqlite_lock_write_mark(int fd, const struct sqlite_commit_mark *mark);
+
+#endif

@@ -1,0 +1,22 @@
+/* Reads the contents of the store's SQLite file. */
+#ifndef CONTROL_STORE_IO_SQLITE_ROWS_H
+#define CONTROL_STORE_IO_SQLITE_ROWS_H
+
+#include <sqlite3.h>
+
+#include "base/err.h"
+#include "model/registry/store.h"
+
+struct sqlite_source {
+    sqlite3 *db;
+    const char *path;           /* file name for error messages */
+    uint64_t downtime_ms;       /* time since the last heartbeat; copied into the loaded records */
+    bool has_damaged_instances; /* The audit has reported them, so the load skips them. */
+};
+
+/* Implements store_vtable.load. Returns ERR_FORMAT if a row is invalid or damaged. */
+int sqlite_rows_load(const struct sqlite_source *from, store_record_fn *each, void *arg, struct err *e) MUST_CHECK;
+/* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
+int sqlite_rows_kv_each(const struct sqlite_source *from, kv_visit_fn *each, void *arg, struct err *e) MUST_CHECK;
+
+#endif

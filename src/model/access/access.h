@@ -1,0 +1,129 @@
+/* Access control for the rollcall protocol and HTTP. Control thread only. A token set combines the
+ * tokens in the registry (model/registry/token/token.h) with the configured ones. The token file has one token per
+ * line:
+ *
+ *     # name      token                                 rights
+ *     operators   3f0e7a6c-51f3-4a0e-9a55-0d4f8c1c2b7e  admin
+ *     ci          b1946ac92492d2347c6235b4d2611184      read=* write=web,api-* storage_quota=256m
+ *
+ * A pattern is a service name, or a prefix followed by '*'. Write implies read, and admin implies both for every
+ * service. Tokens may share a name. */
+#ifndef MODEL_ACCESS_ACCESS_H
+#define MODEL_ACCESS_ACCESS_H
+
+#include <netinet/in.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/err.h"
+#include "model/registry/quota/quota.h"
+#include "model/registry/store.h"
+#include "model/registry/token/token.h"
+#include "model/spec/spec.h"
+
+/* What an operation requires. No right is 0, so a table row without one is denied to every client. */
+enum access_right {
+    RIGHT_NONE = 1, /* public */
+    RIGHT_ANY,      /* any right at all; the handler omits the services that the client may not read */
+    RIGHT_CUSTOM,   /* like RIGHT_ANY; the handler determines the service and checks the right to it */
+    RIGHT_READ,     /* in a table row, the service is the first argument */
+    RIGHT_WRITE,
+    RIGHT_ADMIN,
+};
+
+struct access_tokens; /* A NULL set means that access control is off: every client is an anonymous administrator. */
+
+/* The identity of a client. */
+struct access_client {
+    const struct access_token *token; /* points into the current token set; NULL if the client has no rights */
+    bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
+    bool is_local;                    /* The client is on this machine. */
+    bool is_operator;                 /* It is root or the server's user, on a Unix socket. */
+    int fd;                           /* the connection's socket; borrowed */
+    char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
+    char actor[ACTOR_MAX];            /* set by access_login, for event.actor */
+};
+
+typedef void access_client_fn(void *arg, const struct access_client *c);
+
+/* Each source may be NULL. */
+struct access_sources {
+    const char *path, *text; /* the token file, which has `len` bytes */
+    size_t len;
+    const char *password;  /* becomes an admin token */
+    const char *anonymous; /* rights of clients without a token */
+};
+
+/* Builds the configured token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
+int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
+void access_tokens_free(struct access_tokens *t); /* accepts NULL */
+
+/* What clients without a token may do, unless the configuration gives them rights. */
+enum access_fallback {
+    FALLBACK_NOTHING,
+    FALLBACK_STATUS, /* RIGHT_ANY, but no service: for a node that does not know yet whether its cluster is closed */
+};
+/* Builds a set of copies of the `configured` tokens, which may be NULL, and of the registry's valid ones. A configured
+ * token takes precedence over a stored one with the same secret. A stored token with invalid rights is left out.
+ * Returns 0 or ERR_NOMEM. */
+int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
+                        struct access_tokens **out) MUST_CHECK;
+/* Returns whether a client can authenticate with any secret. `t` may be NULL. */
+bool access_has_tokens(const struct access_tokens *t);
+
+/* A token from the file or the password, for a list. */
+struct configured_token {
+    const char *name, *rights;
+    const char *source; /* "file" or "password" */
+};
+/* Gets the configured token after *cursor, which starts at 0. Returns false at the end. `t` may be NULL. */
+bool access_next_configured(const struct access_tokens *t, size_t *cursor, struct configured_token *out);
+
+/* Validates the rights of a new token, and finds out whether they include admin. Returns 0, ERR_BADARG or ERR_NOMEM. */
+int access_rights_check(const char *rights, bool *is_admin, struct err *e) MUST_CHECK;
+/* Computes the hash under which a secret is stored. Returns false if out of memory. */
+bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
+
+/* Gets the largest quotas of the tokens with this name, or the defaults for a name that only another node may know.
+ * Returns false if one of them is an admin, or if `t` is NULL. */
+bool access_quota(const struct access_tokens *t, const char *name, struct quota *out);
+
+/* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
+ * a token set, the client becomes an administrator. Also formats c->actor. */
+void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
+/* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
+ * Returns true if the client keeps its token and its scopes. */
+bool access_reload(struct access_client *c, const struct access_tokens *t);
+
+/* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
+ * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
+bool access_allows(const struct access_client *c, enum access_right right, const char *service);
+bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
+const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
+
+/* Returns whether the server has no token, and the client may create the first one. */
+bool access_may_create_first(const struct access_client *c, const struct access_tokens *t);
+
+/* Returns whether the client is on another machine, and the server has no access control. Such a client passes for an
+ * admin, but must not make the server contact loopback or the server's own listeners. */
+bool access_is_unchecked_remote(const struct access_client *c);
+/* Returns the author (model/spec/author.h) to store with the client's registration; it decides what the checks may
+ * probe. An admin gets the requested author `given`, or AUTHOR_ADMIN if that is NULL. Any other client gets its own
+ * token's name, in `out`, and `given` can only lower its privilege. Without access control, a remote client that asks
+ * for more than remote privilege gets AUTHOR_NO_TOKEN. An invalid `given` is returned as it is. */
+const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
+/* Returns whether a token with the client's name registered the instance. All admins count as one author. */
+bool access_is_author(const struct access_client *c, const struct instance_spec *d);
+
+struct actor_fields {
+    char token[TOKEN_NAME_MAX + 1], client[INET6_ADDRSTRLEN], interface[8];
+};
+/* Splits an actor, which may be NULL or come from another node. Missing fields are empty. */
+struct actor_fields actor_split(const char *actor);
+/* The last pairs of a log_event call. Without an actor, the first key is NULL and ends the list. */
+#define ACTOR_LOG(f) (f).token[0] != '\0' ? "token" : NULL, (f).token, "client", (f).client, "interface", (f).interface
+
+/* Compares in a time that does not reveal how many bytes match. */
+bool access_secret_equals(const char *secret, const char *candidate);
+
+#endif

@@ -1,0 +1,625 @@
+/* A token set is immutable, and is built again whenever a token changes. It holds hashes instead of secrets, and is
+ * sorted by them. The time of a lookup therefore reveals nothing about a secret. */
+#include "model/access/access.h"
+
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/minmax.h"
+#include "base/size.h"
+#include "base/text/ascii.h"
+#include "model/spec/spec.h"
+
+#define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
+#define TOKEN_MAX 255
+#define LIST_MIN  8
+#define SPACES    " \t\r"
+
+struct pattern {
+    char text[SERVICE_NAME_MAX + 1]; /* normalized with label_fold, without the trailing '*' */
+    bool is_prefix, can_write;
+};
+
+/* Of the tokens with one secret, that of the first source applies. */
+enum token_source { SOURCE_PASSWORD, SOURCE_FILE, SOURCE_STORE, SOURCE_ANONYMOUS };
+
+struct access_token {
+    char name[TOKEN_NAME_MAX + 1];
+    char hash[TOKEN_HASH_LEN + 1]; /* "" for the anonymous token */
+    enum token_source source;
+    char *rights; /* owned; the words, separated by single spaces */
+    bool is_admin;
+    struct quota quota;
+    struct pattern *patterns;
+    size_t n;
+};
+
+struct access_tokens {
+    struct access_token *list; /* sorted by compare_tokens */
+    size_t n, cap;
+};
+
+static const struct quota default_quota = {.storage_bytes = QUOTA_STORAGE_DEFAULT, .bytes_per_s = QUOTA_RATE_DEFAULT};
+
+/* The line that is being parsed, for error messages. */
+struct token_position {
+    const char *label; /* NULL for the rights of a stored token */
+    unsigned line;
+    struct err *err;
+};
+
+/* Sets an error for the line. `word` is quoted after the reason, and may be NULL. */
+static int parse_error(const struct token_position *p, const char *reason, const char *word)
+{
+    char place[128] = "invalid rights";
+    if (p->label != NULL)
+        snprintf(place, sizeof(place), "%.100s:%u", p->label, p->line);
+    if (word == NULL)
+        return err_set(p->err, ERR_BADARG, "%s: %s", place, reason);
+    return err_set(p->err, ERR_BADARG, "%s: %s: \"%.64s\"", place, reason, word);
+}
+
+static int nomem(const struct token_position *p)
+{
+    return err_set(p->err, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+}
+
+static const char *empty_if_null(const char *text)
+{
+    if (text == NULL)
+        return "";
+    return text;
+}
+
+/* ── parsing a line ── */
+
+/* Adds a service name or a prefix pattern to the token's rights. Modifies `word`. */
+static int add_pattern(const struct token_position *p, struct access_token *t, char *word, bool can_write)
+{
+    size_t len = strlen(word);
+    bool is_prefix = len > 0 && word[len - 1] == '*';
+    if (is_prefix) {
+        len--;
+        word[len] = '\0';
+    }
+    bool is_empty = len == 0 && !is_prefix;
+    if (is_empty || len > SERVICE_NAME_MAX || strpbrk(word, "*?[\\=") != NULL)
+        return parse_error(p, "expected a service name, or a prefix followed by '*'", word);
+    struct pattern *patterns = realloc(t->patterns, (t->n + 1) * sizeof(*patterns));
+    if (patterns == NULL)
+        return nomem(p);
+    t->patterns = patterns;
+    struct pattern *added = &patterns[t->n++];
+    *added = (struct pattern){.is_prefix = is_prefix, .can_write = can_write};
+    label_fold(word, added->text);
+    return 0;
+}
+
+/* Returns whether the word has the form read=SERVICES or write=SERVICES. */
+static bool is_service_list(const char *word)
+{
+    return strncmp(word, "read=", strlen("read=")) == 0 || strncmp(word, "write=", strlen("write=")) == 0;
+}
+
+/* Returns the quota of the token that a word such as storage_quota=1g sets, or NULL for any other word. */
+static uint64_t *quota_named_by(struct access_token *t, const char *word)
+{
+    if (strncmp(word, "storage_quota=", strlen("storage_quota=")) == 0)
+        return &t->quota.storage_bytes;
+    if (strncmp(word, "rate_quota=", strlen("rate_quota=")) == 0)
+        return &t->quota.bytes_per_s;
+    return NULL;
+}
+
+/* Parses the size in a word that quota_named_by has recognized. */
+static int parse_quota(const struct token_position *p, const char *word, uint64_t *out)
+{
+    int rc = size_parse(strchr(word, '=') + 1, out);
+    if (rc != 0 || *out == 0 || *out > QUOTA_MAX)
+        return parse_error(p, "expected a number of bytes from 1 to 1024g, such as 512k or 256m", word);
+    return 0;
+}
+
+/* Applies one word: admin, read=SERVICES, write=SERVICES or a quota. Modifies `word`. */
+static int add_rights(const struct token_position *p, struct access_token *t, char *word)
+{
+    if (strcmp(word, "admin") == 0) {
+        t->is_admin = true;
+        return 0;
+    }
+    uint64_t *quota = quota_named_by(t, word);
+    if (quota != NULL)
+        return parse_quota(p, word, quota);
+    if (!is_service_list(word)) /* The word may be a misplaced secret, which must not reach the log. */
+        return parse_error(p, "expected read=SERVICES, write=SERVICES, admin, storage_quota=SIZE or rate_quota=SIZE",
+                           NULL);
+    char *services = word;
+    const char *right = strsep(&services, "=");
+    bool can_write = strcmp(right, "write") == 0;
+    while (services != NULL) {
+        int rc = add_pattern(p, t, strsep(&services, ","), can_write);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Returns the next word of a line, or NULL at its end or at a comment. */
+static char *next_word(char **rest)
+{
+    if (*rest == NULL)
+        return NULL;
+    *rest += strspn(*rest, SPACES);
+    if (**rest == '\0' || **rest == '#')
+        return NULL;
+    return strsep(rest, SPACES);
+}
+
+static void token_fini(struct access_token *t)
+{
+    free(t->rights);
+    free(t->patterns);
+}
+
+/* Gives a token without rights those that the words of `text` grant. Modifies `text`, which may be NULL. */
+static int parse_words(const struct token_position *p, struct access_token *t, char *text)
+{
+    t->quota = default_quota;
+    t->rights = calloc(1, strlen(empty_if_null(text)) + 1);
+    if (t->rights == NULL)
+        return nomem(p);
+    char *end = t->rights;
+    for (char *word = next_word(&text); word != NULL; word = next_word(&text)) {
+        if (end != t->rights)
+            *end++ = ' ';
+        end = stpcpy(end, word);
+        int rc = add_rights(p, t, word);
+        if (rc != 0)
+            return rc;
+    }
+    if (t->n == 0 && !t->is_admin)
+        return parse_error(p, p->label != NULL ? "expected NAME TOKEN RIGHTS" : "expected read=, write= or admin",
+                           NULL);
+    return 0;
+}
+
+/* Like parse_words, for `len` constant bytes. The caller calls token_fini, also after an error. */
+static int parse_rights(const struct token_position *p, struct access_token *t, const char *rights, size_t len)
+{
+    char *text = malloc(len + 1);
+    if (text == NULL)
+        return nomem(p);
+    memcpy(text, rights, len);
+    text[len] = '\0';
+    int rc = parse_words(p, t, text);
+    free(text);
+    return rc;
+}
+
+/* Returns a token without rights. `hash` is "", or has TOKEN_HASH_LEN bytes. */
+static struct access_token token_of(const char *name, const char *hash, enum token_source source)
+{
+    struct access_token t = {.source = source};
+    snprintf(t.name, sizeof(t.name), "%s", name);
+    memcpy(t.hash, hash, strnlen(hash, TOKEN_HASH_LEN));
+    return t;
+}
+
+/* Appends a token. The set owns its memory unless the result is ERR_NOMEM. */
+static int append(struct access_tokens *all, const struct access_token *t)
+{
+    struct access_token *list = array_reserve(all->list, sizeof(*list), all->n, &all->cap, LIST_MIN);
+    if (list == NULL)
+        return ERR_NOMEM;
+    all->list = list;
+    list[all->n++] = *t;
+    return 0;
+}
+
+/* Appends `t` to the set, with the rights that the `len` bytes at `rights` grant. */
+static int add_token(const struct token_position *p, struct access_tokens *all, struct access_token t,
+                     const char *rights, size_t len)
+{
+    int rc = parse_rights(p, &t, rights, len);
+    if (rc == 0 && append(all, &t) != 0)
+        rc = nomem(p);
+    if (rc != 0)
+        token_fini(&t);
+    return rc;
+}
+
+int access_rights_check(const char *rights, bool *is_admin, struct err *e)
+{
+    const struct token_position p = {.err = e};
+    struct access_token t = {.is_admin = false};
+    int rc = parse_rights(&p, &t, rights, strlen(rights));
+    *is_admin = t.is_admin;
+    token_fini(&t);
+    return rc;
+}
+
+bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1])
+{
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    if (SHA256((const unsigned char *)secret, strlen(secret), digest) == NULL)
+        return false;
+    ascii_to_hex(digest, sizeof(digest), out);
+    return true;
+}
+
+/* Returns whether a secret has an acceptable length. A word such as read=web is refused, because it means that the line
+ * lacks its secret. */
+static bool is_valid_secret(const char *secret)
+{
+    size_t len = strlen(secret);
+    return len >= TOKEN_MIN && len <= TOKEN_MAX && !is_service_list(secret);
+}
+
+/* Adds the token on one line of the file, if the line has one. Modifies `line`. */
+static int add_line(const struct token_position *p, struct access_tokens *all, char *line)
+{
+    char hash[TOKEN_HASH_LEN + 1];
+    const char *name = next_word(&line);
+    if (name == NULL)
+        return 0;
+    const char *secret = next_word(&line);
+    if (secret == NULL)
+        return parse_error(p, "expected NAME TOKEN RIGHTS", NULL);
+    if (strlen(name) > TOKEN_NAME_MAX)
+        return parse_error(p, "the token name exceeds 63 characters", NULL);
+    if (strcmp(secret, "-") == 0)
+        return parse_error(p, "\"-\" is not a token; set the rights of clients without one in [access] anonymous",
+                           NULL);
+    if (!is_valid_secret(secret))
+        return parse_error(
+            p, "a token must have 8 to 255 characters and precede the rights; use `rollcall token create`", NULL);
+    if (!access_hash(secret, hash))
+        return nomem(p);
+    for (size_t i = 0; i < all->n; i++)
+        if (strcmp(all->list[i].hash, hash) == 0)
+            return parse_error(p, "duplicate token, already used by", all->list[i].name);
+    const char *rights = empty_if_null(line);
+    return add_token(p, all, token_of(name, hash, SOURCE_FILE), rights, strlen(rights));
+}
+
+/* ── the token set ── */
+
+static int compare_tokens(const void *a, const void *b)
+{
+    const struct access_token *x = a;
+    const struct access_token *y = b;
+    int order = strcmp(x->hash, y->hash);
+    if (order != 0)
+        return order;
+    return (int)x->source - (int)y->source;
+}
+
+/* Returns the first token with this hash, or NULL. */
+static const struct access_token *find(const struct access_tokens *t, const char *hash)
+{
+    size_t low = 0;
+    size_t high = t->n;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (strcmp(t->list[middle].hash, hash) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == t->n || strcmp(t->list[low].hash, hash) != 0)
+        return NULL;
+    return &t->list[low];
+}
+
+/* Sorts a new set and stores it in *out, or frees it if `rc` is an error. Returns `rc`. */
+static int finish_set(struct access_tokens *t, int rc, struct access_tokens **out)
+{
+    if (rc != 0) {
+        access_tokens_free(t);
+        return rc;
+    }
+    if (t->n > 0)
+        qsort(t->list, t->n, sizeof(*t->list), compare_tokens);
+    *out = t;
+    return 0;
+}
+
+static int add_file(struct access_tokens *t, const struct access_sources *from, struct err *e)
+{
+    struct token_position p = {.label = from->path, .err = e};
+    size_t n_before = t->n;
+    if (memchr(from->text, '\0', from->len) != NULL)
+        return err_set(e, ERR_BADARG, "%.100s: the token file contains a NUL byte", from->path);
+    char *text = calloc(1, from->len + 1);
+    if (text == NULL)
+        return nomem(&p);
+    int rc = 0;
+    for (char *rest = memcpy(text, from->text, from->len); rest != NULL && rc == 0;) {
+        p.line++;
+        rc = add_line(&p, t, strsep(&rest, "\n"));
+    }
+    explicit_bzero(text, from->len);
+    free(text);
+    if (rc == 0 && t->n == n_before)
+        return err_set(e, ERR_BADARG, "%.100s: the token file contains no tokens", from->path);
+    return rc;
+}
+
+static int add_password(const struct token_position *p, struct access_tokens *t, const char *password)
+{
+    char hash[TOKEN_HASH_LEN + 1];
+    if (!access_hash(password, hash))
+        return nomem(p);
+    return add_token(p, t, token_of(PASSWORD_NAME, hash, SOURCE_PASSWORD), "admin", strlen("admin"));
+}
+
+int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e)
+{
+    const struct token_position p = {.label = "[access] anonymous", .line = 1, .err = e};
+    const char *password = empty_if_null(from->password);
+    const char *anonymous = empty_if_null(from->anonymous);
+    *out = NULL;
+    struct access_tokens *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return nomem(&p);
+    int rc = 0;
+    if (anonymous[0] != '\0')
+        rc = add_token(&p, t, token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS), anonymous, strlen(anonymous));
+    if (rc == 0 && from->text != NULL)
+        rc = add_file(t, from, e);
+    if (rc == 0 && password[0] != '\0')
+        rc = add_password(&p, t, password);
+    return finish_set(t, rc, out);
+}
+
+static int add_configured(struct access_tokens *t, const struct access_tokens *configured)
+{
+    const struct token_position p = {.err = NULL};
+    for (size_t i = 0; i < configured->n; i++) {
+        const struct access_token *from = &configured->list[i];
+        int rc = add_token(&p, t, token_of(from->name, from->hash, from->source), from->rights, strlen(from->rights));
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+static int add_stored(struct access_tokens *t, const struct registry *r)
+{
+    const struct token_position p = {.err = NULL};
+    uint64_t cursor = 0;
+    const struct stored_token *from;
+    while ((from = registry_next_token(r, &cursor)) != NULL) {
+        if (from->is_revoked)
+            continue;
+        int rc = add_token(&p, t, token_of(from->name, from->hash, SOURCE_STORE), from->rights, from->rights_len);
+        if (rc == ERR_NOMEM)
+            return rc;
+    }
+    return 0;
+}
+
+int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
+                        struct access_tokens **out)
+{
+    struct access_tokens *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return ERR_NOMEM;
+    int rc = add_stored(t, r);
+    if (rc == 0 && configured != NULL)
+        rc = add_configured(t, configured);
+    bool has_anonymous = configured != NULL && find(configured, "") != NULL;
+    if (rc == 0 && fallback == FALLBACK_STATUS && !has_anonymous) {
+        const struct access_token without_services = token_of(ACTOR_ANONYMOUS, "", SOURCE_ANONYMOUS);
+        rc = append(t, &without_services);
+    }
+    return finish_set(t, rc, out);
+}
+
+void access_tokens_free(struct access_tokens *t)
+{
+    if (t == NULL)
+        return;
+    for (size_t i = 0; i < t->n; i++)
+        token_fini(&t->list[i]);
+    free(t->list);
+    free(t);
+}
+
+bool access_has_tokens(const struct access_tokens *t)
+{
+    if (t == NULL || t->n == 0)
+        return false;
+    return t->list[t->n - 1].source != SOURCE_ANONYMOUS; /* The anonymous token is the first. */
+}
+
+bool access_next_configured(const struct access_tokens *t, size_t *cursor, struct configured_token *out)
+{
+    while (t != NULL && *cursor < t->n) {
+        const struct access_token *token = &t->list[*cursor];
+        *cursor += 1;
+        if (token->source == SOURCE_STORE || token->source == SOURCE_ANONYMOUS)
+            continue;
+        const char *source = token->source == SOURCE_FILE ? "file" : "password";
+        *out = (struct configured_token){.name = token->name, .rights = token->rights, .source = source};
+        return true;
+    }
+    return false;
+}
+
+bool access_quota(const struct access_tokens *t, const char *name, struct quota *out)
+{
+    if (t == NULL)
+        return false;
+    struct quota largest = {0};
+    for (size_t i = 0; i < t->n; i++) {
+        const struct access_token *token = &t->list[i];
+        if (strcmp(token->name, name) != 0)
+            continue;
+        if (token->is_admin)
+            return false;
+        largest.storage_bytes = MAX(largest.storage_bytes, token->quota.storage_bytes);
+        largest.bytes_per_s = MAX(largest.bytes_per_s, token->quota.bytes_per_s);
+    }
+    bool is_known = largest.storage_bytes > 0;
+    *out = is_known ? largest : default_quota;
+    return true;
+}
+
+/* ── clients ── */
+
+/* The token of every client while access control is off. */
+static const struct access_token unrestricted = {.name = ACTOR_ANONYMOUS, .source = SOURCE_ANONYMOUS, .is_admin = true};
+
+bool access_secret_equals(const char *secret, const char *candidate)
+{
+    size_t len = strlen(secret);
+    unsigned char differ = 0;
+    if (strnlen(candidate, len + 1) != len)
+        return false;
+    for (size_t i = 0; i < len; i++)
+        differ |= (unsigned char)(secret[i] ^ candidate[i]);
+    return differ == 0;
+}
+
+/* Like access_login, for the hash of a secret. "" selects the anonymous rights, and NULL no token. */
+static void login_by_hash(struct access_client *c, const struct access_tokens *t, const char *hash)
+{
+    if (t == NULL)
+        c->token = &unrestricted;
+    else
+        c->token = hash != NULL ? find(t, hash) : NULL;
+    snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
+}
+
+void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
+{
+    char hash[TOKEN_HASH_LEN + 1] = "";
+    bool needs_hash = t != NULL && secret != NULL && secret[0] != '\0';
+    if (needs_hash && !access_hash(secret, hash))
+        login_by_hash(c, t, NULL);
+    else
+        login_by_hash(c, t, hash);
+}
+
+bool access_may_create_first(const struct access_client *c, const struct access_tokens *t)
+{
+    return c->is_operator && !access_has_tokens(t);
+}
+
+struct actor_fields actor_split(const char *actor)
+{
+    struct actor_fields f = {.token = ""};
+    if (actor != NULL)
+        (void)sscanf(actor, "%63s %45s %7s", f.token, f.client, f.interface);
+    return f;
+}
+
+static bool has_same_rights(const struct access_token *a, const struct access_token *b)
+{
+    if (a->is_admin != b->is_admin || a->n != b->n)
+        return false;
+    return a->n == 0 || memcmp(a->patterns, b->patterns, a->n * sizeof(*a->patterns)) == 0;
+}
+
+bool access_reload(struct access_client *c, const struct access_tokens *t)
+{
+    const struct access_token *old = c->token;
+    if (old != NULL) {
+        login_by_hash(c, t, old->hash);
+        if (c->token != NULL)
+            return has_same_rights(old, c->token);
+    }
+    access_login(c, t, NULL);
+    return false;
+}
+
+bool access_is_authenticated(const struct access_client *c)
+{
+    return c->token != NULL && c->token->source != SOURCE_ANONYMOUS;
+}
+
+const char *access_name(const struct access_client *c)
+{
+    if (c->token == NULL)
+        return ACTOR_ANONYMOUS;
+    return c->token->name;
+}
+
+static bool pattern_matches(const struct pattern *p, const char *folded)
+{
+    if (p->is_prefix)
+        return strncmp(p->text, folded, strlen(p->text)) == 0;
+    return strcmp(p->text, folded) == 0;
+}
+
+/* Returns whether a pattern of the token grants RIGHT_READ or RIGHT_WRITE to the service. */
+static bool has_service_right(const struct access_token *t, enum access_right right, const char *service)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    if (service == NULL || strlen(service) > SERVICE_NAME_MAX)
+        service = "*"; /* Only the pattern * matches it. */
+    label_fold(service, folded);
+    for (size_t i = 0; i < t->n; i++) {
+        bool is_sufficient = t->patterns[i].can_write || right == RIGHT_READ;
+        if (is_sufficient && pattern_matches(&t->patterns[i], folded))
+            return true;
+    }
+    return false;
+}
+
+bool access_allows(const struct access_client *c, enum access_right right, const char *service)
+{
+    const struct access_token *t = c->token;
+    if (right == RIGHT_NONE)
+        return true;
+    if (t == NULL)
+        return false;
+    switch (right) {
+    case RIGHT_ANY:
+    case RIGHT_CUSTOM:
+        return true;
+    case RIGHT_READ:
+    case RIGHT_WRITE:
+        return t->is_admin || has_service_right(t, right, service);
+    case RIGHT_ADMIN:
+        return t->is_admin;
+    default: /* A table row that names no right has 0. */
+        return false;
+    }
+}
+
+bool access_is_unchecked_remote(const struct access_client *c)
+{
+    return c->token == &unrestricted && !c->is_local;
+}
+
+const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
+{
+    if (given == NULL)
+        given = AUTHOR_ADMIN; /* The client gets as much as it may. */
+    if (author_check(given, NULL) != 0)
+        return given; /* spec_new reports the error. */
+    enum probe_reach requested = author_reach(given);
+    if (access_is_unchecked_remote(c) && requested > REACH_NETWORK)
+        return AUTHOR_NO_TOKEN;
+    if (access_allows(c, RIGHT_ADMIN, NULL))
+        return given;
+    const char *place = AUTHOR_REMOTE;
+    if (c->is_local && requested >= REACH_LOOPBACK)
+        place = AUTHOR_LOCAL;
+    _Static_assert(sizeof(AUTHOR_REMOTE) + TOKEN_NAME_MAX <= AUTHOR_SIZE, "every token name fits");
+    strcpy(stpcpy(out, place), access_name(c));
+    return out;
+}
+
+bool access_is_author(const struct access_client *c, const struct instance_spec *d)
+{
+    const char *token = spec_token(d);
+    if (token == NULL)
+        return access_allows(c, RIGHT_ADMIN, NULL);
+    return strcmp(token, access_name(c)) == 0;
+}

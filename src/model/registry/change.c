@@ -1,0 +1,100 @@
+/* Assigns revisions to changes, and reports the changes as effects.
+ *
+ * A standalone registry counts its own revisions. In a cluster they come from the store, except for changes that only
+ * this node makes. */
+#include "model/registry/change.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/private.h"
+
+void revision_advance(struct registry *r, uint64_t from_store)
+{
+    if (r->options.is_shared) /* In a cluster, replica_advance_revision has already done this. */
+        return;
+    r->revision = MAX(from_store, r->revision + 1);
+}
+
+struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                          enum instance_state old_state)
+{
+    struct effect *at = effects_add(out, EFFECT_CHANGE);
+    e->pub.revision = r->revision;
+    e->pub.service->revision = r->revision;
+    at->u.change.kind = kind;
+    at->u.change.service = e->pub.service;
+    at->u.change.instance = &e->pub;
+    at->u.change.old_spec = e->pub.spec;
+    at->u.change.new_spec = e->pub.spec;
+    at->u.change.reason = at->u.change.actor = NULL;
+    at->u.change.old_state = old_state;
+    at->u.change.new_state = e->pub.state;
+    at->u.change.revision = r->revision;
+    at->u.change.is_quiet = false;
+    at->u.change.is_removed = false;
+    at->u.change.is_service_removed = false;
+    return at;
+}
+
+struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                                enum instance_state old)
+{
+    uint64_t revision = e->pub.revision;
+    r->local_revision = ++r->revision;
+    struct effect *at = change_add(r, out, e, kind, old);
+    if (r->options.is_shared)
+        e->pub.revision = revision;
+    return at;
+}
+
+struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
+                               struct effects *out)
+{
+    struct effect *at = effects_add(out, EFFECT_CHANGE);
+    memset(&at->u.change, 0, sizeof(at->u.change));
+    at->u.change.kind = kind;
+    at->u.change.service = &s->pub;
+    at->u.change.revision = r->revision;
+    return at;
+}
+
+/* ── revisions in a cluster ── */
+
+void replica_advance_revision(struct registry *r, uint64_t revision)
+{
+    bool is_used_locally = revision > r->stored_revision && revision <= r->local_revision;
+
+    if (revision > r->revision)
+        r->revision = revision;
+    else if (is_used_locally)
+        r->local_revision = ++r->revision;
+    else
+        r->has_gap = true;
+    r->stored_revision = MAX(revision, r->stored_revision);
+}
+
+/* The gap gets a revision of its own, so that even watchers that have seen the latest revision resynchronize. */
+void replica_close_gap(struct registry *r, struct effects *out)
+{
+    r->has_gap = false;
+    effects_add(out, EFFECT_GAP)->u.gap.revision = ++r->revision;
+}
+
+/* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the state as it was, which
+ * reports only a new owning node. */
+static bool is_visible(const struct effect *x)
+{
+    return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;
+}
+
+void replica_finish_write(struct registry *r, struct effects *out, size_t from)
+{
+    for (size_t i = from; i < out->n; i++)
+        if (out->items[i].type == EFFECT_CHANGE && out->items[i].u.change.instance != NULL)
+            out->items[i].u.change.is_quiet = r->has_gap || !is_visible(&out->items[i]);
+    if (r->has_gap && !r->is_paused)
+        replica_close_gap(r, out);
+}

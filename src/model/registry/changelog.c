@@ -1,0 +1,376 @@
+/* The control thread appends each change to a ring. The change that it displaces moves to the array `older`. When that
+ * is full, it is thinned to half its size, at the expense of the owners that have the most changes in it.
+ *
+ *     older: [db 12][web 40][api 54][api 55]     ring: [api 57][api 58][web 61][api 62]
+ *     gaps:  api up to 53
+ *
+ * A reader of web can continue from revision 30, but a reader of api or of all services needs a snapshot.
+ *
+ * If a change cannot be stored for lack of memory, watchers would not notice. The changelog is therefore cleared, which
+ * makes all of them resynchronize from a snapshot. */
+#include "model/registry/changelog.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "model/registry/setting/value.h"
+
+#define GAPS_MAX    256                       /* services whose dropped changes are tracked separately */
+#define TALLY_SLOTS (2 * CHANGELOG_OLDER_MAX) /* at most half of them are in use */
+
+/* A service that has lost changes. */
+struct gap {
+    uint64_t revision; /* of the newest change that was dropped */
+    uint64_t hash;     /* of `service` */
+    char service[SERVICE_NAME_MAX + 1];
+};
+
+/* Scratch space of thin_older. The rank of a change is the number of newer ones with the same owner. */
+struct owner_ranks {
+    uint16_t rank[CHANGELOG_OLDER_MAX];        /* by index in `older` */
+    uint16_t n_with_rank[CHANGELOG_OLDER_MAX]; /* by rank */
+    uint16_t latest_seen[TALLY_SLOTS];         /* hash table by owner: an index in `older` plus 1, or 0 if unused */
+};
+
+struct changelog {
+    struct change *ring; /* owned, `cap` entries, followed by those of `older` */
+    uint32_t cap, first, n;
+    struct change *older;
+    uint32_t older_cap, n_older;
+    uint64_t complete_after; /* the newest revision that was dropped */
+    uint64_t unknown_until;  /* up to this revision, any service may have lost changes */
+    struct gap gaps[GAPS_MAX];
+    uint32_t n_gaps;
+    struct owner_ranks ranking;
+};
+
+int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out)
+{
+    struct changelog *c = calloc(1, sizeof(*c));
+
+    if (c == NULL)
+        return ERR_NOMEM;
+    c->cap = MAX(cap, 1);
+    c->older_cap = MIN(c->cap, CHANGELOG_OLDER_MAX);
+    c->ring = calloc((size_t)c->cap + c->older_cap, sizeof(*c->ring));
+    if (c->ring == NULL) {
+        free(c);
+        return ERR_NOMEM;
+    }
+    c->older = c->ring + c->cap;
+    changelog_reset(c, first_revision);
+    *out = c;
+    return 0;
+}
+
+static uint32_t length(const struct changelog *c)
+{
+    return c->n_older + c->n;
+}
+
+/* Returns the change at index `i`, counted from the oldest. */
+static struct change *entry(const struct changelog *c, uint32_t i)
+{
+    if (i < c->n_older)
+        return &c->older[i];
+    return &c->ring[(c->first + (i - c->n_older)) % c->cap];
+}
+
+static void change_fini(struct change *x)
+{
+    free(x->service);
+    free(x->setting);
+}
+
+void changelog_reset(struct changelog *c, uint64_t revision)
+{
+    for (uint32_t i = 0; i < length(c); i++)
+        change_fini(entry(c, i));
+    c->n = 0;
+    c->n_older = 0;
+    c->n_gaps = 0;
+    c->complete_after = revision;
+    c->unknown_until = revision;
+}
+
+void changelog_free(struct changelog *c)
+{
+    if (c == NULL)
+        return;
+    changelog_reset(c, 0);
+    free(c->ring);
+    free(c);
+}
+
+/* ── dropping changes ── */
+
+/* Returns an unused gap. If there is none, the oldest gap is reused, and its revision then applies to all services. */
+static struct gap *take_gap(struct changelog *c)
+{
+    if (c->n_gaps < GAPS_MAX) {
+        c->n_gaps++;
+        return &c->gaps[c->n_gaps - 1];
+    }
+    struct gap *oldest = &c->gaps[0];
+    for (uint32_t i = 1; i < GAPS_MAX; i++)
+        if (c->gaps[i].revision < oldest->revision)
+            oldest = &c->gaps[i];
+    c->unknown_until = MAX(c->unknown_until, oldest->revision);
+    return oldest;
+}
+
+/* Returns the gap of a service, which is created if necessary. */
+static struct gap *gap_of(struct changelog *c, const char *service)
+{
+    struct gap wanted = {.revision = 0};
+
+    (void)label_fold(service, wanted.service);
+    wanted.hash = hash_bytes(wanted.service, strlen(wanted.service), 0);
+    for (uint32_t i = 0; i < c->n_gaps; i++)
+        if (c->gaps[i].hash == wanted.hash && strcmp(c->gaps[i].service, wanted.service) == 0)
+            return &c->gaps[i];
+    struct gap *gap = take_gap(c);
+    *gap = wanted;
+    return gap;
+}
+
+/* Frees a change and records its revision, so that the readers who still need it resynchronize. */
+static void drop(struct changelog *c, struct change *x)
+{
+    c->complete_after = MAX(c->complete_after, x->revision);
+    if (x->revision > c->unknown_until) {
+        struct gap *gap = gap_of(c, x->service);
+        gap->revision = MAX(gap->revision, x->revision);
+    }
+    change_fini(x);
+}
+
+/* Returns the slot of `owner` in ranking.latest_seen, or the unused one that it may take. */
+static uint16_t *slot_of_owner(struct changelog *c, uint64_t owner)
+{
+    for (uint64_t i = owner;; i++) {
+        uint16_t *slot = &c->ranking.latest_seen[i % TALLY_SLOTS];
+        if (*slot == 0 || c->older[*slot - 1].owner == owner)
+            return slot;
+    }
+}
+
+/* Fills in c->ranking. */
+static void rank_older(struct changelog *c)
+{
+    struct owner_ranks *r = &c->ranking;
+
+    memset(r, 0, sizeof(*r));
+    for (uint32_t end = c->n_older; end > 0; end--) {
+        uint32_t i = end - 1;
+        uint16_t *slot = slot_of_owner(c, c->older[i].owner);
+        if (*slot != 0)
+            r->rank[i] = r->rank[*slot - 1] + 1;
+        r->n_with_rank[r->rank[i]]++;
+        *slot = (uint16_t)(i + 1);
+    }
+}
+
+/* Drops the half of the older changes that has the highest ranks. Among equal ranks, the oldest go first. */
+static void thin_older(struct changelog *c)
+{
+    const struct owner_ranks *r = &c->ranking;
+    uint32_t n_excess = (c->n_older + 1) / 2;
+    uint32_t last_rank = c->n_older - 1;
+    uint32_t n_kept = 0;
+
+    rank_older(c);
+    while (r->n_with_rank[last_rank] < n_excess) {
+        n_excess -= r->n_with_rank[last_rank];
+        last_rank--;
+    }
+    /* All changes above last_rank are dropped, and n_excess of those that have it. */
+    for (uint32_t i = 0; i < c->n_older; i++) {
+        if (r->rank[i] > last_rank) {
+            drop(c, &c->older[i]);
+        } else if (r->rank[i] == last_rank && n_excess > 0) {
+            drop(c, &c->older[i]);
+            n_excess--;
+        } else {
+            c->older[n_kept] = c->older[i];
+            n_kept++;
+        }
+    }
+    c->n_older = n_kept;
+}
+
+/* Moves the first change of the ring to `older`. */
+static void retire_first(struct changelog *c)
+{
+    if (c->n_older == c->older_cap)
+        thin_older(c);
+    c->older[c->n_older] = c->ring[c->first];
+    c->n_older++;
+    c->first = (c->first + 1) % c->cap;
+    c->n--;
+}
+
+/* ── recording changes ── */
+
+/* Returns who is charged for a change: the token that requested it, or else the token that registered the instance, or
+ * else the service. `spec` is NULL for a setting. */
+static uint64_t owner_of(const struct change *x, const struct instance_spec *spec)
+{
+    char token[ACTOR_MAX];
+
+    if (actor_token_is_named(actor_token(x->actor, token)))
+        return hash_bytes(token, strlen(token), 0);
+    const char *author = spec != NULL ? spec_token(spec) : NULL;
+    if (author != NULL)
+        return hash_bytes(author, strlen(author), 0);
+    return hash_bytes(x->service, strlen(x->service), 1);
+}
+
+/* Replaces the borrowed strings of a change with copies in one allocation. Returns 0 or ERR_NOMEM. */
+static int copy_strings(struct change *x)
+{
+    const char **optional[] = {&x->actor, &x->id, &x->address, &x->check_tags};
+    const size_t n_optional = sizeof(optional) / sizeof(optional[0]);
+    size_t size = strlen(x->service) + 1;
+
+    for (size_t i = 0; i < n_optional; i++)
+        if (*optional[i] != NULL)
+            size += strlen(*optional[i]) + 1;
+    char *at = malloc(size);
+    if (at == NULL)
+        return ERR_NOMEM;
+    x->service = strcpy(at, x->service);
+    for (size_t i = 0; i < n_optional; i++) {
+        if (*optional[i] == NULL)
+            continue;
+        at += strlen(at) + 1;
+        *optional[i] = strcpy(at, *optional[i]);
+    }
+    return 0;
+}
+
+/* Appends a change, whose strings are copied and whose setting is taken over. If memory runs out, it clears the
+ * changelog, so that readers resynchronize. */
+static void append(struct changelog *c, struct change *x)
+{
+    if (copy_strings(x) != 0) {
+        free(x->setting);
+        changelog_reset(c, x->revision);
+        return;
+    }
+    if (c->n == c->cap)
+        retire_first(c);
+    c->ring[(c->first + c->n) % c->cap] = *x;
+    c->n++;
+}
+
+/* Returns a change that has only what watchers see of an instance. It points into the arguments. */
+static struct change describe(const struct service *s, const struct instance_spec *spec, struct change_text *text)
+{
+    return (struct change){.service = (char *)(uintptr_t)s->name, /* The string is never modified. */
+                           .id = spec->id,
+                           .address = spec_address(spec, text->address),
+                           .port = spec->port,
+                           .check_tags = spec_check_tags(spec, text->check_tags)};
+}
+
+static void record_instance(struct changelog *c, const struct effect *x, uint64_t wall_us)
+{
+    const struct instance_spec *spec = x->u.change.new_spec;
+    struct change_text text;
+
+    if (spec == NULL)
+        spec = x->u.change.old_spec;
+    struct change change = describe(x->u.change.service, spec, &text);
+    change.revision = x->u.change.revision;
+    change.wall_us = wall_us;
+    change.actor = x->u.change.actor;
+    change.kind = x->u.change.kind;
+    change.old_state = x->u.change.old_state;
+    change.new_state = x->u.change.new_state;
+    change.owner = owner_of(&change, spec);
+    append(c, &change);
+}
+
+static void record_setting(struct changelog *c, const struct setting_change *x, uint64_t wall_us)
+{
+    char service[SERVICE_NAME_MAX + 1];
+    struct change change = {.revision = x->revision,
+                            .wall_us = wall_us,
+                            .service = setting_service(x->setting, service),
+                            .actor = x->actor,
+                            .setting = setting_copy(x->setting)};
+
+    change.owner = owner_of(&change, NULL);
+    if (change.setting == NULL)
+        changelog_reset(c, x->revision);
+    else
+        append(c, &change);
+}
+
+void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
+{
+    if (x->type == EFFECT_SETTING)
+        record_setting(c, &x->u.setting, wall_us);
+    else if (x->type == EFFECT_CHANGE && x->u.change.instance != NULL)
+        record_instance(c, x, wall_us);
+}
+
+/* ── reading ── */
+
+const struct change *changelog_after(const struct changelog *c, uint64_t after)
+{
+    uint32_t n = length(c);
+    uint32_t low = 0, high = n; /* Invariant: revision <= after below `low`, and > after from `high` on. */
+
+    if (n == 0 || entry(c, n - 1)->revision <= after)
+        return NULL;
+    if (n > 1 && entry(c, n - 2)->revision <= after)
+        return entry(c, n - 1);
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (entry(c, middle)->revision <= after)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return entry(c, low);
+}
+
+uint64_t changelog_before(const struct changelog *c, uint32_t n)
+{
+    if (n >= length(c))
+        return 0;
+    return entry(c, length(c) - n - 1)->revision;
+}
+
+uint64_t changelog_complete_after(const struct changelog *c)
+{
+    return c->complete_after;
+}
+
+bool changelog_has_dropped(const struct changelog *c, uint64_t after,
+                           bool (*selects)(const void *arg, const char *service), const void *arg)
+{
+    if (after >= c->complete_after)
+        return false;
+    if (after < c->unknown_until)
+        return true;
+    for (uint32_t i = 0; i < c->n_gaps; i++)
+        if (c->gaps[i].revision > after && selects(arg, c->gaps[i].service))
+            return true;
+    return false;
+}
+
+struct change change_present(const struct instance *i, uint64_t wall_us, struct change_text *text)
+{
+    struct change change = describe(i->service, i->spec, text);
+
+    change.revision = i->revision;
+    change.wall_us = wall_us;
+    change.old_state = STATE_NONE;
+    change.new_state = i->state;
+    return change;
+}

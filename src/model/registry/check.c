@@ -1,0 +1,247 @@
+/* Health check state transitions. The `fall` threshold keeps a single lost packet from removing an instance from DNS,
+ * and `rise` keeps an unstable instance from returning after a single success.
+ *
+ * Probe output is untrusted, so check_output_copy sanitizes it before it is stored. */
+#include "model/registry/check.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+#include "base/text/ascii.h"
+#include "base/text/utf8.h"
+
+/* Outlasts a pause of 3 s, with time for another connection attempt. Two timeouts of 2 s exceed it despite rounding. */
+#define FAST_TIMEOUTS_MS 3900
+#define FAST_TIMEOUTS    2     /* A single timeout can also mean that this server was suspended. */
+#define SLOW_FAILURE_MS  27000 /* With the wait for the first and the last probe, this amounts to about 30 s. */
+/* Only this many failures can be discounted, so that a target cannot postpone its removal for ever. */
+#define RESTARTS_MAX 3
+
+/* Returns whether the consecutive failures, which already include `result`, make the check critical. Normally `fall` of
+ * them do. An adaptive check repeats its probes quickly, so time counts too: the failures must last SLOW_FAILURE_MS if
+ * the service cannot spare the instance (no may_fail_fast), and otherwise timeouts must last FAST_TIMEOUTS_MS. */
+static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
+                              const struct check_result *result, uint64_t now_ms)
+{
+    if (!spec->is_adaptive)
+        return c->fall >= spec->fall;
+    uint64_t failing_ms = now_ms - c->failing_since_ms;
+    if (!result->may_fail_fast)
+        return c->fall >= spec->fall && failing_ms >= SLOW_FAILURE_MS;
+    if (result->kind == FAILURE_TIMEOUT)
+        return c->fall >= FAST_TIMEOUTS && failing_ms >= FAST_TIMEOUTS_MS;
+    return c->fall >= spec->fall;
+}
+
+/* Returns the status after a failed probe that has already been counted: critical or warning if its threshold is
+ * reached, and otherwise unchanged. Unlike in Consul, a failure never returns a critical instance to service. */
+static enum check_status status_after_failure(const struct check_state *c, const struct check_spec *spec,
+                                              const struct check_result *result, uint64_t now_ms)
+{
+    if (has_failed_enough(c, spec, result, now_ms))
+        return CHECK_CRITICAL;
+    bool is_warning_due = spec->warn_after != 0 && c->fall >= spec->warn_after;
+    if (c->status == CHECK_PASSING && is_warning_due)
+        return CHECK_WARNING;
+    return c->status;
+}
+
+/* Returns the status after a passing or warning result that has already been counted. A critical check, or any check in
+ * Consul's mode, keeps its status until it has `rise` such results in a row. */
+static enum check_status status_after_success(const struct check_state *c, const struct check_spec *spec,
+                                              enum check_status result)
+{
+    bool needs_rise = c->status == CHECK_CRITICAL || spec->is_consul;
+    if (needs_rise && c->rise < spec->rise)
+        return c->status;
+    return result;
+}
+
+/* Updates the counts of consecutive successes and failures, and the time at which the failures began. */
+static void count_result(struct check_state *c, const struct check_result *result, uint64_t now_ms)
+{
+    if (result->status != CHECK_CRITICAL) {
+        c->fall = 0;
+        c->is_assumed = false;
+        if (c->rise < UINT16_MAX)
+            c->rise++;
+        return;
+    }
+    c->rise = 0;
+    /* If the target is reachable again, the earlier timeouts were lost packets and must not add to a pause. */
+    bool is_new_failure = result->is_reachable_again && c->fall <= RESTARTS_MAX;
+    if (c->fall == 0 || is_new_failure)
+        c->failing_since_ms = now_ms - result->duration_ms;
+    if (c->fall < UINT16_MAX)
+        c->fall++;
+}
+
+bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
+                uint64_t now_ms)
+{
+    must(result->status != CHECK_NONE);
+    bool has_results = c->rise > 0 || c->fall > 0;
+    bool has_only_initial_status = c->is_assumed && !has_results;
+    count_result(c, result, now_ms);
+    enum check_status next;
+    if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
+        next = result->status;
+    else if (result->status == CHECK_CRITICAL)
+        next = status_after_failure(c, spec, result, now_ms);
+    else
+        next = status_after_success(c, spec, result->status);
+    if (next == c->status)
+        return false;
+    /* In Consul, a TTL check is critical from its registration, so the wait for a report counts towards `remove`. */
+    bool is_consul_ttl = spec->is_consul && spec->type == CHECK_TTL;
+    bool has_never_passed = c->status == CHECK_NONE && next == CHECK_CRITICAL;
+    if (!is_consul_ttl || !has_never_passed)
+        c->since_ms = now_ms;
+    c->status = next;
+    return true;
+}
+
+bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
+{
+    if (!spec->is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
+        return false;
+    if (c->is_assumed) /* Its first result has decided, whether or not the service could spare the instance. */
+        return false;
+    return now_ms - c->failing_since_ms < SLOW_FAILURE_MS;
+}
+
+/* Returns whether the `len` bytes of one UTF-8 character are a control character other than newline and tab. */
+static bool is_control_char(const uint8_t *bytes, size_t len)
+{
+    if (len == 2) /* Terminals also obey the C1 controls, U+0080 to U+009F. */
+        return bytes[0] == 0xc2 && bytes[1] < 0xa0;
+    if (bytes[0] == '\n' || bytes[0] == '\t')
+        return false;
+    return bytes[0] < ' ' || bytes[0] == 0x7f;
+}
+
+/* Copies the characters of `text` that fit, with '?' for each control character and each byte that is not UTF-8.
+ * Returns the length of the result, which has no NUL. */
+static size_t sanitize(const char *text, char out[CHECK_OUTPUT_MAX])
+{
+    const uint8_t *at = (const uint8_t *)text;
+    const uint8_t *end = at + strnlen(text, CHECK_OUTPUT_MAX);
+    size_t len = 0;
+    while (at < end && len + 1 < CHECK_OUTPUT_MAX) {
+        size_t char_len = utf8_char_len(at, (size_t)(end - at));
+        if (char_len == 0 || is_control_char(at, char_len)) {
+            out[len++] = '?';
+            at += MAX(char_len, 1);
+            continue;
+        }
+        if (len + char_len >= CHECK_OUTPUT_MAX)
+            break;
+        memcpy(out + len, at, char_len);
+        len += char_len;
+        at += char_len;
+    }
+    return len;
+}
+
+int check_output_copy(const char *text, char **out)
+{
+    char sanitized[CHECK_OUTPUT_MAX];
+    *out = NULL;
+    if (text == NULL)
+        return 0;
+    size_t len = sanitize(text, sanitized);
+    while (len > 0 && (sanitized[len - 1] == '\n' || sanitized[len - 1] == ' '))
+        len--;
+    if (len == 0)
+        return 0;
+    *out = malloc(len + 1);
+    if (*out == NULL)
+        return ERR_NOMEM;
+    memcpy(*out, sanitized, len);
+    (*out)[len] = '\0';
+    return 0;
+}
+
+const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
+{
+    if (output == NULL)
+        return NULL;
+    bool is_response = ascii_has_prefix(output, "HTTP ") || ascii_has_prefix(output, "gRPC status ");
+    if (!is_response)
+        return output;
+    snprintf(out, CHECK_OUTPUT_MAX, "%s", output);
+    char *body = strstr(out, ": ");
+    if (body != NULL)
+        *body = '\0';
+    return out;
+}
+
+/* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. The patterns
+ * omit an initial whose case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES and a local
+ * firewall rule as EPERM. */
+static bool is_unreachable(const char *output)
+{
+    static const char *const signs[] = {"timeout",          "timed out",    "no response",    "route to host",
+                                        "unreachable",      "is down",      "cannot resolve", "nvalid argument",
+                                        "ermission denied", "not permitted"};
+    char text[CHECK_OUTPUT_MAX];
+    output = check_output_public(output, text); /* The target's own words say nothing about the network. */
+    for (size_t i = 0; output != NULL && i < sizeof(signs) / sizeof(signs[0]); i++)
+        if (strstr(output, signs[i]) != NULL)
+            return true;
+    return false;
+}
+
+bool check_is_reachable_again(const char *previous_output, const char *output)
+{
+    if (previous_output == NULL || output == NULL)
+        return false;
+    bool has_connected = ascii_has_prefix(output, CHECK_OUTPUT_TIMEOUT);
+    return has_connected && strcmp(previous_output, CHECK_OUTPUT_NO_CONNECTION) == 0;
+}
+
+enum failure_kind check_failure_kind(const char *output)
+{
+    char text[CHECK_OUTPUT_MAX];
+    if (is_unreachable(output))
+        return FAILURE_TIMEOUT;
+    if (output != NULL && strstr(check_output_public(output, text), "connection refused") != NULL)
+        return FAILURE_REFUSED;
+    return FAILURE_ERROR;
+}
+
+const char *failure_kind_name(enum failure_kind kind)
+{
+    static const char *const names[] = {"error", "refused", "timeout"};
+    must((size_t)kind < sizeof(names) / sizeof(names[0]));
+    return names[kind];
+}
+
+bool failure_kind_parse(const char *name, enum failure_kind *out)
+{
+    for (enum failure_kind kind = FAILURE_ERROR; kind <= FAILURE_TIMEOUT; kind++) {
+        if (strcmp(name, failure_kind_name(kind)) == 0) {
+            *out = kind;
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *check_status_name(enum check_status s)
+{
+    static const char *const names[] = {"none", "passing", "warning", "critical"};
+    must((size_t)s < sizeof(names) / sizeof(names[0]));
+    return names[s];
+}
+
+enum check_status check_status_parse(const char *name)
+{
+    for (enum check_status s = CHECK_PASSING; name != NULL && s <= CHECK_CRITICAL; s++)
+        if (strcmp(name, check_status_name(s)) == 0)
+            return s;
+    return CHECK_NONE;
+}

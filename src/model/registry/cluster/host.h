@@ -1,0 +1,22 @@
+/* The addresses of this node's host. A host-bound instance is judged by checks that say nothing about its address, so
+ * one that has OWN_ADDRESS is critical while its node lacks that address. */
+#ifndef MODEL_REGISTRY_CLUSTER_HOST_H
+#define MODEL_REGISTRY_CLUSTER_HOST_H
+
+#include "base/buf.h"
+#include "model/registry/registry.h"
+
+#define LOST_ADDRESS_REASON "the node of this instance no longer has its address"
+
+/* Returns whether `addresses`, a list such as ",10.0.0.5,::1,", contains the address of the spec. */
+bool address_list_has(const struct buf *addresses, const struct instance_spec *d);
+
+/* Sets the name of this node and the list of its addresses, and makes the resulting state changes due. Borrows both;
+ * call it again when the list changes. An empty list means that the addresses are unknown. Visits every instance. */
+void registry_set_host(struct registry *r, const char *node, const struct buf *addresses, uint64_t now_ms);
+
+/* Returns whether `d`, the current or the next spec of the instance, binds it to this node at an address that the node
+ * has lost. */
+bool instance_has_lost_address(const struct instance *i, const struct instance_spec *d);
+
+#endif

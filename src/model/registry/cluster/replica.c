@@ -1,0 +1,469 @@
+/* Handles unsolicited updates from a cluster store: writes by other nodes, orphaned instances, and pauses.
+ *
+ * Replicated writes arrive in revision order and immediately replace the local record. An instance that another node
+ * owns has no local deadline, session or checks. When this node becomes the owner, the instance gets a full lease and
+ * keeps its last known state until the local checks change it.
+ *
+ * Special cases:
+ * - A local write for the same ID is in flight. It was based on an old revision, so the store rejects it and the
+ *   operation is evaluated again.
+ * - The replica may be stale. The registry pauses: it rejects requests and runs no timers. Checks continue, and their
+ *   results are written later. Clients cannot renew during the pause, so afterwards every lease lasts for at least half
+ *   its duration. entry_extend_after_pause applies this when a timer fires, to avoid scanning all entries.
+ * - Records arrive out of order, during the initial load or a full resync. They are not reported individually;
+ *   EFFECT_GAP makes watchers resynchronize afterwards. */
+#include "model/registry/cluster/replica.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+#include "model/registry/change.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/health/check_tags.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/health/protection.h"
+#include "model/registry/lease/lease.h"
+#include "model/registry/lease/overdue.h"
+#include "model/registry/override/apply.h"
+#include "model/registry/private.h"
+#include "model/registry/quota/enforce.h"
+#include "model/registry/resolved.h"
+#include "model/registry/write/install.h"
+#include "model/registry/write/op.h"
+#include "model/registry/write/reconcile.h"
+
+/* ── replicated writes ── */
+
+/* A replicated write, with the resources that were allocated before applying it. */
+struct replica_update {
+    const struct store_record *rec;
+    struct entry *entry;
+    enum change_kind kind;          /* How the record's spec differs from the entry's. */
+    bool starts_lease;              /* A local lease starts: the instance is newly owned, replaced or revived. */
+    bool keeps_results;             /* What this node knows of the instance's health outlasts the write. */
+    struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
+};
+
+/* Gives the entry the spec of another node's write, unless only the state has changed. If a local lease starts, the
+ * entry gets the preallocated checks too. The next step releases the old spec. */
+static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+{
+    struct entry *e = c->entry;
+    if (c->starts_lease) {
+        entry_install(r, e, c->rec->spec, c->checks, now_ms);
+    } else if (c->kind == CHANGE_TAGS) {
+        check_tags_install(r, e, c->rec->spec);
+    } else if (c->kind != CHANGE_STATE) {
+        entry_set_spec(r, e, c->rec->spec);
+        resolved_spec_changed(r, e, r->dead_spec);
+        override_update_flags(r, e);
+    }
+}
+
+/* Returns whether the instance failed only because its node was down. Its checks then start over, so that neither
+ * `rise` nor `remove=` applies. */
+static bool has_failed_with_node(const struct store_record *rec)
+{
+    return rec->health_reason != NULL && strcmp(rec->health_reason, NODE_DOWN_REASON) == 0;
+}
+
+/* Gives a full lease to an instance that a replicated record assigns to this node. If this node did not own it before,
+ * its checks continue from the record's state and check tags, unless it failed only because its node was down. */
+static void start_local_lease(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+{
+    struct entry *e = c->entry;
+    const struct store_record *rec = c->rec;
+    enum instance_state state = (enum instance_state)rec->state;
+    e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    overdue_restore(e, state);
+    bool is_newly_owned = e->pub.owner != NULL || e->pub.state == STATE_NONE;
+    if (!is_newly_owned || has_failed_with_node(rec))
+        return;
+    if (rec->has_failed_since)
+        state = STATE_CRITICAL;
+    if (!c->keeps_results)
+        checks_restore(e->pub.checks, state);
+    check_tags_resume(e);
+}
+
+/* Gives the entry the owning node that a replicated record names. For another node, it drops the local lease and
+ * checks. For this node, it starts a lease if one is needed, or else resets the checks if other nodes have marked the
+ * instance as failed because this node seemed down. */
+static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+{
+    struct entry *e = c->entry;
+    if (c->rec->owner != NULL) {
+        if (!c->keeps_results)
+            entry_hand_over(r, e, c->rec->owner);
+    } else if (c->starts_lease) {
+        start_local_lease(r, c, now_ms);
+    } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
+        /* This process was suspended, so it has only outdated results. */
+        checks_restore(e->pub.checks, STATE_STARTING);
+        check_tags_restore(e->pub.checks, "");
+        e->pub.checks->epoch = ++r->next_epoch;
+    }
+    entry_set_owner(e, c->rec->owner);
+}
+
+/* Gives the instance `state` on this node only, without a write. If the stored state differs, `overlaid` keeps it. */
+static void set_overlay(struct registry *r, struct entry *e, enum instance_state state)
+{
+    enum instance_state stored = instance_stored_state(&e->pub);
+    entry_set_state(r, e, state);
+    e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
+}
+
+/* Returns whether another node may have acknowledged a renewal of this node's lease with the write (rule 2). A resync
+ * shows only the latest write, so any write counts. */
+static bool may_be_renewal(const struct replica_update *c)
+{
+    const struct instance *i = &c->entry->pub;
+    return i->owner == NULL && !c->starts_lease && c->rec->state != STATE_LOST;
+}
+
+/* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, reports the
+ * change, and updates the service's protection mode. */
+static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = c->entry;
+    struct instance_spec *old_spec = e->pub.spec;
+    enum instance_state old = e->pub.state;
+    if (old_spec != NULL && c->rec->owner == NULL) /* This may be a write of this node that had timed out. */
+        checks_reconsider(e, now_ms);
+    update_spec(r, c, now_ms);
+    change_owner(r, c, now_ms);
+    if (old_spec == NULL)
+        entry_append(r, e, now_ms);
+    e->pub.is_draining = c->rec->is_draining;
+    e->pub.has_passed = c->rec->has_passed;
+    entry_set_state(r, e, (enum instance_state)c->rec->state);
+    if (c->keeps_results)
+        set_overlay(r, e, old);
+    else if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
+        set_overlay(r, e, STATE_CRITICAL);
+    if (may_be_renewal(c))
+        e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    struct effect *change = change_add(r, out, e, c->kind, old);
+    change->u.change.old_spec = old_spec;
+    change->u.change.reason = c->rec->health_reason;
+    protection_state_changed(r, e, old, now_ms, out);
+}
+
+/* Returns whether the record leaves nothing in the store: neither an instance nor a re-registration block. */
+static bool is_plain_deletion(const struct store_record *rec)
+{
+    return rec->spec == NULL && rec->hold_ms == 0;
+}
+
+/* Applies a record without a spec: unregisters the instance, and starts or ends a re-registration block. */
+static void remove_instance(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
+                            struct effects *out)
+{
+    enum change_kind kind = (enum change_kind)rec->reason;
+    uint64_t block_end_ms = 0;
+    if (rec->hold_ms > 0) {
+        kind = CHANGE_DEREGISTERED; /* Only DEREGISTER has HOLD. */
+        block_end_ms = now_ms + rec->hold_ms;
+    }
+    if (entry_is_registered(e))
+        entry_unregister(r, e, kind, now_ms, out);
+    entry_set_block(e, block_end_ms);
+}
+
+/* Counts another node's write towards the rate of the client that requested it, or else of the author whose
+ * checks have caused it. A write that only renews the lease does not count. */
+static void count_write(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+{
+    const struct instance *i = &c->entry->pub;
+    const struct store_record *rec = c->rec;
+    if (rec->spec == NULL)
+        return;
+    enum instance_state stored = instance_stored_state(i);
+    bool has_new_state = stored != STATE_LOST && rec->state != stored;
+    if (c->kind == CHANGE_STATE && !has_new_state && rec->is_draining == i->is_draining)
+        return;
+    if (rec->actor != NULL)
+        quota_count_write(r, rec->actor, rec->spec, now_ms);
+    else if (c->kind == CHANGE_STATE || c->kind == CHANGE_TAGS)
+        quota_count_health(r, rec->spec, now_ms);
+}
+
+/* Applies another node's write, which update_prepare has prepared: updates or removes the instance, adopts the record's
+ * revision, cancels the retry of a failed local write, and reports the change. */
+static void update_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = c->entry;
+    const struct store_record *rec = c->rec;
+    size_t from = out->n;
+    if (rec->revision > e->pub.revision) { /* Otherwise only the owning node has changed. */
+        replica_advance_revision(r, rec->revision);
+        e->is_delete_in_doubt = false; /* It was based on an older revision, so it can no longer commit. */
+    }
+    count_write(r, c, now_ms);
+    if (rec->spec != NULL)
+        update_instance(r, c, now_ms, out);
+    else
+        remove_instance(r, e, rec, now_ms, out);
+    e->pub.revision = rec->revision;
+    if (is_plain_deletion(rec))
+        e->pub.revision = 0;
+    e->is_unsaved = false;
+    e->retry_ms = 0;
+    if (rec->actor != NULL)
+        effects_set_actor(out, from, rec->actor);
+    replica_finish_write(r, out, from);
+}
+
+/* Returns whether each check's latest probe on this node supports its status, and together they give the instance the
+ * state that it has here. */
+static bool is_state_probed(const struct instance *i)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_state *c = &i->checks->states[k];
+        bool is_supported = c->has_succeeded && c->fall == 0;
+        if (c->status == CHECK_CRITICAL)
+            is_supported = c->fall > 0;
+        if (i->checks->specs[k].type == CHECK_TTL || !is_supported)
+            return false;
+    }
+    return health_state(i->checks) == i->state;
+}
+
+/* Returns whether a write that leaves the spec as it is has no news of the instance's health, so that the overlay and a
+ * stand-in's checks continue. That holds for a write that repeats the stored state, such as a renewal, and for one that
+ * this node missed while it was probing the instance itself. */
+static bool outlasts_write(const struct registry *r, const struct instance *i, const struct store_record *rec)
+{
+    enum instance_state stored = instance_stored_state(i);
+    bool follows_checks = i->state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
+    if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
+        return false;
+    if (i->owner == NULL)
+        return rec->owner == NULL && rec->state == stored;
+    if (rec->state == stored)
+        return true;
+    bool was_missed = r->is_paused && !rec->is_relayed;
+    return was_missed && rec->state != i->state && is_state_probed(i);
+}
+
+/* Allocates everything needed to apply a replicated write. On ERR_NOMEM nothing changes. */
+static int update_prepare(struct registry *r, struct entry *e, const struct store_record *rec,
+                          struct replica_update *out)
+{
+    const struct instance *i = &e->pub;
+    *out = (struct replica_update){.rec = rec, .entry = e};
+    if (rec->spec == NULL)
+        return 0;
+    out->kind = change_kind_between(i->spec, rec->spec);
+    out->keeps_results = out->kind == CHANGE_STATE && outlasts_write(r, i, rec);
+    bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
+    bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
+    bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
+    out->starts_lease = rec->owner == NULL && needs_lease;
+    if (!out->starts_lease)
+        return 0;
+    return checks_alloc(rec->spec, &out->checks);
+}
+
+/* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if
+ * none. */
+static struct op *cancel_conflicting_write(struct registry *r, struct entry *e)
+{
+    struct op *op = e->pending;
+    if (op == NULL || op->kind == STORE_PROXY || op->kind == STORE_SYNC)
+        return NULL;
+    op_untrack(r, op);
+    return op;
+}
+
+/* Returns whether the record has already been applied, as most have during a full resync. */
+static bool is_known(const struct entry *e, const struct store_record *rec)
+{
+    uint64_t revision = e->pub.revision;
+    return rec->revision < revision || (rec->revision == revision && rec->owner == e->pub.owner);
+}
+
+/* Reserves the effects of a replicated write, of the local requests that it may restart, and of reconciling the entry.
+ * `e` may be NULL. Returns 0 or ERR_NOMEM. */
+static int reserve_for_update(struct effects *out, const struct entry *e, const struct store_record *rec)
+{
+    size_t n_requests = 0;
+    if (e != NULL && e->pending != NULL)
+        n_requests = e->pending->n_waiting + 1;
+    size_t n_texts = n_requests;
+    if (rec->actor != NULL)
+        n_texts++;
+    return effects_reserve(out, START_EFFECTS * (n_requests + 2), n_texts); /* 2 for the write and the reconciliation */
+}
+
+/* Applies another node's write. A local write of the same instance that is in flight is evaluated again. A record that
+ * is already known or has an invalid name is ignored. Returns 0 or ERR_NOMEM. */
+static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
+    if (e != NULL && is_known(e, rec))
+        return 0;
+    bool is_in_replica = e != NULL && e->pub.revision != 0;
+    if (is_plain_deletion(rec) && !is_in_replica) {
+        r->revision = MAX(rec->revision, r->revision);
+        return 0;
+    }
+    int rc = reserve_for_update(out, e, rec);
+    if (rc == 0 && e == NULL)
+        rc = entry_create_unlimited(r, rec->service, rec->id, &e);
+    if (rc == ERR_BADARG) /* Ignore records with invalid names. */
+        return 0;
+    if (rc != 0)
+        return rc;
+    struct replica_update update;
+    rc = update_prepare(r, e, rec, &update);
+    if (rc != 0) {
+        entry_discard_if_unused(r, e);
+        return rc;
+    }
+    struct op *cancelled = NULL;
+    if (rec->revision > e->pub.revision)
+        cancelled = cancel_conflicting_write(r, e);
+    update_apply(r, &update, now_ms, out);
+    if (cancelled != NULL)
+        op_restart(r, cancelled, now_ms, out);
+    else
+        entry_reconcile(r, e, NULL, now_ms, out);
+    return 0;
+}
+
+/* ── orphaned instances ── */
+
+/* Submits the write for an instance whose owning node has left: OP_ADOPT takes it over, and OP_STRAND updates the state
+ * of one that is bound to that node. An instance that this node owns is written again instead, and an unknown one is
+ * ignored. Returns 0 or ERR_NOMEM. */
+static int handle_orphaned(struct registry *r, const struct store_record *rec, enum op_cause cause, uint64_t now_ms,
+                           struct effects *out)
+{
+    struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
+    struct op *op;
+    int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
+    if (rc != 0 || e == NULL || !entry_is_registered(e))
+        return rc;
+    if (e->pub.owner == NULL) { /* This node owns the instance, but the store has lost it. Write it again. */
+        e->pub.revision = 0;
+        e->is_unsaved = true;
+        entry_reconcile(r, e, NULL, now_ms, out);
+        return 0;
+    }
+    rc = op_new(cause, e, NULL, &op);
+    if (rc != 0)
+        return rc;
+    op->unreachable = e->pub.owner;
+    rc = op_submit(r, op, now_ms, out);
+    if (rc != 0)
+        op_free(r, op);
+    return rc;
+}
+
+/* ── overlays, stand-ins and pauses ── */
+
+int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    int rc = effects_reserve(out, 2, 0);
+    if (rc != 0 || i == NULL)
+        return rc;
+    enum instance_state old = i->state;
+    set_overlay(r, entry_of(i), ev->u.overlay);
+    change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
+    protection_state_changed(r, entry_of(i), old, now_ms, out);
+    return 0;
+}
+
+/* Makes this node run the checks of an instance that another node owns. They start from the instance's current state.
+ * Does nothing if neither the instance nor its service has a check. Returns 0 or ERR_NOMEM. */
+static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
+{
+    struct instance_spec *check_owner = e->pub.spec;
+    struct instance_checks *checks;
+    if (check_owner->n_checks == 0)
+        check_owner = service_of(e)->check_owner;
+    if (check_owner == NULL)
+        return 0;
+    int rc = checks_alloc(check_owner, &checks);
+    if (rc != 0)
+        return rc;
+    checks_attach(checks, check_owner, ++r->next_epoch);
+    for (size_t k = 0; k < checks->n; k++)
+        check_begin(&checks->states[k], &checks->specs[k], now_ms);
+    checks_restore(checks, instance_own_state(&e->pub));
+    checks_replace(e, checks);
+    check_tags_resume(e);
+    return 0;
+}
+
+int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    int rc = effects_reserve(out, 1, 0);
+    if (rc != 0 || i == NULL || i->owner == NULL)
+        return rc;
+    if (!ev->u.stand_in.is_on)
+        checks_clear(i->checks);
+    else if (instance_n_checks(i) == 0)
+        rc = start_stand_in(r, entry_of(i), now_ms);
+    if (rc != 0)
+        return rc;
+    if (i->checks != NULL)
+        i->checks->min_interval_ms = ev->u.stand_in.min_interval_ms;
+    /* Only the probe scheduler needs this change, so it gets no revision. */
+    uint64_t revision = i->revision;
+    uint64_t service_revision = i->service->revision;
+    change_add(r, out, entry_of(i), CHANGE_STATE, i->state)->u.change.is_quiet = true;
+    i->revision = revision;
+    i->service->revision = service_revision;
+    return 0;
+}
+
+/* Ends a pause. If a resync has hidden individual changes (has_gap), it reevaluates protection mode for every service
+ * and appends EFFECT_GAP. Returns 0 or ERR_NOMEM. */
+static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
+{
+    if (r->has_gap) {
+        int rc = effects_reserve(out, r->services.len + 1, 0);
+        if (rc != 0)
+            return rc;
+    }
+    if (!r->is_paused)
+        return 0;
+    r->is_paused = false;
+    r->resumed_ms = now_ms;
+    if (!r->has_gap)
+        return 0;
+    LIST_FOR_EACH (struct service_entry, entry, &r->order, link)
+        protection_update(r, entry, true, now_ms, out);
+    replica_close_gap(r, out);
+    return 0;
+}
+
+int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)
+{
+    switch (update->kind) {
+    case UPDATE_DONE:
+    case UPDATE_FAILED:
+    case UPDATE_OUTCOME_UNKNOWN:
+        return op_complete(r, update, now_ms, out);
+    case UPDATE_REPLICATED:
+        return handle_replicated(r, update->record, now_ms, out);
+    case UPDATE_ORPHANED:
+        return handle_orphaned(r, update->record, OP_ADOPT, now_ms, out);
+    case UPDATE_STRANDED:
+        return handle_orphaned(r, update->record, OP_STRAND, now_ms, out);
+    case UPDATE_PAUSED:
+        r->is_paused = true;
+        return 0;
+    case UPDATE_RESUMED:
+        return handle_resumed(r, now_ms, out);
+    }
+    must(!"a kind of the enum");
+    return 0;
+}

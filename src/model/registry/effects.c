@@ -1,0 +1,163 @@
+/* The vector of effects that a registry step returns. A step reserves space before it changes any state, so appending
+ * cannot fail. Error messages are stored in separate blocks that never move, because few effects have one and the
+ * vector may hold 100,000 items. */
+#include "model/registry/effects.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/private.h"
+
+#define EFFECTS_MIN 16
+#define TEXTS_MIN   4096 /* Minimum size in bytes of a block of error messages. */
+
+struct effect_texts {
+    struct effect_texts *next;
+    size_t len, cap;
+    char bytes[];
+};
+
+void effects_init(struct effects *x)
+{
+    *x = (struct effects){0};
+}
+
+void effect_texts_free(struct effect_texts *t)
+{
+    for (struct effect_texts *next; t != NULL; t = next) {
+        next = t->next;
+        free(t);
+    }
+}
+
+void effects_clear(struct effects *x)
+{
+    x->n = 0;
+    if (x->texts == NULL)
+        return;
+    effect_texts_free(x->texts->next);
+    x->texts->next = NULL;
+    x->texts->len = 0;
+}
+
+void effects_fini(struct effects *x)
+{
+    free(x->items);
+    effect_texts_free(x->texts);
+    effects_init(x);
+}
+
+/* Makes sure that the newest block of messages has `size` free bytes. */
+static int texts_reserve(struct effects *x, size_t size)
+{
+    if (x->texts != NULL && x->texts->cap - x->texts->len >= size)
+        return 0;
+    size_t cap = MAX(size, TEXTS_MIN);
+    struct effect_texts *t = malloc(sizeof(*t) + cap);
+    if (t == NULL)
+        return ERR_NOMEM;
+    *t = (struct effect_texts){.next = x->texts, .cap = cap};
+    x->texts = t;
+    return 0;
+}
+
+int effects_reserve(struct effects *x, size_t more, size_t replies)
+{
+    if (replies > 0) {
+        int rc = texts_reserve(x, replies * (ERR_TEXT_MAX + ACTOR_MAX));
+        if (rc != 0)
+            return rc;
+    }
+    if (x->cap - x->n >= more)
+        return 0;
+    size_t cap = MAX(x->cap * 2, x->n + more);
+    cap = MAX(cap, EFFECTS_MIN);
+    struct effect *items = realloc(x->items, cap * sizeof(*items));
+    if (items == NULL)
+        return ERR_NOMEM;
+    x->items = items;
+    x->cap = cap;
+    return 0;
+}
+
+/* The new item is not zeroed, because it is large and the caller sets every field of its effect type. */
+struct effect *effects_add(struct effects *x, enum effect_type type)
+{
+    must(x->n < x->cap);
+    struct effect *at = &x->items[x->n++];
+    at->type = type;
+    return at;
+}
+
+void effects_set_actor(struct effects *x, size_t from, const char *actor)
+{
+    struct effect_texts *t = x->texts;
+    if (actor[0] == '\0')
+        return;
+    must(t != NULL && t->cap - t->len >= ACTOR_MAX);
+    const char *copy = strcpy(t->bytes + t->len, actor);
+    t->len += strlen(copy) + 1;
+    for (size_t i = from; i < x->n; i++)
+        if (x->items[i].type == EFFECT_CHANGE)
+            x->items[i].u.change.actor = copy;
+        else if (x->items[i].type == EFFECT_SETTING)
+            x->items[i].u.setting.actor = copy;
+}
+
+/* Appends a reply. For request 0, which wants none, it returns scratch space, so that callers need not check. */
+static struct effect *reply_add(struct registry *r, struct effects *x, uint64_t request, int code)
+{
+    struct effect *at = &r->discarded_reply;
+    if (request != 0)
+        at = effects_add(x, EFFECT_REPLY);
+    at->u.reply.request = request;
+    at->u.reply.code = code;
+    at->u.reply.revision = r->revision;
+    at->u.reply.lease_ms = 0;
+    at->u.reply.safe_s = 0;
+    at->u.reply.removed = false;
+    at->u.reply.spec = NULL;
+    at->u.reply.text = NULL;
+    return at;
+}
+
+struct effect *reply_ok(struct registry *r, struct effects *x, uint64_t request)
+{
+    return reply_add(r, x, request, 0);
+}
+
+void reply_error(struct registry *r, struct effects *x, uint64_t request, int code, const char *fmt, ...)
+{
+    struct effect *at = reply_add(r, x, request, code);
+    if (request == 0)
+        return;
+    struct effect_texts *t = x->texts;
+    must(t != NULL && t->cap - t->len >= ERR_TEXT_MAX);
+    at->u.reply.text = t->bytes + t->len;
+    va_list args;
+    va_start(args, fmt);
+    int n = vsnprintf(t->bytes + t->len, ERR_TEXT_MAX, fmt, args);
+    va_end(args);
+    must(n >= 0);
+    t->len += MIN((size_t)n + 1, ERR_TEXT_MAX);
+}
+
+void reply_err(struct registry *r, struct effects *x, uint64_t request, const struct err *e)
+{
+    reply_error(r, x, request, e->code, "%s", e->text);
+}
+
+void lease_changed(struct effects *x, struct entry *e, uint64_t old_deadline_ms)
+{
+    if (e->pub.deadline_ms == old_deadline_ms)
+        return;
+    struct effect *at = effects_add(x, EFFECT_LEASE);
+    at->u.lease.instance = &e->pub;
+    at->u.lease.old_deadline_ms = old_deadline_ms;
+}

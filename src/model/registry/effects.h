@@ -1,0 +1,104 @@
+/* The effects that a registry step returns, and the vector that holds them. */
+#ifndef MODEL_REGISTRY_EFFECTS_H
+#define MODEL_REGISTRY_EFFECTS_H
+
+#include "model/registry/instance.h"
+#include "model/registry/store.h"
+
+enum effect_type {
+    EFFECT_REPLY,
+    EFFECT_PERSIST,
+    EFFECT_CHANGE,
+    EFFECT_LEASE,
+    EFFECT_SETTING, /* A setting has been written or deleted. Changes that it causes follow as EFFECT_CHANGE. */
+    /* Cluster only: some changes were not reported individually, so watchers must resynchronize. */
+    EFFECT_GAP,
+};
+
+enum change_kind {
+    CHANGE_REGISTERED,
+    CHANGE_REPLACED,
+    CHANGE_STATE,
+    CHANGE_DEREGISTERED,
+    CHANGE_EXPIRED,
+    CHANGE_REMOVED,            /* A check was critical for longer than its `remove=` option allows. */
+    CHANGE_CRASHED,            /* A client has deregistered the instance because its process crashed. */
+    CHANGE_POLICY,             /* The service's options or is_hidden changed. */
+    CHANGE_PROTECTION_STARTED, /* The service entered protection mode. */
+    CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */
+    CHANGE_RESOLVED,           /* The host name has new addresses. Sets is_quiet and keeps the revision. */
+    CHANGE_TAGS,               /* The check tags have changed, and possibly the state as well. */
+    CHANGE_OVERRIDDEN,         /* An override of the weight or priority has changed. The spec is the same. */
+};
+const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
+
+/* The pointers are valid until the next step. */
+struct setting_change {
+    const struct registry_setting *setting; /* The new value, or the deletion. */
+    const char *actor;                      /* See ACTOR_MAX. */
+    uint64_t revision;
+    bool is_quiet; /* Not reported to watchers, because EFFECT_GAP covers it. */
+};
+
+struct effect {
+    enum effect_type type;
+    union {
+        struct {
+            uint64_t request;
+            int code; /* 0 or ERR_* */
+            uint64_t revision;
+            uint32_t lease_ms;          /* For REGISTER and RENEW: the lease duration, or 0 if permanent. */
+            uint32_t safe_s;            /* For DRAIN: seconds until the instance can safely stop. */
+            bool removed;               /* For DEREGISTER: the instance existed. */
+            struct instance_spec *spec; /* For REGISTER: the spec, valid until the next step unless referenced. */
+            const char *text;           /* Error message if code != 0, valid until effects_clear or effects_fini. */
+        } reply;
+        struct store_op persist; /* Its pointers are valid only until the next step. */
+        struct {
+            enum change_kind kind;
+            struct service *service;
+            /* NULL for a change to a whole service. If `is_removed` is set, the next step frees the instance. */
+            struct instance *instance;
+            /* Either may be NULL. Take a reference to use a spec after the next step. */
+            struct instance_spec *old_spec, *new_spec;
+            const char *reason; /* Check failure reported by the remote node that owns the instance, or NULL. */
+            const char *actor;  /* See ACTOR_MAX. Valid until the next step. */
+            enum instance_state old_state, new_state;
+            uint64_t revision;
+            /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
+            bool is_quiet;
+            bool is_removed; /* The instance is no longer registered. */
+            /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
+             * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
+            bool is_service_removed;
+        } change;
+        struct setting_change setting;
+        struct {
+            struct instance *instance;
+            uint64_t old_deadline_ms;
+        } lease; /* EFFECT_LEASE: the instance's deadline has moved. */
+        struct {
+            uint64_t revision;
+        } gap; /* EFFECT_GAP: changes after this revision are reported individually again. */
+    } u;
+};
+
+/* Explains the health of the instance in an EFFECT_CHANGE: the reason that its owning node gave, the name or condition
+ * of that node, or else the worst local check and its output. Returns `out`, which may be empty. */
+char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX]);
+
+struct effect_texts;
+
+/* A reusable vector to which the registry appends its effects. */
+struct effects {
+    struct effect *items; /* owned */
+    size_t n, cap;
+    struct effect_texts *texts; /* Owned list of blocks that hold error messages, newest first. */
+};
+void effects_init(struct effects *x);
+void effects_clear(struct effects *x); /* Empties the vector but keeps its memory, which effects_fini frees. */
+void effects_fini(struct effects *x);
+/* Frees message blocks that the caller detached from a vector (by setting `texts` to NULL) to extend their lifetime. */
+void effect_texts_free(struct effect_texts *t);
+
+#endif

@@ -1,0 +1,399 @@
+/* Looks up, creates, counts and discards services and entries.
+ *
+ * Discarded objects are not freed until the next step, because effects of the current step may point to them. */
+#include "model/registry/entry.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "base/must.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/health/protection.h"
+#include "model/registry/names.h"
+#include "model/registry/private.h"
+
+/* ── services ── */
+
+static struct service_entry *find_folded(const struct registry *r, const char *folded, uint64_t hash)
+{
+    MAP_FOR_EACH_HASH (struct service, s, &r->services, node, hash)
+        if (strcmp(s->folded, folded) == 0)
+            return CONTAINER_OF(s, struct service_entry, pub);
+    return NULL;
+}
+
+struct service_entry *service_find(const struct registry *r, const char *name)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(name, folded);
+    if (len == 0)
+        return NULL;
+    return find_folded(r, folded, name_hash(r, folded, len));
+}
+
+void service_free(struct service_entry *s)
+{
+    free(s->protection);
+    spec_unref(s->check_owner);
+    free(s);
+}
+
+int service_create(struct registry *r, const char *name, struct service_entry **out)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(name, folded);
+    must(len > 0);
+    size_t folded_offset = 0; /* A name that is already normalized is stored once. */
+    if (strcmp(name, folded) != 0)
+        folded_offset = len + 1;
+    struct service_entry *s = calloc(1, sizeof(*s) + folded_offset + len + 1);
+    if (s == NULL)
+        return ERR_NOMEM;
+    if (r->defaults.protect_threshold > 0) {
+        int rc = protection_new(s, &s->protection);
+        if (rc != 0) {
+            free(s);
+            return rc;
+        }
+    }
+    s->pub.name = memcpy(s->names, name, len + 1);
+    s->pub.folded = memcpy(s->names + folded_offset, folded, len + 1);
+    s->registry = r;
+    list_init(&s->pub.ordered);
+    s->pub.policy = r->defaults;
+    s->pub.policy.check = r->defaults.check;
+    if (s->pub.policy.check != NULL)
+        s->check_owner = spec_ref(r->default_check);
+    s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
+    map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
+    list_push(&r->order, &s->link);
+    *out = s;
+    return 0;
+}
+
+void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec)
+{
+    if (s->account != NULL)
+        return;
+    s->account = account_get(&r->accounts, spec_token(spec));
+    if (s->account == NULL)
+        return;
+    s->account->n_services++;
+    s->account->stored_bytes += (uint64_t)s->n_blocks * BLOCK_BYTES;
+}
+
+void service_discard_if_unused(struct registry *r, struct service_entry *s)
+{
+    if (s->pub.is_configured || s->n_entries > 0)
+        return;
+    if (s->account != NULL)
+        s->account->n_services--;
+    map_remove(&r->services, &s->pub.node);
+    cursors_step_back(r, &s->link);
+    list_remove(&s->link);
+    list_push(&r->dead_services, &s->link);
+}
+
+/* ── entries ── */
+
+/* All instances are in one map, keyed by service and ID, which saves a renewal the lookup of a per-service map. The
+ * hash of the service name seeds the hash of the ID. */
+static uint64_t id_hash(uint64_t service_hash, const char *folded, size_t len)
+{
+    return hash_bytes(folded, len, service_hash);
+}
+
+struct entry *entry_find(const struct service_entry *s, const char *id)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(id, folded);
+    if (len == 0)
+        return NULL;
+    uint64_t hash = id_hash(s->pub.node.hash, folded, len);
+    MAP_FOR_EACH_HASH (struct instance, instance, &s->registry->instances, node, hash) {
+        struct entry *e = entry_of(instance);
+        if (e->pub.service == &s->pub && strcmp(e->folded, folded) == 0)
+            return e;
+    }
+    return NULL;
+}
+
+uint64_t entry_hash(const struct registry *r, const char *service, const char *id)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(service, folded);
+    uint64_t hash = name_hash(r, folded, len);
+    size_t id_len = fold_name(id, folded);
+    if (len == 0 || id_len == 0)
+        return 0;
+    return id_hash(hash, folded, id_len);
+}
+
+void entry_prefetch(const struct registry *r, uint64_t hash)
+{
+    struct map_node *n = map_first(&r->instances, hash);
+    if (n == NULL)
+        return;
+    struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
+    __builtin_prefetch(e->pub.spec);
+    __builtin_prefetch(&e->pub.revision); /* Fetch the entry's remaining cache lines. */
+    __builtin_prefetch(&e->pending);
+    __builtin_prefetch(e->folded);
+}
+
+/* Compares `name` with a normalized name. Most clients send names already normalized, so that is tried first. */
+static bool is_named(const char *folded, const char *name)
+{
+    char other[FOLDED_MAX];
+    if (strcmp(folded, name) == 0)
+        return true;
+    size_t len = fold_name(name, other);
+    return len > 0 && strcmp(folded, other) == 0;
+}
+
+struct entry *entry_lookup(const struct registry *r, const char *service, const char *id, uint64_t hash)
+{
+    if (hash == 0)
+        hash = entry_hash(r, service, id);
+    if (hash == 0)
+        return NULL;
+    MAP_FOR_EACH_HASH (struct instance, instance, &r->instances, node, hash) {
+        struct entry *e = entry_of(instance);
+        __builtin_prefetch(e->pub.spec); /* Fetch the lease duration while the names are compared. */
+        if (is_named(e->folded, id) && is_named(e->pub.service->folded, service))
+            return e;
+    }
+    return NULL;
+}
+
+int entry_create(struct registry *r, struct service_entry *s, const char *id, struct entry **out)
+{
+    char folded[FOLDED_MAX];
+    size_t len = fold_name(id, folded);
+    must(len > 0);
+    size_t size = offsetof(struct entry, folded) + len + 1;
+    struct entry *e = calloc(1, MAX(size, sizeof(*e)));
+    if (e == NULL)
+        return ERR_NOMEM;
+    memcpy(e->folded, folded, len + 1);
+    e->pub.service = &s->pub;
+    list_init(&e->pub.link);
+    wheel_entry_init(&e->timer);
+    map_insert(&r->instances, &e->pub.node, id_hash(s->pub.node.hash, folded, len));
+    s->n_entries++;
+    *out = e;
+    return 0;
+}
+
+/* Starts or stops charging the entry as a blocked ID. */
+static void charge_block(struct entry *e, bool is_blocked)
+{
+    struct service_entry *s = service_of(e);
+    if (e->is_block_charged == is_blocked)
+        return;
+    e->is_block_charged = is_blocked;
+    if (is_blocked)
+        s->n_blocks++;
+    else
+        s->n_blocks--;
+    if (s->account == NULL)
+        return;
+    if (is_blocked)
+        s->account->stored_bytes += BLOCK_BYTES;
+    else
+        account_release(s->account, BLOCK_BYTES);
+}
+
+void entry_set_block(struct entry *e, uint64_t end_ms)
+{
+    e->pub.deadline_ms = end_ms;
+    charge_block(e, end_ms != 0);
+}
+
+void entry_release_expired_block(struct entry *e, uint64_t now_ms)
+{
+    if (e->pub.deadline_ms <= now_ms)
+        charge_block(e, false);
+}
+
+void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec)
+{
+    const char *service = e->pub.service->folded;
+    r->dead_spec = e->pub.spec;
+    e->pub.spec = NULL;
+    if (spec != NULL) {
+        e->pub.spec = spec_ref(spec);
+        charge_block(e, false);
+        service_charge(r, service_of(e), spec);
+    }
+    storage_charge(&r->accounts, service, spec);
+    storage_release(&r->accounts, service, r->dead_spec);
+}
+
+void entry_discard(struct registry *r, struct entry *e)
+{
+    must(e->pending == NULL && !entry_is_registered(e));
+    struct service_entry *s = service_of(e);
+    charge_block(e, false);
+    wheel_disarm(&r->wheel, &e->timer);
+    map_remove(&r->instances, &e->pub.node);
+    s->n_entries--;
+    list_push(&r->dead_entries, &e->pub.link);
+    service_discard_if_unused(r, s);
+}
+
+void entry_discard_if_unused(struct registry *r, struct entry *e)
+{
+    if (e->pending != NULL || entry_is_registered(e))
+        return;
+    bool is_blocked = e->pub.deadline_ms != 0;
+    if (!is_blocked && !e->is_static_dirty)
+        entry_discard(r, e);
+}
+
+int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out)
+{
+    int rc = service_name_check(service, NULL);
+    if (rc != 0)
+        return rc;
+    rc = instance_id_check(id, NULL);
+    if (rc != 0)
+        return rc;
+    struct service_entry *s = service_find(r, service);
+    if (s == NULL) {
+        rc = service_create(r, service, &s);
+        if (rc != 0)
+            return rc;
+    }
+    rc = entry_create(r, s, id, out);
+    if (rc != 0)
+        service_discard_if_unused(r, s);
+    return rc;
+}
+
+void entry_free(struct entry *e)
+{
+    checks_free(e->pub.checks);
+    spec_unref(e->pub.spec);
+    free(e);
+}
+
+/* A service that had only blocked IDs still has its old list position, but cursors expect new services at the end. */
+void service_move_to_end(struct registry *r, struct service_entry *s)
+{
+    cursors_step_back(r, &s->link);
+    list_remove(&s->link);
+    list_push(&r->order, &s->link);
+}
+
+/* Updates the counts of healthy instances after the entry's state or address resolution has changed. `was_served` is
+ * the earlier result of instance_is_healthy. */
+static void count_served(struct registry *r, struct entry *e, bool was_served)
+{
+    int change = instance_is_healthy(&e->pub) - was_served; /* -1, 0 or 1 */
+    e->pub.service->n_served += (uint32_t)change;
+    r->counts.served += (uint64_t)change;
+}
+
+void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
+{
+    bool was_served = instance_is_healthy(&e->pub);
+    e->pub.is_unresolved = is_unresolved;
+    count_served(r, e, was_served);
+}
+
+void entry_set_state(struct registry *r, struct entry *e, enum instance_state state)
+{
+    enum instance_state old = e->pub.state;
+    struct service *s = e->pub.service;
+    bool did_exist = service_exists(s);
+    bool was_served = instance_is_healthy(&e->pub);
+    bool is_out_of_service = state == STATE_NONE || state == STATE_DRAINING || state == STATE_LOST;
+    e->pub.overlaid = STATE_NONE;
+    if (e->pub.is_host_drained && !is_out_of_service) {
+        e->pub.overlaid = state;
+        state = STATE_MAINTENANCE;
+    }
+    if (old != STATE_NONE) {
+        s->n_registered--;
+        s->by_state[old]--;
+        r->counts.instances--;
+        r->counts.by_state[old]--;
+    }
+    if (state != STATE_NONE) {
+        s->n_registered++;
+        s->by_state[state]++;
+        r->counts.instances++;
+        r->counts.by_state[state]++;
+    }
+    r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
+    e->pub.state = state;
+    count_served(r, e, was_served);
+    protection_count(e);
+    if (!did_exist && service_exists(s))
+        service_move_to_end(r, service_of(e));
+}
+
+void registry_free_dead(struct registry *r)
+{
+    while (!list_is_empty(&r->dead_entries)) {
+        struct instance *i = CONTAINER_OF(r->dead_entries.next, struct instance, link);
+        list_remove(&i->link);
+        entry_free(entry_of(i));
+    }
+    while (!list_is_empty(&r->dead_services)) {
+        struct service_entry *s = CONTAINER_OF(r->dead_services.next, struct service_entry, link);
+        list_remove(&s->link);
+        service_free(s);
+    }
+    /* This runs before every renewal, and the tests are cheaper than the calls. */
+    if (r->dead_spec != NULL) {
+        spec_unref(r->dead_spec);
+        r->dead_spec = NULL;
+    }
+    if (r->settings.dead != NULL) {
+        free(r->settings.dead);
+        r->settings.dead = NULL;
+    }
+}
+
+/* ── lookups for other features ── */
+
+struct service *registry_service(const struct registry *r, const char *name)
+{
+    struct service_entry *s = service_find(r, name);
+    if (s == NULL || !service_exists(&s->pub))
+        return NULL;
+    return &s->pub;
+}
+
+struct instance *registry_instance(const struct service *s, const char *id)
+{
+    struct entry *e = entry_find(const_service_entry_of(s), id);
+    if (e == NULL || !entry_is_registered(e))
+        return NULL;
+    return &e->pub;
+}
+
+struct instance *registry_find(const struct registry *r, const char *service, const char *id)
+{
+    const struct service *s = registry_service(r, service);
+    if (s == NULL)
+        return NULL;
+    return registry_instance(s, id);
+}
+
+struct service *registry_each(const struct registry *r, const struct service *after)
+{
+    const struct list *at = &r->order;
+    if (after != NULL)
+        at = &const_service_entry_of(after)->link;
+    for (at = at->next; at != &r->order; at = at->next) {
+        struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
+        if (service_exists(s))
+            return s;
+    }
+    return NULL;
+}

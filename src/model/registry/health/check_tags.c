@@ -1,0 +1,91 @@
+/* Check tags: a check with `tag=NAME` gives its instance that tag while it passes, and does not affect health.
+ *
+ * The check tags that an instance has are the last tags of its spec, so everything that reads, stores or replicates a
+ * spec sees them. When a check's status calls for other tags, the owner writes a copy of the spec with STORE_STATE,
+ * which leaves the lease alone. Specs are compared without their check tags, so a repeated REGISTER is still a
+ * renewal. */
+#include "model/registry/health/check_tags.h"
+
+#include "base/must.h"
+#include "model/registry/entry.h"
+#include "model/registry/private.h"
+#include "model/registry/write/op.h"
+
+char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
+{
+    out[0] = '\0';
+    for (size_t k = 0; k < instance_n_checks(i); k++)
+        if (i->checks->states[k].status == CHECK_PASSING)
+            check_tags_add(out, i->spec, &i->checks->specs[k]);
+    return out;
+}
+
+/* Returns the check tags to write if the passing checks grant `granted`. While the quota postpones recoveries, the
+ * instance gains no tag. It then also loses all tags together, because each loss would be another write. */
+static const char *tags_to_write(const struct entry *e, const char *granted, uint64_t now_ms,
+                                 char buffer[CHECK_TAGS_SIZE])
+{
+    const struct instance_spec *spec = e->pub.spec;
+    if (!quota_postpones_recovery(e, now_ms))
+        return granted;
+    for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
+        if (!check_tags_contain(granted, spec->more->tags[k]))
+            return "";
+    return spec_check_tags(spec, buffer);
+}
+
+bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms)
+{
+    char granted[CHECK_TAGS_SIZE], buffer[CHECK_TAGS_SIZE];
+    const char *tags = tags_to_write(e, instance_checked_tags(&e->pub, granted), now_ms, buffer);
+    return !spec_check_tags_are(e->pub.spec, tags);
+}
+
+int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms)
+{
+    const struct entry *e = op->entry;
+    char buffer[CHECK_TAGS_SIZE];
+    const char *tags = tags_to_write(e, granted, now_ms, buffer);
+    /* A static instance changes within this step, which can release only one spec. The timer retries immediately. */
+    bool must_wait = e->is_static && r->dead_spec != NULL;
+    if (must_wait || spec_check_tags_are(e->pub.spec, tags))
+        return 0;
+    return spec_with_check_tags(e->pub.spec, tags, &op->spec);
+}
+
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec)
+{
+    must(r->dead_spec == NULL);
+    entry_set_spec(r, e, spec);
+}
+
+void check_tags_restore(struct instance_checks *checks, const char *tags)
+{
+    char tag[CHECK_SPEC_TEXT_MAX];
+    for (size_t k = 0; checks != NULL && k < checks->n; k++) {
+        if (!checks->specs[k].has_tag || checks->states[k].is_external)
+            continue;
+        if (check_tags_contain(tags, check_tag(&checks->specs[k], tag)))
+            checks->states[k].status = CHECK_PASSING;
+        else
+            checks->states[k].status = CHECK_NONE; /* The first result then applies without waiting for `rise`. */
+    }
+}
+
+void check_tags_resume(struct entry *e)
+{
+    char tags[CHECK_TAGS_SIZE];
+    check_tags_restore(e->pub.checks, spec_check_tags(e->pub.spec, tags));
+}
+
+enum change_kind change_kind_between(const struct instance_spec *before, const struct instance_spec *after)
+{
+    char tags[CHECK_TAGS_SIZE];
+    if (before == NULL)
+        return CHANGE_REGISTERED;
+    if (!spec_equal(before, after))
+        return CHANGE_REPLACED;
+    if (!spec_check_tags_are(before, spec_check_tags(after, tags)))
+        return CHANGE_TAGS;
+    return CHANGE_STATE;
+}

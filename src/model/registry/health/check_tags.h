@@ -1,0 +1,26 @@
+/* Tags that follow a check. `tags` is a list separated by commas. */
+#ifndef MODEL_REGISTRY_HEALTH_CHECK_TAGS_H
+#define MODEL_REGISTRY_HEALTH_CHECK_TAGS_H
+
+#include "model/registry/write/op.h"
+
+/* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
+ * spec, apart from gains that the quota postpones. */
+bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);
+/* Prepares a state write that gives the instance the check tags `granted`, as far as the quota allows, by setting
+ * op->spec to a copy of its spec with them. Does nothing if it has them already, or if it is static and this step has
+ * already replaced a spec. Returns 0 or ERR_NOMEM. */
+int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms) MUST_CHECK;
+/* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the
+ * current step must not have replaced another. */
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec);
+/* Sets each check with a `tag=` option to passing if its tag is in the comma-separated `tags`, and otherwise to
+ * CHECK_NONE. A check whose status the registration states is skipped. Accepts NULL for `checks`. */
+void check_tags_restore(struct instance_checks *checks, const char *tags);
+/* Makes the entry's checks with a `tag=` option match the check tags in its spec: passing if the spec has the tag, and
+ * otherwise without a result. The tags then last until new results arrive. */
+void check_tags_resume(struct entry *e);
+/* Returns the kind of change to report for a write that installs `after`. `before` may be NULL. */
+enum change_kind change_kind_between(const struct instance_spec *before, const struct instance_spec *after);
+
+#endif

@@ -1,0 +1,61 @@
+/* Explains the health of an instance in one line, for logs, alerts and the other nodes of a cluster. */
+#include "model/registry/effects.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "model/registry/cluster/host.h"
+
+/* Returns the index of the first health check with the worst status, or -1. */
+static int find_worst(const struct instance_checks *checks)
+{
+    int worst = -1;
+    for (int i = 0; checks != NULL && i < checks->n; i++) {
+        bool is_worse = worst < 0 || checks->states[i].status > checks->states[worst].status;
+        if (is_worse && !checks->specs[i].has_tag)
+            worst = i;
+    }
+    return worst;
+}
+
+char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
+{
+    char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
+    int worst = find_worst(checks);
+    out[0] = '\0';
+    if (checks != NULL && checks->is_overdue) {
+        (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
+        return out;
+    }
+    if (worst < 0)
+        return out;
+    check_label(&checks->specs[worst], label);
+    const char *output = check_output_public(checks->states[worst].output, text);
+    if (output != NULL && output[0] != '\0')
+        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, output);
+    else
+        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
+    for (char *c = out; *c != '\0'; c++)
+        if (iscntrl((unsigned char)*c))
+            *c = ' ';
+    return out;
+}
+
+char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
+{
+    const struct instance *i = change->u.change.instance;
+    bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
+    if (change->u.change.reason != NULL)
+        snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
+    else if (i->owner != NULL && i->owner->is_down)
+        snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
+    else if (instance_has_lost_address(i, i->spec))
+        snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
+    else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
+        snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
+    else if (has_only_remote_checks)
+        snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
+    else
+        (void)checks_reason(i->checks, out);
+    return out;
+}

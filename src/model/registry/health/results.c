@@ -1,0 +1,261 @@
+/* Applies probe results, REPORT commands and the expiry of TTL checks to the state of an instance's checks.
+ *
+ * A result is dropped if the instance was removed or its checks were replaced, which the epoch detects. The state of
+ * the instance follows when it is next reconciled, which waits for any pending write. */
+#include "model/registry/health/results.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "model/registry/entry.h"
+#include "model/registry/health/check_tags.h"
+#include "model/registry/write/op.h"
+
+/* ── probes ── */
+
+struct check_result instance_probe_result(const struct instance *i, const struct event *ev)
+{
+    struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
+    if (result.status == CHECK_CRITICAL) {
+        const char *previous_output = i->checks->states[ev->u.probe.check].output;
+        result.kind = check_failure_kind(ev->u.probe.output);
+        result.is_reachable_again = check_is_reachable_again(previous_output, ev->u.probe.output);
+        bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
+        bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
+        result.may_fail_fast = can_spare && !is_own_fault;
+    }
+    return result;
+}
+
+/* An empty output is stored as NULL. */
+static bool is_same_output(const char *a, const char *b)
+{
+    if (a == NULL || b == NULL)
+        return a == b;
+    return strcmp(a, b) == 0;
+}
+
+/* Applies a result to check `i`, which takes ownership of `output`. A new status or output counts in the service's
+ * check_changes. */
+static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
+{
+    struct check_state *c = &e->pub.checks->states[i];
+    bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
+    bool has_new_output = !is_same_output(c->output, output);
+    if (has_new_status || has_new_output)
+        e->pub.service->check_changes++;
+    free(c->output);
+    c->output = output;
+}
+
+struct entry *probe_find_entry(const struct registry *r, const struct event *ev)
+{
+    struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
+    if (e == NULL || !entry_is_registered(e))
+        return NULL;
+    uint16_t k = ev->u.probe.check;
+    if (k >= instance_n_checks(&e->pub))
+        return NULL;
+    bool is_current = e->pub.checks->epoch == ev->u.probe.epoch;
+    if (!is_current || e->pub.checks->specs[k].type == CHECK_TTL)
+        return NULL;
+    return e;
+}
+
+void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t now_ms)
+{
+    const struct check_result result = instance_probe_result(&e->pub, ev);
+    apply_result(e, ev->u.probe.check, &result, output, now_ms);
+    struct check_state *c = &e->pub.checks->states[ev->u.probe.check];
+    if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
+        c->is_unconfirmed = ev->u.probe.is_unconfirmed;
+    if (ev->u.probe.status != CHECK_CRITICAL)
+        c->is_refuted = ev->u.probe.is_unconfirmed;
+    if (ev->u.probe.status != CHECK_CRITICAL && !c->is_refuted)
+        c->has_succeeded = true;
+}
+
+/* ── REPORT and TTL check expiry ── */
+
+/* The TTL checks to update: those with an index in [first, end) that expire by `until_ms` (UINT64_MAX for a REPORT). */
+struct ttl_selection {
+    size_t first, end;
+    uint64_t until_ms;
+    bool skips_tags, skips_delegated;
+};
+
+/* Returns whether check `i` is a TTL check that `s` selects. A check whose status the registration states never is. */
+static bool is_selected(const struct entry *e, size_t i, struct ttl_selection s)
+{
+    const struct check_spec *spec = &e->pub.checks->specs[i];
+    const struct check_state *state = &e->pub.checks->states[i];
+    if (spec->type != CHECK_TTL || state->is_external)
+        return false;
+    if (s.skips_tags && spec->has_tag)
+        return false;
+    if (s.skips_delegated && spec->is_delegated)
+        return false;
+    return i >= s.first && i < s.end && state->expiry_ms <= s.until_ms;
+}
+
+static size_t count_selected(const struct entry *e, struct ttl_selection s)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
+        if (is_selected(e, i, s))
+            n++;
+    return n;
+}
+
+static struct ttl_selection select_one(size_t i)
+{
+    return (struct ttl_selection){.first = i, .end = i + 1, .until_ms = UINT64_MAX};
+}
+
+/* Selects the TTL checks for a REPORT that names no check. A heartbeat must not also claim a tag, so a tag check is
+ * selected only if it is the instance's only TTL check. Nor must it overrule a check that an agent runs. */
+static struct ttl_selection select_unnamed(const struct entry *e)
+{
+    struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX, .skips_delegated = true};
+    s.skips_tags = count_selected(e, s) > 1;
+    return s;
+}
+
+/* Returns whether `name` is the tag of check `i`, or its position counted from 1. */
+static bool is_tag_or_position(const struct entry *e, size_t i, const char *name)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    const struct check_spec *spec = &e->pub.checks->specs[i];
+    if (spec->has_tag && label_equal(check_tag(spec, text), name))
+        return true;
+    *decimal_put(text, (uint16_t)(i + 1)) = '\0';
+    return strcmp(text, name) == 0;
+}
+
+/* Selects the check that a REPORT names, or none if the name is unknown. A CheckID takes precedence over a tag or a
+ * position. */
+static struct ttl_selection select_reported(const struct entry *e, const char *name)
+{
+    if (name == NULL)
+        return select_unnamed(e);
+    struct ttl_selection s = {.end = 0};
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        char buffer[CHECK_ID_SIZE];
+        const char *id = spec_check_id(e->pub.spec, i, buffer);
+        bool has_selected = s.end != 0;
+        if (id != NULL && strcmp(id, name) == 0)
+            s = select_one(i);
+        else if (!has_selected && is_tag_or_position(e, i, name))
+            s = select_one(i);
+    }
+    return s;
+}
+
+/* Allocates an array with `n` copies of the note. On ERR_NOMEM, nothing remains allocated. */
+static int copy_notes(const char *note, size_t n, char ***out)
+{
+    char **notes = calloc(n, sizeof(*notes));
+    if (notes == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < n; i++) {
+        if (check_output_copy(note, &notes[i]) == 0)
+            continue;
+        for (size_t copied = 0; copied < i; copied++)
+            free(notes[copied]);
+        free(notes);
+        return ERR_NOMEM;
+    }
+    *out = notes;
+    return 0;
+}
+
+/* Sets the status and the output of the selected TTL checks. A REPORT restarts their countdown, and an expiry stops it.
+ * ERR_NOMEM changes nothing. */
+static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
+                             uint64_t now_ms)
+{
+    char **notes = NULL;
+    size_t n = count_selected(e, s);
+    if (n == 0)
+        return 0;
+    int rc = copy_notes(note, n, &notes);
+    if (rc != 0)
+        return rc;
+    const struct check_result result = {.status = status, .is_immediate = true};
+    bool has_reported = s.until_ms == UINT64_MAX;
+    for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
+        if (!is_selected(e, i, s))
+            continue;
+        apply_result(e, i, &result, notes[at++], now_ms);
+        if (has_reported)
+            e->pub.checks->states[i].expiry_ms = now_ms + e->pub.checks->specs[i].interval_ms;
+        else
+            e->pub.checks->states[i].expiry_ms = UINT64_MAX;
+    }
+    free(notes);
+    return 0;
+}
+
+int checks_expire(struct entry *e, uint64_t now_ms)
+{
+    const struct ttl_selection due = {.end = SIZE_MAX, .until_ms = now_ms};
+    return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+}
+
+int report_validate(const struct op *op, struct err *x)
+{
+    const struct entry *e = op->entry;
+    if (!entry_is_registered(e))
+        return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
+                       e->pub.service->name);
+    const struct ttl_selection reported = select_reported(e, op->check);
+    if (count_selected(e, reported) > 0)
+        return 0;
+    const char *id = e->pub.spec->id;
+    if (op->check != NULL)
+        return err_set(
+            x, ERR_BADARG,
+            "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID, its tag or its position, counted from 1", id,
+            op->check);
+    if (reported.skips_tags)
+        return err_set(x, ERR_BADARG, "instance \"%s\" has several ttl checks with a tag; select one by its tag", id);
+    return err_set(x, ERR_BADARG, "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
+                   id);
+}
+
+bool report_is_recovery(const struct op *op)
+{
+    const struct entry *e = op->entry;
+    const struct ttl_selection reported = select_reported(e, op->check);
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
+        if (is_selected(e, i, reported) && op->status < e->pub.checks->states[i].status)
+            return true;
+    return false;
+}
+
+int report_apply(const struct op *op, uint64_t now_ms)
+{
+    return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
+}
+
+int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    const struct ttl_selection reported = select_reported(op->entry, op->check);
+    const struct instance *i = &op->entry->pub;
+    char tags[CHECK_TAGS_SIZE] = "";
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        enum check_status status = i->checks->states[k].status;
+        if (is_selected(op->entry, k, reported))
+            status = op->status;
+        if (status == CHECK_PASSING)
+            check_tags_add(tags, i->spec, &i->checks->specs[k]);
+    }
+    int rc = check_tags_prepare(r, op, tags, now_ms);
+    if (rc == 0)
+        rc = report_apply(op, now_ms);
+    if (rc != 0) {
+        spec_unref(op->spec);
+        op->spec = NULL;
+    }
+    return rc;
+}

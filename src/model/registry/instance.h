@@ -1,0 +1,225 @@
+/* Services and instances as other features see them: their states, policies and health. */
+#ifndef MODEL_REGISTRY_INSTANCE_H
+#define MODEL_REGISTRY_INSTANCE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/map.h"
+#include "model/registry/check.h"
+#include "model/registry/store.h"
+#include "model/spec/spec.h"
+
+enum instance_state {
+    STATE_NONE, /* Not registered. Callers see this only as the old or new state of a change. */
+    STATE_STARTING,
+    STATE_PASSING,
+    STATE_WARNING,
+    STATE_CRITICAL,
+    STATE_DRAINING,
+    STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
+    /* Excluded from DNS by flap suppression. */
+    STATE_HELD,
+    /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
+    STATE_LOST,
+};
+extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
+const char *instance_state_name(enum instance_state s); /* Returns a name such as "starting". */
+/* Returns whether instances in this state are normally included in DNS responses. */
+static inline bool instance_state_is_served(enum instance_state s)
+{
+    return s == STATE_PASSING || s == STATE_WARNING;
+}
+
+/* Which addresses an A or AAAA response has. */
+enum answer_mode {
+    ANSWER_AUTO,     /* All that fit of the lowest priority value, or ANSWER_BALANCED if their weights are unequal. */
+    ANSWER_ALL,      /* Those of every priority. TC is set if they do not fit. */
+    ANSWER_ONE,      /* One, of any priority. */
+    ANSWER_BALANCED, /* Those of the lowest priority value that keep the shares (nameserver/answer/db/balance.h). */
+};
+extern const char *const answer_mode_names[]; /* Indexed by the enum, and terminated by NULL. */
+
+enum answer_order { ORDER_ROTATE, ORDER_RANDOM, ORDER_FIXED };
+enum on_empty { ON_EMPTY_NODATA, ON_EMPTY_NXDOMAIN, ON_EMPTY_ALL };
+
+/* The response policy of a service comes from the [dns] options, overridden by its [service NAME] section. */
+#define FAILOVER_MAX 4
+
+struct service_policy {
+    uint32_t ttl_s;
+    uint16_t max_answers;       /* Addresses per response, or 0 for the default of the answer mode. */
+    uint16_t protect_threshold; /* Protection mode starts below this percentage of healthy instances; 0 disables it. */
+    enum answer_mode answer;
+    enum answer_order order;
+    enum on_empty on_empty;
+    uint32_t protect_time_ms;       /* Time limit for protection mode and for retaining expired instances. */
+    const struct check_spec *check; /* Default check for instances that define none, or NULL. */
+    /* Clusters to query in order if no local instance is available, as forward_route.number. A 0 ends the list. */
+    uint8_t failover[FAILOVER_MAX];
+};
+
+/* The health check state of an instance. */
+struct instance_checks {
+    const struct check_spec *specs; /* `n` checks, from the instance spec or the service's default. */
+    struct instance_spec *owner;    /* Contains `specs`. Take a reference to use them after the next step. */
+    /* Generation number, renewed whenever the checks change and never reused. Probe results from another epoch are
+     * dropped. After CHANGE_POLICY, compare it for every instance of the service. */
+    uint32_t epoch;
+    uint16_t n;                   /* Number of checks; 0 if they have been removed. */
+    uint8_t n_suppressions;       /* Recent flap suppressions. Each doubles the duration of the next. */
+    uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
+    uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
+    uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
+    uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
+    uint32_t renew_timeout_ms;
+    uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */
+    bool is_overdue;          /* RENEW_TIMEOUT has ended, which makes the instance critical. */
+    void *health;             /* Private to the probe scheduler, which clears it when the instance is removed. */
+    struct check_state states[];
+};
+
+#define CHECKS_REASON_MAX 160
+/* Formats the worst health check and its output as one line, or an overdue renewal, or else "". Accepts NULL. Returns
+ * `out`. */
+char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX]);
+
+/* The public part of an instance, embedded in struct entry (model/registry/entry.h). It is read-only outside the
+ * registry, and pointers to it are valid until the next step. */
+struct instance {
+    struct map_node node; /* In registry->instances, keyed by service and normalized ID. */
+    struct service *service;
+    struct instance_spec *spec; /* NULL before the first registration commits, and after removal. */
+    /* Lease expiry including slack, or UINT64_MAX if permanent. After DEREGISTER with HOLD, the end of the block. */
+    uint64_t deadline_ms;
+    struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
+    /* The node that owns the lease, or NULL for this node. With a remote owner, deadline_ms is UINT64_MAX. */
+    struct owner *owner;
+    void *publish;                    /* Private to the publisher, which clears it when the instance is removed. */
+    struct list link;                 /* In service->ordered while registered. */
+    uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
+    uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
+    uint64_t order : 48;              /* Registration sequence number, increasing along service->ordered. */
+    enum instance_state state : 4;    /* STATE_NONE while not registered */
+    enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
+    bool is_draining : 1, is_host_drained : 1, has_override : 1;
+    bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
+    bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
+    bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
+};
+
+static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
+{
+    return i->checks != NULL ? i->checks->n : 0;
+}
+
+/* Returns whether the instance has missed its RENEW_TIMEOUT. Only the node that owns the instance knows that. */
+static inline bool instance_is_overdue(const struct instance *i)
+{
+    return i->checks != NULL && i->checks->is_overdue;
+}
+
+/* Returns the state as it is stored, disregarding a host drain and a state that only this node shows (an overlay). */
+static inline enum instance_state instance_stored_state(const struct instance *i)
+{
+    return i->overlaid != STATE_NONE ? i->overlaid : i->state;
+}
+/* Returns the instance's state, but for one on a drained host (STATE_MAINTENANCE), the state that the drain hides. */
+static inline enum instance_state instance_own_state(const struct instance *i)
+{
+    return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
+}
+/* Returns the reason for which the instance's host is drained, which may be "", or NULL if it is not drained. */
+const char *instance_drain_reason(const struct instance *i);
+/* Returns the weight that an operator's override gives the instance, or `registered` if there is none. */
+uint16_t instance_overridden_weight(const struct instance *i, uint16_t registered);
+/* Returns the priority that an operator's override gives the instance, or `registered` if there is none. */
+uint16_t instance_overridden_priority(const struct instance *i, uint16_t registered);
+/* Returns the weight in effect: an operator's override, or else the registered one. */
+static inline uint16_t instance_weight(const struct instance *i)
+{
+    return i->has_override ? instance_overridden_weight(i, i->spec->weight) : i->spec->weight;
+}
+/* Returns the priority in effect: an operator's override, or else the registered one. */
+static inline uint16_t instance_priority(const struct instance *i)
+{
+    return i->has_override ? instance_overridden_priority(i, i->spec->priority) : i->spec->priority;
+}
+/* Returns the state that the local checks of an instance indicate, which may not be stored yet. A draining or lost
+ * instance keeps its state. An overdue TTL check of this node's own instance counts as critical even before its timer
+ * fires. */
+enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
+/* Returns whether another node may take over an instance with local checks: it has no session, and no recent
+ * takeover. */
+bool instance_is_movable(struct instance *i, uint64_t now_ms);
+/* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
+char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);
+
+struct service {
+    struct map_node node; /* In registry->services, keyed by normalized name. */
+    const char *name;     /* Spelled as it was first registered or configured. */
+    const char *folded;
+    struct list ordered; /* Registered instances, in order of first registration. */
+    uint32_t n_registered, n_served;
+    uint32_t by_state[STATE_LOST + 1]; /* Number of registered instances in each state. */
+    uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
+    uint32_t n_leaving;                /* Healthy instances whose pending write will take them out of DNS. */
+    struct service_policy policy;
+    bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
+    bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
+    bool is_protected;      /* In protection mode, which also serves failed instances. */
+    uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
+    uint64_t revision;      /* Revision of the latest change to any of its instances. */
+    void *publish;          /* Private to the publisher. */
+};
+
+/* Returns the answer mode in effect: an operator's override, or else that of the policy. */
+enum answer_mode service_answer_mode(const struct service *s);
+
+/* Returns whether the instance is passing or warning and has an address. */
+static inline bool instance_is_healthy(const struct instance *i)
+{
+    return instance_state_is_served(i->state) && !i->is_unresolved;
+}
+/* Returns whether the instance is included in DNS responses, either as healthy or through protection mode. */
+static inline bool instance_is_served(const struct instance *i)
+{
+    return instance_is_healthy(i) || (i->is_failed && i->service->is_protected);
+}
+/* Returns the number of the service's instances that are included in DNS responses. */
+static inline uint32_t service_served_count(const struct service *s)
+{
+    if (s->is_protected)
+        return s->n_served + s->n_failed;
+    return s->n_served;
+}
+/* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
+ * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
+ * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
+ * leaving. */
+bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
+/* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
+ * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
+ * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */
+bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
+/* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
+static inline bool instance_is_retained(const struct instance *i)
+{
+    bool is_drained = i->is_draining || i->is_host_drained;
+    return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
+}
+/* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
+static inline uint64_t instance_end_ms(const struct instance *i)
+{
+    if (i->deadline_ms != UINT64_MAX && instance_is_retained(i))
+        return i->deadline_ms + i->service->policy.protect_time_ms;
+    return i->deadline_ms;
+}
+/* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
+uint64_t instance_state_end_ms(const struct instance *i);
+/* Returns when the service's protection mode times out, or UINT64_MAX if it is not active. */
+uint64_t service_protection_end_ms(const struct service *s);
+
+#endif

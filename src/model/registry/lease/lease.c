@@ -1,0 +1,81 @@
+/* Lease deadlines.
+ *
+ * A renewal normally only moves the deadline, without touching the store, the timing wheel or the allocator. A lease
+ * can still be renewed after its deadline if the expiry has not been processed yet. */
+#include "model/registry/lease/lease.h"
+
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/lease/overdue.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/lease/timer.h"
+#include "model/registry/private.h"
+
+#define DRIFT_DIVISOR 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
+
+void registry_set_lease_slack(struct registry *r, uint32_t slack_ms)
+{
+    r->options.lease_slack_ms = slack_ms;
+}
+
+uint64_t lease_slack(const struct registry *r, const struct entry *e)
+{
+    if (!r->options.is_shared)
+        return 0;
+    return r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR;
+}
+
+uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
+{
+    uint64_t end_ms = UINT64_MAX;
+    if (e->pub.spec->lease_ms != 0)
+        end_ms = now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
+    uint64_t grace_end_ms = now_ms + r->options.session_grace_ms;
+    e->is_shortened = is_shortened && grace_end_ms < end_ms;
+    if (e->is_shortened)
+        return grace_end_ms;
+    return end_ms;
+}
+
+void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out)
+{
+    uint64_t old = e->pub.deadline_ms;
+    if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
+    e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
+    lease_changed(out, e, old);
+    bool has_new_timeout = overdue_restart(e, now_ms);
+    if (e->pub.deadline_ms < old || has_new_timeout)
+        entry_arm(r, e, now_ms);
+}
+
+/* ── after a pause of this node ── */
+
+/* Gives each TTL check at least half of its duration from the end of the pause. */
+static void extend_ttl_checks(struct registry *r, struct entry *e)
+{
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        struct check_state *c = &e->pub.checks->states[i];
+        uint64_t earliest_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
+        if (c->expiry_ms < earliest_ms)
+            c->expiry_ms = earliest_ms;
+    }
+}
+
+void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
+{
+    uint64_t old_ms = e->pub.deadline_ms;
+    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
+        return;
+    uint64_t duration_ms = e->pub.spec->lease_ms;
+    if (e->is_shortened)
+        duration_ms = r->options.session_grace_ms;
+    uint64_t earliest_ms = r->resumed_ms + duration_ms / 2 + lease_slack(r, e);
+    if (old_ms < earliest_ms) {
+        e->pub.deadline_ms = earliest_ms;
+        lease_changed(out, e, old_ms);
+    }
+    overdue_extend(e, r->resumed_ms);
+    if (e->pub.state != STATE_CRITICAL) /* A critical instance needs a REPORT to return to service. */
+        extend_ttl_checks(r, e);
+}

@@ -1,0 +1,30 @@
+/* The deadlines of leases. */
+#ifndef MODEL_REGISTRY_LEASE_LEASE_H
+#define MODEL_REGISTRY_LEASE_LEASE_H
+
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+
+/* Returns the deadline of a lease that starts now, which is UINT64_MAX for a permanent instance. `is_shortened` means
+ * that the instance's session has closed, and caps the lease at the session grace period. Sets e->is_shortened to
+ * whether that cap applied. */
+uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms);
+/* Returns the milliseconds for which a lease outlasts its acknowledged deadline, to allow for delays and clock drift
+ * between nodes (rule 4 of docs/design/lease-protocol.md). It is 0 for a standalone server. */
+uint64_t lease_slack(const struct registry *r, const struct entry *e);
+/* Restarts the lease and any RENEW_TIMEOUT, unbinds a closed session, and appends EFFECT_LEASE if the deadline has
+ * moved. `is_shortened` caps the lease at the session grace period. Does not write to the store. */
+void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out);
+/* Makes up for this node's last pause, in which it rejected all renewals. From the end of the pause, a locally owned
+ * instance gets at least half of its lease, a full RENEW_TIMEOUT and, unless it is critical, half of each TTL check's
+ * duration. Appends EFFECT_LEASE if the deadline has moved. */
+void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out);
+
+/* Counts a renewal and appends its reply. It is inline because every renewal runs it. */
+static inline void reply_renewed(struct registry *r, uint64_t request, const struct entry *e, struct effects *out)
+{
+    r->counts.renews++;
+    reply_ok(r, out, request)->u.reply.lease_ms = e->pub.spec->lease_ms;
+}
+
+#endif

@@ -1,0 +1,90 @@
+/* The names that zone file records reserve, and the other names that an instance cannot have. */
+#include "model/registry/names.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "model/registry/entry.h"
+#include "model/registry/private.h"
+
+struct reserved_name {
+    struct map_node node;
+    char folded[];
+};
+
+bool is_reserved(const struct registry *r, const char *service, const char *id)
+{
+    char name[2 * FOLDED_MAX];
+    size_t len = 0;
+    if (r->reserved.len == 0)
+        return false;
+    if (id != NULL) {
+        len = fold_name(id, name);
+        name[len++] = '.';
+    }
+    len += fold_name(service, name + len);
+    uint64_t hash = name_hash(r, name, len);
+    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved, node, hash)
+        if (strcmp(item->folded, name) == 0)
+            return true;
+    return false;
+}
+
+/* Rejects a full DNS name in place of a service name. Other names with a dot are accepted, as in Consul, although they
+ * do not resolve either: programs such as go-micro use them with the HTTP API. */
+static int check_domain_suffix(const struct registry *r, const char *service, struct err *x)
+{
+    for (const char *dot = strchr(service, '.'); dot != NULL; dot = strchr(dot + 1, '.'))
+        if (is_reserved(r, dot, NULL))
+            return err_set(x, ERR_BADARG,
+                           "service \"%s\" would not resolve, because the server appends the domain %s; use \"%.*s\"",
+                           service, dot + 1, (int)(dot - service), service);
+    return 0;
+}
+
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
+                         struct err *x)
+{
+    const char *service = e->pub.service->name;
+    const char *id = spec->id;
+    if (!service_name_is_in_dns(service))
+        return check_domain_suffix(r, service, x);
+    if (is_reserved(r, service, NULL))
+        return err_set(x, ERR_BADARG,
+                       "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "
+                       "choose another name",
+                       service);
+    if (is_reserved(r, service, id))
+        return err_set(x, ERR_BADARG, "id \"%s\" conflicts with the static name %s.%s in the zone; choose another id",
+                       id, id, service);
+    return 0;
+}
+
+/* ── replacing the reserved names ── */
+
+void reserved_free(struct map *names)
+{
+    if (names->buckets == NULL) /* The map was never initialized. */
+        return;
+    MAP_FOR_EACH_SAFE (struct reserved_name, name, names, node)
+        free(name);
+    map_fini(names);
+}
+
+int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
+{
+    int rc = map_init(out);
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < n; i++) {
+        size_t len = strlen(names[i]);
+        struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);
+        if (one == NULL) {
+            reserved_free(out);
+            return ERR_NOMEM;
+        }
+        label_fold(names[i], one->folded);
+        map_insert(out, &one->node, name_hash(r, one->folded, len));
+    }
+    return 0;
+}

@@ -1,0 +1,38 @@
+/* Normalized names, and the names that an instance cannot have. */
+#ifndef MODEL_REGISTRY_NAMES_H
+#define MODEL_REGISTRY_NAMES_H
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "model/registry/entry.h"
+
+#define FOLDED_MAX 64 /* Buffer size for a normalized service name or instance ID. */
+_Static_assert(FOLDED_MAX > SERVICE_NAME_MAX && FOLDED_MAX > INSTANCE_ID_MAX, "a folded name must fit");
+
+/* Normalizes `name` into `out` with label_fold. Returns its length, or 0 if it is too long. */
+static inline size_t fold_name(const char *name, char out[FOLDED_MAX])
+{
+    size_t len = strnlen(name, FOLDED_MAX);
+    if (len == FOLDED_MAX)
+        return 0;
+    label_fold(name, out);
+    return len;
+}
+
+/* Hashes a normalized name with the registry's key. */
+static inline uint64_t name_hash(const struct registry *r, const char *folded, size_t len)
+{
+    return hash_bytes(folded, len, r->key);
+}
+
+/* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
+bool is_reserved(const struct registry *r, const char *service, const char *id);
+/* Returns ERR_BADARG if a name is reserved, or if the service name ends in a served domain. */
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
+                         struct err *x) MUST_CHECK;
+/* Initializes `out` as a map of the normalized names. On ERR_NOMEM nothing remains allocated. */
+int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out) MUST_CHECK;
+void reserved_free(struct map *names); /* Frees the map and its entries. */
+
+#endif

@@ -1,0 +1,269 @@
+/* Derives the effect of overrides on instances and services.
+ *
+ * An instance has only two flags, has_override and is_host_drained, and its override is looked up when a value is
+ * needed. The flags are updated when the instance gets a new spec or address, and when an override changes.
+ *
+ * A changed override first marks its target, which cannot fail. overrides_apply then updates the marked targets and
+ * reports them, which needs memory for the effects and can be repeated. */
+#include "model/registry/override/apply.h"
+
+#include <string.h>
+
+#include "base/must.h"
+#include "model/registry/change.h"
+#include "model/registry/emit.h"
+#include "model/registry/health/protection.h"
+#include "model/registry/names.h"
+
+/* ── lookups ── */
+
+/* Returns the committed override of a target, or NULL. The names are as for override_key. */
+static const struct override *find_override(const struct registry *r, enum override_target target, const char *name,
+                                            const char *id)
+{
+    char key[SETTING_KEY_MAX + 1];
+    if (r->settings.n_entries[SETTING_OVERRIDE] == 0)
+        return NULL;
+    override_key(target, name, id, key);
+    const struct setting_entry *e = setting_entry_find(&r->settings, SETTING_OVERRIDE, key);
+    if (e == NULL || e->stored == NULL)
+        return NULL;
+    return &e->value.override;
+}
+
+static const struct override *find_instance_override(const struct instance *i)
+{
+    const struct entry *e = (const struct entry *)i;
+    return find_override(registry_of(i->service), OVERRIDE_INSTANCE, i->service->folded, e->folded);
+}
+
+/* Returns the drain of the host with this name or IP address, or NULL. */
+static const struct override *find_drain_by_name(const struct registry *r, const char *name)
+{
+    char folded[ADDRESS_TEXT_MAX];
+    return find_override(r, OVERRIDE_HOST, label_fold(name, folded), "");
+}
+
+/* Returns a drain of the host on which the instance runs, or NULL. It tries the names that override_host_has accepts:
+ * the cluster node, the registered addresses or host name, and the addresses of that host name. */
+static const struct override *find_drain(const struct instance *i)
+{
+    const struct registry *r = registry_of(i->service);
+    const struct override *drain = NULL;
+    char text[ADDRESS_TEXT_MAX];
+
+    const char *node = spec_local_node(i->spec);
+    if (node != NULL)
+        drain = find_drain_by_name(r, node);
+
+    char *rest = spec_address(i->spec, text); /* "V4,V6" if the instance has both */
+    while (drain == NULL && rest != NULL)
+        drain = find_drain_by_name(r, strsep(&rest, ","));
+
+    const struct address_set *resolved = override_resolved_host(i);
+    if (resolved == NULL)
+        return drain;
+    for (unsigned k = 0; drain == NULL && address_set_text(resolved, k, text) != NULL; k++)
+        drain = find_drain_by_name(r, text);
+    return drain;
+}
+
+const struct override *registry_next_override(const struct registry *r, uint64_t *cursor)
+{
+    for (;;) {
+        const struct setting_entry *e = setting_entry_next(&r->settings, cursor);
+        if (e == NULL)
+            return NULL;
+        if (e->kind == SETTING_OVERRIDE)
+            return &e->value.override;
+    }
+}
+
+const struct override *registry_service_override(const struct registry *r, const char *service)
+{
+    char folded[FOLDED_MAX];
+    if (fold_name(service, folded) == 0)
+        return NULL;
+    return find_override(r, OVERRIDE_SERVICE, folded, "");
+}
+
+/* ── the values in effect ──
+ *
+ * Until overrides_apply has run, an instance's flag may refer to an override that has been deleted. */
+
+const char *instance_drain_reason(const struct instance *i)
+{
+    if (!i->is_host_drained)
+        return NULL;
+    const struct override *drain = find_drain(i);
+    if (drain == NULL)
+        return "";
+    return drain->reason;
+}
+
+uint16_t instance_overridden_weight(const struct instance *i, uint16_t registered)
+{
+    const struct override *o = find_instance_override(i);
+    if (o == NULL || !o->has_weight)
+        return registered;
+    return o->weight;
+}
+
+uint16_t instance_overridden_priority(const struct instance *i, uint16_t registered)
+{
+    const struct override *o = find_instance_override(i);
+    if (o == NULL || !o->has_priority)
+        return registered;
+    return o->priority;
+}
+
+enum answer_mode service_answer_mode(const struct service *s)
+{
+    const struct override *o = find_override(registry_of(s), OVERRIDE_SERVICE, s->folded, "");
+    if (o == NULL)
+        return s->policy.answer;
+    return o->answer;
+}
+
+/* ── marking targets ── */
+
+/* Marks the instance that the override names, if it is registered, for the next overrides_apply. */
+static void mark_instance(struct registry *r, const struct override *o)
+{
+    struct entry *e = entry_lookup(r, o->service, o->id, 0);
+    if (e == NULL || !entry_is_registered(e))
+        return;
+    e->is_override_dirty = true;
+    service_of(e)->is_override_dirty = true;
+    r->is_override_dirty = true;
+}
+
+/* Marks the service that the override names, if it exists, so that overrides_apply reports its new answer mode. */
+static void mark_service(struct registry *r, const struct override *o)
+{
+    struct service_entry *s = service_find(r, o->service);
+    if (s == NULL)
+        return;
+    s->is_answer_dirty = true;
+    r->is_override_dirty = true;
+}
+
+/* Notes that the drain of a host has changed, for the next overrides_apply. Only the last such host is remembered. */
+static void mark_host(struct registry *r, const struct override *o)
+{
+    int rc = override_host_parse(o->host, &r->dirty_host, NULL);
+    must(rc == 0);
+    r->n_dirty_hosts++;
+    r->is_override_dirty = true;
+}
+
+void override_mark_target(struct registry *r, const struct override *o)
+{
+    switch (o->target) {
+    case OVERRIDE_INSTANCE:
+        mark_instance(r, o);
+        break;
+    case OVERRIDE_SERVICE:
+        mark_service(r, o);
+        break;
+    case OVERRIDE_HOST:
+        mark_host(r, o);
+        break;
+    }
+}
+
+/* ── updating marked targets ── */
+
+void override_update_flags(const struct registry *r, struct entry *e)
+{
+    struct instance *i = &e->pub;
+    if (r->settings.n_entries[SETTING_OVERRIDE] == 0) { /* the usual case, which needs no formatted address */
+        i->has_override = false;
+        i->is_host_drained = false;
+        return;
+    }
+    i->has_override = find_instance_override(i) != NULL;
+    i->is_host_drained = find_drain(i) != NULL;
+}
+
+int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out)
+{
+    int rc = effects_reserve(out, 2, 0);
+    if (rc != 0)
+        return rc;
+    enum instance_state old_state = e->pub.state;
+    bool was_drained = e->pub.is_host_drained;
+    override_update_flags(r, e);
+    bool has_drain_changed = was_drained != e->pub.is_host_drained;
+    if (!has_drain_changed && !e->is_override_dirty)
+        return 0;
+    if (has_drain_changed) /* This enters or leaves STATE_MAINTENANCE. */
+        entry_set_state(r, e, instance_stored_state(&e->pub));
+
+    enum change_kind kind = e->is_override_dirty ? CHANGE_OVERRIDDEN : CHANGE_STATE;
+    e->is_override_dirty = false;
+    struct effect *change = change_add_local(r, out, e, kind, old_state);
+    if (kind == CHANGE_STATE) /* The audit trail names the instances that a host drain takes out of DNS. */
+        change->u.change.actor = actor;
+    change->u.change.is_quiet = r->has_gap; /* Watchers that are about to resynchronize need no single changes. */
+    protection_update(r, service_of(e), false, now_ms, out);
+    return 0;
+}
+
+/* Returns whether an override that has changed may concern the instance. */
+static bool needs_refresh(const struct registry *r, const struct entry *e)
+{
+    if (e->is_override_dirty)
+        return true;
+    if (r->n_dirty_hosts == 1)
+        return override_host_has(&r->dirty_host, &e->pub);
+    return r->n_dirty_hosts > 1; /* Only the last of them is known. */
+}
+
+/* Applies the changed overrides and host drains to the service's instances. After ERR_NOMEM it can be called again. */
+static int refresh_instances(struct registry *r, struct service_entry *s, const char *actor, uint64_t now_ms,
+                             struct effects *out)
+{
+    if (!s->is_override_dirty && r->n_dirty_hosts == 0)
+        return 0;
+    LIST_FOR_EACH (struct instance, i, &s->pub.ordered, link) {
+        if (!needs_refresh(r, entry_of(i)))
+            continue;
+        int rc = override_refresh(r, entry_of(i), actor, now_ms, out);
+        if (rc != 0)
+            return rc;
+    }
+    s->is_override_dirty = false;
+    return 0;
+}
+
+/* Reports a changed override of the service's answer mode as a change of its policy. */
+static int refresh_answer(struct registry *r, struct service_entry *s, struct effects *out)
+{
+    if (!s->is_answer_dirty)
+        return 0;
+    int rc = effects_reserve(out, 1, 0);
+    if (rc != 0)
+        return rc;
+    if (service_exists(&s->pub))
+        service_changed(r, s, CHANGE_POLICY, out);
+    s->is_answer_dirty = false;
+    return 0;
+}
+
+int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
+{
+    if (!r->is_override_dirty)
+        return 0;
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
+        int rc = refresh_answer(r, s, out);
+        if (rc != 0)
+            return rc;
+        rc = refresh_instances(r, s, actor, now_ms, out);
+        if (rc != 0)
+            return rc;
+    }
+    r->is_override_dirty = false;
+    r->n_dirty_hosts = 0;
+    return 0;
+}

@@ -1,0 +1,34 @@
+/* What the rest of the registry needs from overrides, and what their files share. */
+#ifndef MODEL_REGISTRY_OVERRIDE_APPLY_H
+#define MODEL_REGISTRY_OVERRIDE_APPLY_H
+
+#include "model/registry/entry.h"
+#include "model/registry/setting/write.h"
+
+/* ── request.c ── */
+
+extern const struct setting_handler override_handler;
+/* Handles EVENT_OVERRIDE. */
+int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+
+/* ── apply.c ── */
+
+/* Sets has_override and is_host_drained of an entry that has got a new spec. Set its state afterwards. */
+void override_update_flags(const struct registry *r, struct entry *e);
+/* Applies the overrides and host drains to one registered instance. If its drain or its override has changed, it
+ * reports the change under a new revision and may end protection mode. `actor` may be NULL. Returns 0 or ERR_NOMEM. */
+int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out);
+/* Marks the target of an override that has been changed or deleted, for the next overrides_apply. */
+void override_mark_target(struct registry *r, const struct override *o);
+
+/* ── host.c ── */
+
+/* Returns the addresses of an instance's host name, or NULL if there are none or they may belong to several hosts. */
+const struct address_set *override_resolved_host(const struct instance *i);
+
+static inline const struct registry *registry_of(const struct service *s)
+{
+    return ((const struct service_entry *)s)->registry;
+}
+
+#endif

@@ -1,0 +1,91 @@
+/* An override is an operator's decision that outlives registrations. It is stored as a setting of the kind
+ * SETTING_OVERRIDE:
+ *
+ *     target       key                  values
+ *     an instance  instance/SERVICE/ID  weight, priority
+ *     a service    service/SERVICE      answer
+ *     a host       host/HOST            reason; the override itself drains the host
+ *
+ * Each node derives the effect on instances and services, which is never stored (docs/design/registry.md). */
+#ifndef MODEL_REGISTRY_OVERRIDE_OVERRIDE_H
+#define MODEL_REGISTRY_OVERRIDE_OVERRIDE_H
+
+#include "model/registry/instance.h"
+#include "model/registry/setting/setting.h"
+
+#define OVERRIDES_MAX       10000 /* Only host drains may use the last OVERRIDES_RESERVED. */
+#define OVERRIDES_RESERVED  1000
+#define OVERRIDE_REASON_MAX 200
+#define OVERRIDE_TOKEN_MAX  63
+#define OVERRIDE_VALUE_SIZE 400 /* Buffer size for an encoded value. */
+
+struct effects;
+struct registry;
+struct writer;
+
+enum override_target { OVERRIDE_INSTANCE, OVERRIDE_SERVICE, OVERRIDE_HOST };
+
+struct override {
+    enum override_target target;
+    /* The names that the target does not have are "". */
+    char service[SERVICE_NAME_MAX + 1]; /* folded */
+    char id[INSTANCE_ID_MAX + 1];       /* folded */
+    char host[ADDRESS_TEXT_MAX];        /* spelled as in struct override_host */
+
+    bool has_weight, has_priority, has_answer, has_reason;
+    uint16_t weight, priority;
+    enum answer_mode answer;
+    char reason[OVERRIDE_REASON_MAX + 1];
+    char token[OVERRIDE_TOKEN_MAX + 1]; /* Name of the token towards whose share the override counts, or "". */
+};
+
+/* What a client asks for, unvalidated. A value that is NULL stays as it is. */
+struct override_request {
+    const char *weight, *priority, *answer, *reason;
+    bool is_off;    /* Deletes the override. */
+    bool is_forced; /* The target need not exist, and no token's share is used. For restoring a backup. */
+};
+
+/* ── format.c ── */
+
+/* Validates a request for an instance, for a service if `id` is NULL, or for the host `id` if `service` is NULL.
+ * Returns 0 or ERR_BADARG. */
+int override_parse(const char *service, const char *id, const struct override_request *q, struct override *out,
+                   struct err *e) MUST_CHECK;
+
+struct override_encoding {
+    char key[SETTING_KEY_MAX + 1];
+    char value[OVERRIDE_VALUE_SIZE];
+};
+/* Returns the setting that stores `o`. Its key and value point into `buffers`. */
+struct registry_setting override_encode(const struct override *o, struct override_encoding *buffers);
+/* Validates and decodes an untrusted setting. A deletion has only a target. Returns 0 or ERR_FORMAT. */
+int override_decode(const struct registry_setting *s, struct override *out, struct err *e) MUST_CHECK;
+/* Builds the key of a target. `name` is its folded service or canonical host, and `id` is "" except for an instance. */
+void override_key(enum override_target target, const char *name, const char *id, char out[SETTING_KEY_MAX + 1]);
+/* Adds the target and the values that are set to an open map, as clients and backups see them. */
+void override_write_fields(struct writer *w, const struct override *o);
+/* Names a change of `o` in events and in the log: override_set, override_reset, host_drained or host_undrained. */
+const char *override_event_name(const struct override *o, bool is_deleted);
+
+/* ── host.c ── */
+
+/* An IP address, or the name of a host or a cluster node. */
+struct override_host {
+    struct address address;      /* Has neither family for a name. */
+    char text[ADDRESS_TEXT_MAX]; /* The canonical spelling. */
+};
+int override_host_parse(const char *text, struct override_host *out, struct err *e) MUST_CHECK; /* 0 or ERR_BADARG */
+bool override_host_has(const struct override_host *h, const struct instance *i); /* Does `i` run on the host? */
+
+/* ── apply.c ── */
+
+/* Iterates over the overrides like registry_next_setting. The result is valid until the next step. */
+const struct override *registry_next_override(const struct registry *r, uint64_t *cursor);
+/* Returns the override of a service's answer mode, or NULL. The service need not exist. */
+const struct override *registry_service_override(const struct registry *r, const char *service);
+/* Applies the changed overrides to their targets. registry_step does so itself, except while a replica is loading.
+ * `actor` may be NULL. After ERR_NOMEM, execute the effects and call it again. */
+int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out);
+
+#endif

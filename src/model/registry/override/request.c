@@ -1,0 +1,176 @@
+/* Turns a client's request into the write of a setting, after checking its target and the limits. */
+#include "model/registry/override/apply.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/must.h"
+#include "model/registry/emit.h"
+#include "model/registry/quota/enforce.h"
+#include "model/registry/write/commit.h"
+
+/* ── the handler for SETTING_OVERRIDE ── */
+
+/* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
+ * The caller frees it. Returns NULL if out of memory. */
+static struct registry_setting *merge(const struct registry_setting *requested, const union setting_value *current)
+{
+    const struct override *old = &current->override;
+    struct override o;
+    int rc = override_decode(requested, &o, NULL);
+    must(rc == 0);
+    if (!o.has_weight) {
+        o.has_weight = old->has_weight;
+        o.weight = old->weight;
+    }
+    if (!o.has_priority) {
+        o.has_priority = old->has_priority;
+        o.priority = old->priority;
+    }
+    if (!o.has_reason) {
+        o.has_reason = old->has_reason;
+        strcpy(o.reason, old->reason);
+    }
+    struct override_encoding buffers;
+    struct registry_setting merged = override_encode(&o, &buffers);
+    return setting_copy(&merged);
+}
+
+/* Called when an override has been stored or deleted. Marks its target for overrides_apply. */
+static void changed(struct registry *r, const union setting_value *value)
+{
+    override_mark_target(r, &value->override);
+}
+
+static bool has_instance_on(const struct service_entry *s, const struct override_host *host)
+{
+    LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
+        if (override_host_has(host, i))
+            return true;
+    return false;
+}
+
+/* For a host drain, returns the seconds until DNS caches have dropped the records of every service that has an instance
+ * on the host. Returns 0 for any other override. */
+static uint32_t safe_s(const struct registry *r, const union setting_value *value, uint64_t now_ms)
+{
+    if (value->override.target != OVERRIDE_HOST)
+        return 0;
+    struct override_host host;
+    int rc = override_host_parse(value->override.host, &host, NULL);
+    must(rc == 0);
+    uint32_t longest_s = 0;
+    LIST_FOR_EACH (const struct service_entry, s, &r->order, link) {
+        uint32_t service_s = service_safe_s(s, now_ms);
+        if (service_s > longest_s && has_instance_on(s, &host))
+            longest_s = service_s;
+    }
+    return longest_s;
+}
+
+const struct setting_handler override_handler = {.merge = merge, .changed = changed, .safe_s = safe_s};
+
+/* ── requests ── */
+
+/* Returns ERR_NOLEASE unless the target exists, which catches a mistyped name. Any host can be drained in advance. */
+static int check_target(const struct registry *r, const struct event *ev, const struct override *o, struct err *e)
+{
+    if (o->target == OVERRIDE_SERVICE && registry_service(r, o->service) == NULL)
+        return err_set(e, ERR_NOLEASE, "no service \"%s\"", ev->service);
+    if (o->target == OVERRIDE_INSTANCE && registry_find(r, o->service, o->id) == NULL)
+        return err_set(e, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", ev->id, ev->service);
+    return 0;
+}
+
+/* Returns whether the token may create no further override. Overrides outlive instances, so a token may use only half
+ * of the `max` overrides that the others leave. Overrides that have not committed yet count as the token's. */
+static bool has_used_share(const struct registry *r, const char *token, uint32_t max)
+{
+    uint32_t n_all = r->settings.n_entries[SETTING_OVERRIDE];
+    if (n_all < max / 2) /* the usual case, which needs no scan */
+        return false;
+    uint32_t n_others = 0;
+    uint64_t cursor = 0;
+    for (const struct override *o = registry_next_override(r, &cursor); o != NULL;
+         o = registry_next_override(r, &cursor))
+        if (strcmp(o->token, token) != 0)
+            n_others++;
+    uint32_t n_own = n_all - n_others;
+    return 2 * n_own + n_others >= max;
+}
+
+/* Returns ERR_LIMIT if there is no room for `o` as a new override. */
+static int check_limits(const struct registry *r, const struct override *o, struct err *e)
+{
+    uint32_t max = OVERRIDES_MAX;
+    if (o->target != OVERRIDE_HOST)
+        max -= OVERRIDES_RESERVED;
+    if (o->token[0] != '\0' && has_used_share(r, o->token, max))
+        return err_set(e, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", o->token);
+    if (r->settings.n_entries[SETTING_OVERRIDE] >= max)
+        return err_set(e, ERR_LIMIT, "the limit of %u overrides is reached; reset those that are obsolete", max);
+    return 0;
+}
+
+/* Counts the override towards the share of the client's token. Host drains and forced overrides have no share, because
+ * they need the right to write all services. */
+static void charge_token(const struct event *ev, struct override *o)
+{
+    char token[ACTOR_MAX];
+    if (o->target == OVERRIDE_HOST || ev->u.override.is_forced)
+        return;
+    snprintf(o->token, sizeof(o->token), "%.*s", (int)sizeof(o->token) - 1, actor_token(ev->actor, token));
+}
+
+/* Validates the request, and builds the setting to write. It points into `buffers`. */
+static int read_request(const struct registry *r, const struct event *ev, struct override_encoding *buffers,
+                        struct registry_setting *out, struct err *e)
+{
+    const struct override_request *q = &ev->u.override;
+    struct override o;
+    int rc = override_parse(ev->service, ev->id, q, &o, e);
+    if (rc != 0)
+        return rc;
+    charge_token(ev, &o);
+    *out = override_encode(&o, buffers);
+    if (q->is_off) {
+        out->value = NULL;
+        out->len = 0;
+    }
+
+    /* An existing override can always be changed or reset, even after its target has gone. */
+    if (setting_entry_find(&r->settings, SETTING_OVERRIDE, out->key) != NULL)
+        return 0;
+    if (!q->is_forced)
+        rc = check_target(r, ev, &o, e);
+    if (rc == 0 && !q->is_off)
+        rc = check_limits(r, &o, e);
+    return rc;
+}
+
+/* Returns ERR_QUOTA if the client has written too much. It can always drain a host. */
+static int check_write_rate(struct registry *r, const struct event *ev, uint64_t now_ms, struct err *e)
+{
+    if (ev->u.override.is_off)
+        return quota_admit_recovery(r, ev->actor, now_ms, e);
+    if (ev->service == NULL)
+        return 0;
+    return quota_admit_change(r, ev->actor, now_ms, e);
+}
+
+int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct override_encoding buffers;
+    struct registry_setting setting;
+    struct err e = {0};
+    int rc = read_request(r, ev, &buffers, &setting, &e);
+    if (rc == 0)
+        rc = check_write_rate(r, ev, now_ms, &e);
+    if (rc == 0)
+        return setting_submit(r, ev, &setting, now_ms, out);
+    rc = effects_reserve(out, 1, 1);
+    if (rc != 0)
+        return rc;
+    reply_err(r, out, ev->request, &e);
+    return 0;
+}

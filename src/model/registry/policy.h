@@ -1,0 +1,10 @@
+/* The configuration of services. registry_configure applies it. */
+#ifndef MODEL_REGISTRY_POLICY_H
+#define MODEL_REGISTRY_POLICY_H
+
+#include "model/registry/registry.h"
+
+/* Wraps a copy of a check in an otherwise empty instance spec, for reference counting. Returns 0 or ERR_NOMEM. */
+int check_block_new(const struct check_spec *spec, struct instance_spec **out) MUST_CHECK;
+
+#endif

@@ -1,0 +1,47 @@
+/* The state of the registry, which only the files of this feature may use. */
+#ifndef MODEL_REGISTRY_PRIVATE_H
+#define MODEL_REGISTRY_PRIVATE_H
+
+#include "base/wheel.h"
+#include "model/registry/override/override.h"
+#include "model/registry/quota/account.h"
+#include "model/registry/registry.h"
+#include "model/registry/setting/table.h"
+
+struct registry {
+    struct registry_options options;
+    struct service_policy defaults;
+    struct instance_spec *default_check; /* The block that contains defaults.check. */
+    uint64_t key, revision, next_ticket, last_order;
+    uint32_t next_epoch;
+    struct map services, instances, ops, sessions, reserved;
+    uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
+    struct map static_defs, resolved; /* Initialized on first use. */
+    bool is_changing_static;          /* See registry_set_changing_static. */
+    struct list order;                /* All services, in order of creation. */
+    struct list closing;              /* Closed sessions whose leases have yet to be shortened. */
+    struct list cursors;              /* All open cursors. */
+    struct wheel wheel;               /* Entry timers. */
+    struct wheel protections;         /* Timeouts of the services in protection mode. */
+    struct accounts accounts;         /* What each token uses. */
+    registry_verify_fn *verify;       /* May be NULL. */
+    void *verify_arg;
+    struct registry_counts counts;
+    struct setting_table settings;
+    bool is_override_dirty;                  /* overrides_apply has work to do. */
+    uint32_t n_dirty_hosts;                  /* Changes of host drains since overrides_apply last completed. */
+    struct override_host dirty_host;         /* The host of the last of them. */
+    struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
+    struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
+    struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
+
+    /* The remaining members are used only in a cluster. */
+    bool is_paused; /* The replica may be stale, so requests are rejected and timers are suspended. */
+    bool has_gap;   /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
+    uint64_t stored_revision, local_revision; /* Latest revision from the store, and latest one issued locally. */
+    uint64_t resumed_ms;                      /* Lease clock time at which the last pause ended, or 0. */
+    const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
+    const struct buf *addresses;
+};
+
+#endif

@@ -1,0 +1,38 @@
+/* Quotas limit what one token may store and how fast it may write (docs/design/access.md). Tokens with the same name
+ * count as one. Each node of a cluster counts the instances and the writes of all nodes. */
+#ifndef MODEL_REGISTRY_QUOTA_QUOTA_H
+#define MODEL_REGISTRY_QUOTA_QUOTA_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+
+#define QUOTA_STORAGE_DEFAULT (UINT64_C(96) * 1024 * 1024)
+#define QUOTA_RATE_DEFAULT    (UINT64_C(100) * 1024)
+#define QUOTA_MAX             (UINT64_C(1024) * 1024 * 1024 * 1024) /* for either quota */
+#define QUOTA_BURST_S         600 /* A token may write at once what its rate allows in this time. */
+
+struct quota {              /* Each member is from 1 to QUOTA_MAX. */
+    uint64_t storage_bytes; /* Estimated memory of the token's instances and their DNS names. */
+    uint64_t bytes_per_s;   /* Average size of the records that its requests write to the store. */
+};
+
+struct registry;
+
+/* Gets the quota of the tokens with this name. Returns false if they have none. */
+typedef bool quota_lookup_fn(void *arg, const char *token, struct quota *out);
+/* Sets the source of the quotas, which is asked for every write. Without one, usage is counted but not limited. */
+void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg);
+
+/* These functions return 0, or count a refusal and return ERR_QUOTA. `actor` may be NULL. */
+/* For a change that can wait, such as an override or a silence. */
+int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+/* For the end of a drain, override or silence, or a better check status. These may use a second burst. */
+int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+
+/* Counts the write of a setting or a silence of `len` bytes towards the rate of its actor, which may be NULL. */
+void quota_count_value(struct registry *r, const char *actor, size_t len, uint64_t now_ms);
+
+#endif

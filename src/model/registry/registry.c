@@ -1,0 +1,211 @@
+/* Registry creation and event dispatch.
+ *
+ * entry.h describes the life cycle of an entry, and write/op.h the path of a write. */
+#include "model/registry/registry.h"
+
+#include <stdlib.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+#include "model/registry/cluster/proxy.h"
+#include "model/registry/cluster/replica.h"
+#include "model/registry/entry.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/names.h"
+#include "model/registry/override/apply.h"
+#include "model/registry/override/override.h"
+#include "model/registry/policy.h"
+#include "model/registry/private.h"
+#include "model/registry/resolved.h"
+#include "model/registry/setting/write.h"
+#include "model/registry/token/request.h"
+#include "model/registry/write/op.h"
+#include "model/registry/write/reconcile.h"
+#include "model/registry/write/request.h"
+#include "model/registry/write/static.h"
+
+/* ── creation and destruction ── */
+
+/* After a failure, registry_free releases the maps that were initialized. */
+static int init_maps(struct registry *r)
+{
+    struct map *const maps[] = {&r->services, &r->instances, &r->ops, &r->sessions, &r->reserved};
+    for (size_t i = 0; i < sizeof(maps) / sizeof(maps[0]); i++) {
+        int rc = map_init(maps[i]);
+        if (rc != 0)
+            return rc;
+    }
+    int rc = setting_table_init(&r->settings, r->key);
+    if (rc != 0)
+        return rc;
+    return accounts_init(&r->accounts, r->key);
+}
+
+int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
+                 uint64_t key, uint64_t now_ms, struct registry **out)
+{
+    struct registry *r = calloc(1, sizeof(*r));
+    if (r == NULL)
+        return ERR_NOMEM;
+    r->options = *o;
+    r->defaults = *policy;
+    r->defaults.check = NULL;
+    r->revision = first_revision;
+    r->is_paused = r->has_gap = o->is_shared; /* A cluster node starts paused until its replica is loaded. */
+    r->key = key;
+    list_init(&r->order);
+    list_init(&r->closing);
+    list_init(&r->cursors);
+    list_init(&r->dead_entries);
+    list_init(&r->dead_services);
+    wheel_init(&r->wheel, now_ms);
+    wheel_init(&r->protections, now_ms);
+    int rc = init_maps(r);
+    if (rc == 0 && policy->check != NULL)
+        rc = check_block_new(policy->check, &r->default_check);
+    if (rc != 0) {
+        registry_free(r);
+        return rc;
+    }
+    if (r->default_check != NULL)
+        r->defaults.check = r->default_check->more->checks;
+    *out = r;
+    return 0;
+}
+
+static void free_entry_and_ops(struct registry *r, struct entry *e)
+{
+    op_free(r, e->pending);
+    entry_unbind(r, e);
+    entry_free(e);
+}
+
+static void free_entries(struct registry *r)
+{
+    if (r->instances.buckets == NULL) /* The map was never initialized. */
+        return;
+    MAP_FOR_EACH_SAFE (struct instance, instance, &r->instances, node)
+        free_entry_and_ops(r, entry_of(instance));
+}
+
+void registry_free(struct registry *r)
+{
+    if (r == NULL)
+        return;
+    registry_free_dead(r);
+    syncs_free(r);
+    settings_free(r);
+    free_entries(r);
+    while (!list_is_empty(&r->order)) {
+        struct service_entry *s = CONTAINER_OF(r->order.next, struct service_entry, link);
+        list_remove(&s->link);
+        service_free(s);
+    }
+    static_defs_free(r);
+    resolved_free(r);
+    reserved_free(&r->reserved);
+    map_fini(&r->services);
+    map_fini(&r->instances);
+    map_fini(&r->ops);
+    map_fini(&r->sessions);
+    accounts_fini(&r->accounts);
+    spec_unref(r->default_check);
+    free(r);
+}
+
+/* ── event dispatch ── */
+
+/* Frees what the previous step has removed, and passes the event to its handler. Returns 0 or ERR_NOMEM. */
+static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    registry_free_dead(r);
+    switch (ev->type) {
+    case EVENT_REGISTER:
+        return register_event(r, ev, now_ms, out);
+    case EVENT_RENEW:
+        return renew_event(r, ev, now_ms, out);
+    case EVENT_DEREGISTER:
+    case EVENT_DRAIN:
+    case EVENT_REPORT:
+        return write_event(r, ev, now_ms, out);
+    case EVENT_OVERRIDE:
+        return override_event(r, ev, now_ms, out);
+    case EVENT_CONFIG:
+        return shared_config_event(r, ev, now_ms, out);
+    case EVENT_TOKEN:
+        return token_event(r, ev, now_ms, out);
+    case EVENT_PROBE_RESULT:
+        return probe_event(r, ev, now_ms, out);
+    case EVENT_SESSION_CLOSED:
+        return session_closed_event(r, ev, now_ms, out);
+    case EVENT_SYNC:
+        return sync_event(r, ev, out);
+    case EVENT_STORE:
+        if (setting_claims_update(r, ev->u.update))
+            return setting_store_event(r, ev->u.update, now_ms, out);
+        if (r->options.is_shared)
+            return replica_store_event(r, ev->u.update, now_ms, out);
+        return op_complete(r, ev->u.update, now_ms, out);
+    case EVENT_TIME:
+        return time_event(r, now_ms, out);
+    case EVENT_OVERLAY:
+        return overlay_event(r, ev, now_ms, out);
+    case EVENT_STAND_IN:
+        return stand_in_event(r, ev, now_ms, out);
+    case EVENT_RESOLVED:
+        return resolved_event(r, ev, now_ms, out);
+    }
+    must(!"an event type of the enum");
+    return 0;
+}
+
+int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    size_t first = out->n;
+    int rc = dispatch(r, ev, now_ms, out);
+    bool has_changed_setting = first < out->n && out->items[first].type == EFFECT_SETTING;
+    if (has_changed_setting && !r->has_gap) /* The core retries after ERR_NOMEM. */
+        (void)overrides_apply(r, out->items[first].u.setting.actor, now_ms, out);
+    return rc;
+}
+
+/* ── accessors ── */
+
+uint64_t registry_next_ms(const struct registry *r)
+{
+    if (r->is_paused)
+        return UINT64_MAX;
+    if (!list_is_empty(&r->closing))
+        return 0;
+    uint64_t entries_ms = wheel_next_ms(&r->wheel);
+    uint64_t protections_ms = wheel_next_ms(&r->protections);
+    return MIN(entries_ms, protections_ms);
+}
+
+uint64_t registry_revision(const struct registry *r)
+{
+    return r->revision;
+}
+
+void registry_counts(const struct registry *r, struct registry_counts *out)
+{
+    *out = r->counts;
+}
+
+const char *const instance_state_names[] = {"none",     "starting",    "passing", "warning", "critical",
+                                            "draining", "maintenance", "held",    "lost",    NULL};
+
+const char *instance_state_name(enum instance_state s)
+{
+    must(s <= STATE_LOST);
+    return instance_state_names[s];
+}
+
+const char *change_kind_name(enum change_kind k)
+{
+    static const char *const names[] = {"registered", "replaced", "state",     "deregistered",       "expired",
+                                        "removed",    "crashed",  "policy",    "protection_started", "protection_ended",
+                                        "resolved",   "tags",     "overridden"};
+    must((size_t)k < sizeof(names) / sizeof(names[0]));
+    return names[k];
+}

@@ -1,0 +1,294 @@
+/* The registry of services, instances, leases, states and revisions, implemented as a step function:
+ *
+ *     event + now  ->  registry_step  ->  effects
+ *
+ * It uses no clock, socket, file or thread. The caller (the control thread or a test) submits events, executes the
+ * effects in order, and submits their results as further events. Times are on the lease clock (base/clock.h).
+ *
+ * A write, from request to reply:
+ *
+ *     EVENT_REGISTER ──► validate ──► EFFECT_PERSIST(op, ticket)
+ *                                         │  the store commits in order, or fails
+ *     EVENT_STORE(update) ──► apply, revision ──► EFFECT_CHANGE (publish, check, notify) ──► EFFECT_REPLY
+ *
+ * A write becomes visible only after it commits. Writes to one instance are queued and take effect in request order. A
+ * failed commit changes nothing, and the reply is ERR_UNAVAILABLE. In standalone mode, lease expiry and health changes
+ * apply even if the store fails: an expired instance is no longer served, except in protection mode (protection.c), and
+ * its delete is retried every second.
+ *
+ * In a cluster (is_shared), the registry is one of several replicas; see docs/design/lease-protocol.md.
+ * - One node owns each instance, tracks its lease and runs its checks. Other nodes proxy renewals to the owner
+ *   (STORE_PROXY), or take ownership if it is unreachable.
+ * - Writes from other nodes arrive as UPDATE_REPLICATED and apply immediately. A conflicting request is restarted.
+ * - Every change, including an expiry, must commit before it takes effect. EVENT_OVERLAY is the exception.
+ * - Between UPDATE_PAUSED and UPDATE_RESUMED, requests are rejected and leases do not expire. Afterwards, every lease
+ *   lasts for at least half its duration.
+ * - The owner expires an instance lease_slack_ms + lease/1000 after the acknowledged deadline.
+ * - An instance is reported as unknown only after STORE_SYNC.
+ *
+ * A renewal is O(1): it moves the deadline without touching the store or the timer. Each EVENT_TIME processes at most
+ * `expiry_slice` deadlines, and registry_next_ms reports whether more are due. */
+#ifndef MODEL_REGISTRY_REGISTRY_H
+#define MODEL_REGISTRY_REGISTRY_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "base/list.h"
+#include "base/metrics.h"
+#include "base/wheel.h"
+#include "dns/name.h"
+#include "model/registry/effects.h"
+#include "model/registry/instance.h"
+#include "model/registry/override/override.h"
+#include "model/registry/token/token.h"
+
+#define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
+
+struct registry_options {
+    uint32_t lease_default_ms, lease_min_ms, lease_max_ms, session_grace_ms;
+    bool allow_permanent;
+    uint32_t max_services, max_instances; /* max_instances applies per service. */
+    uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
+    bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
+    bool is_partial;         /* It holds only one host's instances, so every service counts as able to spare one. */
+    uint32_t lease_slack_ms; /* The first value for registry_set_lease_slack. A reload ignores it. */
+    uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
+    uint32_t flap_window_ms, flap_hold_ms;
+};
+
+struct registry;
+
+/* ── events ── */
+
+enum event_type {
+    EVENT_REGISTER,
+    EVENT_RENEW,
+    EVENT_DEREGISTER,
+    EVENT_DRAIN,
+    EVENT_REPORT,
+    EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
+    EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
+    EVENT_TOKEN,          /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
+    EVENT_PROBE_RESULT,   /* A health probe has finished. */
+    EVENT_SESSION_CLOSED, /* A client connection has closed. */
+    EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
+    EVENT_STORE,          /* An update from the store. Updates must be submitted in order. */
+    EVENT_TIME,           /* Processes the timers that are due. */
+    EVENT_OVERLAY,        /* Overrides an instance's state on this node, until the next write of the instance. */
+    EVENT_STAND_IN,       /* Starts or stops running the checks of an instance that another node owns. */
+    EVENT_RESOLVED,       /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
+};
+
+struct event {
+    enum event_type type;
+    uint64_t request;         /* Request ID that is echoed in EFFECT_REPLY, or 0 for no reply. */
+    const char *service, *id; /* Unvalidated names from the client. */
+    const char *actor;        /* See ACTOR_MAX. */
+    bool is_proxied;          /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
+    union {
+        struct {
+            struct instance_spec *spec; /* borrowed; the registry takes its own reference */
+            uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
+            bool is_imported;           /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
+            bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
+            /* The spec that `spec` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
+            struct instance_spec *base;
+        } reg;
+        struct {
+            uint64_t hash;
+        } renew; /* `hash` is the lookup hash cached by registry_prefetch, or 0. */
+        struct {
+            uint64_t hold_ms;
+            bool has_crashed;
+        } deregister;
+        struct {
+            bool off;
+        } drain;
+        struct {
+            enum check_status status;
+            const char *note;
+            const char *check; /* A CheckID or a number from 1, or NULL for all TTL checks. */
+        } report;              /* note may be NULL */
+        struct {
+            uint16_t check; /* Index into the instance's checks. */
+            uint32_t epoch; /* Value of instance_checks.epoch when the probe started. */
+            enum check_status status;
+            const char *output;   /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
+            uint32_t duration_ms; /* From the start of the probe until this event is submitted. */
+            bool is_unconfirmed;  /* See struct check_state. On a success, it means that a peer has probed. */
+            bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
+        } probe;
+        struct override_request override;
+        struct {
+            const char *text; /* A valid value; see model/registry/setting/shared_config.h. */
+            size_t len;
+        } config;
+        struct token_request token;
+        enum instance_state overlay;
+        struct {
+            bool is_on;
+            uint32_t min_interval_ms; /* See struct instance_checks. */
+        } stand_in;
+        struct {
+            uint64_t session;
+        } closed;
+        struct address_set *resolved;      /* NULL if there is no address. The registry takes a reference. */
+        const struct store_update *update; /* If its revision is 0, the registry assigns one. */
+    } u;
+};
+
+/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. For a failure, it classifies the output
+ * and decides whether a few seconds of such failures may make the check critical. It changes nothing. */
+struct check_result instance_probe_result(const struct instance *i, const struct event *ev);
+
+/* ── the registry ── */
+
+/* Creates an empty registry, or returns ERR_NOMEM. `policy` applies to services without a configuration section.
+ * Revisions continue from `first_revision` (Unix time in microseconds for the memory store). `key` seeds name
+ * hashing. */
+int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
+                 uint64_t key, uint64_t now_ms, struct registry **out) MUST_CHECK;
+/* Frees the registry, including pending operations. Accepts NULL. */
+void registry_free(struct registry *r);
+/* Sets the extra time before the owning node of a cluster expires a lease. It applies from each lease's next start. */
+void registry_set_lease_slack(struct registry *r, uint32_t slack_ms);
+typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
+/* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
+void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);
+
+/* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
+ * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.
+ *
+ * Returns 0, or ERR_NOMEM without changes or effects. The caller must then reply to a request itself, and must resubmit
+ * EVENT_STORE, EVENT_TIME and EVENT_SESSION_CLOSED later. */
+int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+
+/* Prefetches the instances for a batch of renewals that the caller is about to submit. A large registry does not fit in
+ * the CPU cache, and this lets the cache misses overlap. */
+void registry_prefetch(const struct registry *r, struct event *renewals, size_t n);
+
+/* Returns the lease clock time of the next EVENT_TIME, which may be in the past, or UINT64_MAX if there is none. */
+uint64_t registry_next_ms(const struct registry *r);
+/* Returns the revision of the latest change. */
+uint64_t registry_revision(const struct registry *r);
+
+/* Restores a stored record before the first step, without advancing the revision. An instance gets a full lease. It
+ * keeps a passing or warning state if the server's downtime was shorter than its lease (lease_default_ms if permanent);
+ * otherwise its checks start over. A re-registration block resumes, capped at lease_max_ms. Returns ERR_BADARG for an
+ * invalid name, an empty record or a duplicate ID, ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
+int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms,
+                     struct effects *out) MUST_CHECK;
+
+/* Restores the saved health of a static instance, by the rules of registry_restore. Call it at startup after loading
+ * the service files. Returns ERR_NOTFOUND if no file defines the instance, or ERR_NOMEM. */
+int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms,
+                            struct effects *out) MUST_CHECK;
+
+/* Calls `each` with the operations that would copy the registry into an empty store, for use by registry_restore and
+ * registry_restore_health. Stops at the first nonzero result and returns it. */
+int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
+                  void *arg) MUST_CHECK;
+/* Like registry_save, but only for the expiries and health changes that a standalone store has failed to write. */
+int registry_save_failed(const struct registry *r, int (*each)(const struct store_op *op, void *arg),
+                         void *arg) MUST_CHECK;
+/* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
+ * session_grace_ms, so that clients have time to reconnect, and exactly that for a lease that is bound to a session. */
+uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
+/* Shortens a restored lease to at most `left_ms`. Ignores unknown instances. Returns 0 or ERR_NOMEM. */
+int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
+                     struct effects *out) MUST_CHECK;
+/* Returns true if no store operation is in flight. */
+bool registry_is_idle(const struct registry *r);
+
+/* A [service NAME] section of the configuration. */
+struct service_section {
+    const char *name;
+    struct service_policy policy;
+};
+/* Applies the configuration at startup or on reload, and appends CHANGE_POLICY for each affected service. Services
+ * without a section use `defaults`. On ERR_BADARG (an invalid name) or ERR_NOMEM, nothing changes. */
+int registry_configure(struct registry *r, const struct registry_options *o, const struct service_policy *defaults,
+                       const struct service_section *sections, size_t n_sections, uint64_t now_ms,
+                       struct effects *out) MUST_CHECK;
+/* Replaces the set of names reserved by zone files, relative to the domain ("ns", "id.web", "_http._tcp.web"). REGISTER
+ * rejects these names, and existing services that match are hidden (CHANGE_POLICY). A name with a dot in front is a
+ * served domain, in which a new service name must not end. Returns 0 or ERR_NOMEM. */
+int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms,
+                     struct effects *out) MUST_CHECK;
+
+/* Adds or replaces a static instance, which a service file or an imported etcd key defines. It is permanent, is not
+ * stored, and ignores `remove=`. Clients cannot change or deregister it, and an existing registration of its ID is
+ * first deleted from the store. `spec` must have no lease. Returns 0, or ERR_BADARG or ERR_LIMIT, which leave any
+ * earlier definition in place. After ERR_NOMEM, retry the call; the change may also complete later without one. */
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
+                        uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
+/* Removes the definition of a static instance, and the instance with it. Returns 0, even if there is no such instance,
+ * or ERR_NOMEM. */
+int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                           struct effects *out) MUST_CHECK;
+/* While many definitions change in steps, any of them may be about to be removed. A REGISTER of a static instance then
+ * fails with ERR_UNAVAILABLE, because accepting it as a renewal could lose it. */
+void registry_set_changing_static(struct registry *r, bool is_changing);
+/* Returns the resolved addresses of the instance's host name, valid until the next step, or NULL if there are none. */
+struct address_set *registry_addresses(const struct registry *r, const struct instance *i);
+/* Returns the file that defines a static instance, or NULL if a client registered the instance. */
+const char *registry_file(const struct registry *r, const struct instance *i);
+/* Says what defines an instance: "file web.json" or "etcd:/svc/web/a" for a static one, and otherwise its attribute
+ * SOURCE, or NULL if it has none. The result may point into `buffer`, and is valid until the registry changes. */
+const char *registry_source(const struct registry *r, const struct instance *i, char buffer[SOURCE_MAX + 1]);
+
+/* An instance imported from etcd has this prefix and its key in place of a file name: "etcd:/svc/web/a". */
+#define IMPORT_ORIGIN "etcd:"
+enum origin_kind { ORIGIN_FILE, ORIGIN_ETCD };
+/* Returns the file name or prefixed key that defines an instance, or NULL if the instance is unknown or has another
+ * kind of origin. The string is valid until the registry changes. */
+const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind);
+
+/* Returns the service, or NULL if it has neither an instance nor a configuration section. Ignores case, and treats '_'
+ * as '-'. */
+struct service *registry_service(const struct registry *r, const char *name);
+/* Returns the service's registered instance with this ID, or NULL. Ignores case, and treats '_' as '-'. */
+struct instance *registry_instance(const struct service *s, const char *id);
+/* Returns a registered instance by its service name and ID, or NULL. Ignores case, and treats '_' as '-'. */
+struct instance *registry_find(const struct registry *r, const char *service, const char *id);
+/* Iterates over services in order of creation: pass NULL for the first; returns NULL after the last. */
+struct service *registry_each(const struct registry *r, const struct service *after);
+
+/* Returns the setting after *cursor, which starts at 0, in order of creation, or NULL at the end. The cursor stays
+ * valid while the registry changes. The result is valid until the next step. */
+const struct registry_setting *registry_next_setting(const struct registry *r, uint64_t *cursor);
+
+/* An iterator that stays valid while the registry changes. Each item that existed at the start and has not been removed
+ * is returned once, before any newer items. The caller owns the cursor, must not move it, and must call
+ * registry_walk_end before freeing the registry. */
+struct registry_cursor {
+    struct registry *registry;
+    struct list *service;  /* Node of the service returned last, or the list head. */
+    struct list *instance; /* Position in that service's instance list, or NULL to return no more of them. */
+    struct list link;
+};
+/* Opens a cursor before the first service or, if `s` is not NULL, before the first instance of `s`. */
+void registry_walk(struct registry *r, struct service *s, struct registry_cursor *c);
+struct service *registry_walk_service(struct registry_cursor *c); /* Returns the next service, or NULL. */
+/* Returns the next instance of the current service, or NULL. */
+struct instance *registry_walk_instance(struct registry_cursor *c);
+void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining instances of the current service. */
+/* Opens `to` at the position of `from`. The caller must close both cursors. */
+void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from);
+/* Closes the cursor. */
+void registry_walk_end(struct registry_cursor *c);
+
+struct registry_counts {
+    uint64_t services, instances, served;
+    uint64_t by_state[STATE_LOST + 1];
+    uint64_t registers, renews, deregisters, crashes, expiries, state_changes, store_failures, suppressions;
+    uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
+};
+void registry_counts(const struct registry *r, struct registry_counts *out);
+
+extern const struct metric_table registry_metrics; /* Pass a struct registry as the values to metrics_emit. */
+
+#endif

@@ -1,0 +1,38 @@
+/* The kinds of settings. */
+#include "model/registry/setting/setting.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static const char *const kind_names[N_SETTING_KINDS] = {
+    [SETTING_OVERRIDE] = "override", [SETTING_CONFIG] = "config", [SETTING_TOKEN] = "token"};
+
+const char *setting_kind_name(enum setting_kind kind)
+{
+    return kind_names[kind];
+}
+
+bool setting_kind_parse(const char *name, size_t len, enum setting_kind *out)
+{
+    for (enum setting_kind kind = 0; kind < N_SETTING_KINDS; kind++) {
+        if (strlen(kind_names[kind]) == len && memcmp(kind_names[kind], name, len) == 0) {
+            *out = kind;
+            return true;
+        }
+    }
+    return false;
+}
+
+struct registry_setting *setting_copy(const struct registry_setting *s)
+{
+    size_t key_size = strlen(s->key) + 1;
+    struct registry_setting *copy = malloc(sizeof(*copy) + key_size + s->len);
+    if (copy == NULL)
+        return NULL;
+    char *bytes = (char *)(copy + 1);
+    *copy = *s;
+    copy->key = memcpy(bytes, s->key, key_size);
+    if (s->value != NULL)
+        copy->value = memcpy(bytes + key_size, s->value, s->len);
+    return copy;
+}

@@ -1,0 +1,69 @@
+/* Passes a setting to the decoder of its kind. */
+#include "model/registry/setting/value.h"
+
+#include <string.h>
+
+#include "base/must.h"
+
+int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
+{
+    switch (s->kind) {
+    case SETTING_OVERRIDE:
+        return override_decode(s, &out->override, e);
+    case SETTING_CONFIG:
+        return shared_config_decode(s, &out->config, e);
+    case SETTING_TOKEN:
+        return token_decode(s, &out->token, e);
+    case N_SETTING_KINDS:
+        break;
+    }
+    return err_set(e, ERR_FORMAT, "unknown kind of setting");
+}
+
+char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MAX + 1])
+{
+    struct override override;
+    out[0] = '\0';
+    if (s->kind != SETTING_OVERRIDE)
+        return out;
+    if (override_decode(s, &override, NULL) == 0)
+        strcpy(out, override.service);
+    return out;
+}
+
+uint64_t setting_version(const struct registry_setting *s)
+{
+    union setting_value value;
+    if (s->kind == SETTING_OVERRIDE || setting_decode(s, &value, NULL) != 0)
+        return 0;
+    return s->kind == SETTING_TOKEN ? value.token.time_us : value.config.time_us;
+}
+
+/* The first shared settings have replaced no others. They are those of a new cluster, and must give way when it is
+ * restored from the snapshot of a lost one. */
+uint64_t setting_version_floor(const struct registry_setting *s)
+{
+    struct shared_version version;
+    if (s->kind == SETTING_CONFIG && shared_config_decode(s, &version, NULL) == 0 && version.number == 1)
+        return 0;
+    return setting_version(s);
+}
+
+const char *setting_event_name(const struct registry_setting *s)
+{
+    union setting_value value;
+    int rc = setting_decode(s, &value, NULL);
+    must(rc == 0);
+    bool is_deletion = s->value == NULL;
+    switch (s->kind) {
+    case SETTING_OVERRIDE:
+        return override_event_name(&value.override, is_deletion);
+    case SETTING_CONFIG:
+        return is_deletion ? "config_removed" : "config_applied";
+    case SETTING_TOKEN:
+        return token_event_name(&value.token, is_deletion);
+    case N_SETTING_KINDS:
+        break;
+    }
+    return "";
+}

@@ -1,0 +1,181 @@
+/* Turns a request for a token into the write of a setting. The request is decided on the name's current value. If
+ * another write changes that first, the request fails, and the client repeats it. */
+#include "model/registry/token/request.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "model/registry/emit.h"
+
+const struct setting_handler token_handler = {.conflict = "another client has just changed this token; try again"};
+
+const struct stored_token *registry_next_token(const struct registry *r, uint64_t *cursor)
+{
+    const struct setting_entry *e;
+    while ((e = setting_entry_next(&r->settings, cursor)) != NULL)
+        if (e->kind == SETTING_TOKEN)
+            return &e->value.token;
+    return NULL;
+}
+
+const struct stored_token *registry_token(const struct registry *r, const char *name)
+{
+    const struct setting_entry *e = setting_entry_find(&r->settings, SETTING_TOKEN, name);
+    if (e == NULL || e->stored == NULL)
+        return NULL;
+    return &e->value.token;
+}
+
+/* Returns ERR_BADARG if the secret has been revoked or replaced, or belongs to another name. */
+static int check_secret_is_unused(const struct registry *r, const struct token_request *q, struct err *e)
+{
+    uint64_t cursor = 0;
+    const struct stored_token *t;
+    while ((t = registry_next_token(r, &cursor)) != NULL) {
+        if (token_had_hash(t, q->hash))
+            return err_set(e, ERR_BADARG, "this secret was revoked or replaced as token \"%s\"; use a new one",
+                           t->name);
+        if (!token_has_hash(t, q->hash))
+            continue;
+        if (t->is_revoked)
+            return err_set(e, ERR_BADARG, "this secret was revoked as token \"%s\"; use a new one", t->name);
+        if (strcmp(t->name, q->name) != 0)
+            return err_set(e, ERR_BADARG, "token \"%s\" has this secret already; use a new one", t->name);
+    }
+    return 0;
+}
+
+/* Returns whether `old`, which may be NULL, is what the request asks for. */
+static bool is_fulfilled(const struct token_request *q, const struct stored_token *old)
+{
+    if (old == NULL)
+        return false;
+    if (q->action == TOKEN_REVOKE)
+        return old->is_revoked;
+    bool has_rights = old->rights_len == strlen(q->rights) && memcmp(old->rights, q->rights, old->rights_len) == 0;
+    return has_rights && token_has_hash(old, q->hash);
+}
+
+static int check_arguments(const struct token_request *q, struct err *e)
+{
+    int rc = token_name_check(q->name, e);
+    if (rc != 0)
+        return rc;
+    if (q->hash != NULL && !token_hash_is_valid(q->hash, strlen(q->hash)))
+        return err_set(e, ERR_BADARG, "expected the SHA-256 hash of the secret, as %d lower-case hexadecimal digits",
+                       TOKEN_HASH_LEN);
+    if (q->action != TOKEN_REVOKE && (q->rights[0] == '\0' || strlen(q->rights) > TOKEN_RIGHTS_MAX))
+        return err_set(e, ERR_BADARG, "the rights must have 1 to %d bytes; use prefixes such as api-*",
+                       TOKEN_RIGHTS_MAX);
+    return 0;
+}
+
+/* Determines the value that the name must have after the request. It points into the request and the registry. */
+static int new_value(const struct registry *r, const struct token_request *q, struct stored_token *out, struct err *e)
+{
+    const struct stored_token *old = registry_token(r, q->name);
+    if (is_fulfilled(q, old)) {
+        *out = *old;
+        return 0;
+    }
+    *out = (struct stored_token){.name = q->name, .hash = q->hash, .rights = "", .ended = "", .time_us = q->wall_us};
+    if (old != NULL) {
+        out->time_us = MAX(q->wall_us, old->time_us + 1);
+        out->ended = old->ended;
+        out->n_ended = old->n_ended;
+    }
+    if (q->action == TOKEN_REVOKE) {
+        out->is_revoked = true;
+        if (old != NULL)
+            out->hash = old->hash;
+        if (out->hash == NULL)
+            return err_set(e, ERR_NOTFOUND, "no stored token \"%s\"; `rollcall token list` shows the names", q->name);
+        return 0;
+    }
+    if (q->action == TOKEN_CREATE && old != NULL && !old->is_revoked)
+        return err_set(e, ERR_BADARG, "token \"%s\" exists; choose another name, or end its secret with --replace",
+                       q->name);
+    out->rights = q->rights;
+    out->rights_len = strlen(q->rights);
+    return check_secret_is_unused(r, q, e);
+}
+
+/* Adds the hash of `old` to the ended secrets of `t`, which then point into `ended`. At the limit, drops the oldest. */
+static void end_secret(const struct stored_token *old, struct stored_token *t, char *ended)
+{
+    size_t n_kept = MIN(old->n_ended, TOKEN_ENDED_MAX - 1);
+    ended[0] = ',';
+    memcpy(ended + 1, old->hash, TOKEN_ENDED_DIGITS);
+    memcpy(ended + TOKEN_ENDED_LEN, old->ended, n_kept * TOKEN_ENDED_LEN);
+    t->ended = ended;
+    t->n_ended = n_kept + 1;
+}
+
+/* Returns the token that was revoked first and that no request is changing, or NULL. */
+static const struct stored_token *oldest_revoked(const struct registry *r)
+{
+    const struct stored_token *oldest = NULL;
+    uint64_t cursor = 0;
+    const struct setting_entry *e;
+    while ((e = setting_entry_next(&r->settings, &cursor)) != NULL) {
+        if (e->kind != SETTING_TOKEN || !e->value.token.is_revoked || e->n_writes > 0)
+            continue;
+        if (oldest == NULL || e->value.token.time_us < oldest->time_us)
+            oldest = &e->value.token;
+    }
+    return oldest;
+}
+
+/* Sets *out to the revoked token that must give way to `name`, or to NULL if there is room. Returns 0 or ERR_LIMIT. */
+static int find_room(const struct registry *r, const char *name, const struct stored_token **out, struct err *e)
+{
+    *out = NULL;
+    if (r->settings.n_entries[SETTING_TOKEN] < STORED_TOKENS_MAX || registry_token(r, name) != NULL)
+        return 0;
+    *out = oldest_revoked(r);
+    if (*out == NULL)
+        return err_set(e, ERR_LIMIT, "the limit of %d tokens is reached; revoke those that are obsolete",
+                       STORED_TOKENS_MAX);
+    return 0;
+}
+
+/* Validates the request, and builds the setting to write. It points into `value`. */
+static int read_request(const struct registry *r, const struct token_request *q, char value[TOKEN_VALUE_MAX],
+                        struct registry_setting *out, struct err *e)
+{
+    struct stored_token token;
+    int rc = check_arguments(q, e);
+    if (rc != 0)
+        return rc;
+    rc = new_value(r, q, &token, e);
+    if (rc != 0)
+        return rc;
+    char ended[TOKEN_ENDED_MAX * TOKEN_ENDED_LEN];
+    const struct stored_token *old = registry_token(r, q->name);
+    if (old != NULL && memcmp(old->hash, token.hash, TOKEN_HASH_LEN) != 0)
+        end_secret(old, &token, ended);
+    *out = token_encode(&token, value);
+    return token_decode(out, &token, e); /* The rights may contain a control character. */
+}
+
+int token_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    char value[TOKEN_VALUE_MAX];
+    struct registry_setting setting;
+    const struct stored_token *displaced = NULL;
+    struct err e = {0};
+    int rc = effects_reserve(out, 1, 1);
+    if (rc != 0)
+        return rc;
+    if (read_request(r, &ev->u.token, value, &setting, &e) != 0 || find_room(r, setting.key, &displaced, &e) != 0) {
+        reply_err(r, out, ev->request, &e);
+        return 0;
+    }
+    rc = setting_submit(r, ev, &setting, now_ms, out);
+    if (rc != 0 || displaced == NULL)
+        return rc;
+    /* No client waits for this deletion. If it fails, there is one token more than the limit. */
+    const struct registry_setting deletion = {.kind = SETTING_TOKEN, .key = displaced->name};
+    (void)!setting_submit(r, &(struct event){.actor = ev->actor}, &deletion, now_ms, out);
+    return 0;
+}

@@ -1,0 +1,289 @@
+/* Applies the result of a write to the registry, and replies to the client.
+ *
+ * If the write has failed, a client's request is rejected and nothing changes. In standalone mode, a health change is
+ * applied regardless, and an expired instance becomes `lost` and is no longer served. Their writes are retried every
+ * second, and a RENEW or REGISTER in the meantime restores a lost instance. */
+#include "model/registry/write/commit.h"
+
+#include "model/registry/change.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/health/check_tags.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/health/protection.h"
+#include "model/registry/lease/lease.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/private.h"
+#include "model/registry/write/install.h"
+#include "model/registry/write/op.h"
+
+/* ── registrations ── */
+
+void reply_registered(struct registry *r, const struct op *op, struct effects *out)
+{
+    struct effect *at = reply_ok(r, out, op->request);
+    at->u.reply.spec = op->entry->pub.spec;
+    at->u.reply.lease_ms = op->entry->pub.spec->lease_ms;
+}
+
+/* Allocating check state now means that the commit cannot fail. */
+int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    struct entry *e = op->entry;
+    struct instance_spec *tagged;
+    char tags[CHECK_TAGS_SIZE];
+    int rc = spec_with_check_tags(op->spec, entry_check_tags_with(e, op->spec, now_ms, tags), &tagged);
+    if (rc != 0)
+        return rc;
+    spec_unref(op->spec);
+    op->spec = tagged;
+    rc = checks_alloc(op->spec, &op->checks);
+    if (rc != 0)
+        return rc;
+    if (op->cause == OP_ADOPT)
+        op->state = instance_own_state(&e->pub);
+    else
+        op->state = entry_state_with(e, op->spec, now_ms);
+    op->is_draining = e->pub.is_draining;
+    return 0;
+}
+
+int put_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    int rc = put_prepare(r, op, now_ms);
+    if (rc == 0)
+        op_persist(r, op, STORE_PUT, out);
+    return rc;
+}
+
+int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    bool has_spec = op->spec != NULL;
+    if (!has_spec)
+        op->spec = spec_ref(op->entry->pub.spec);
+    int rc = put_start(r, op, now_ms, out);
+    if (rc != 0 && !has_spec) {
+        spec_unref(op->spec);
+        op->spec = NULL;
+    }
+    return rc;
+}
+
+/* Counts a committed put by its cause. An adoption or a renewal that rewrites the instance can also change its
+ * state. */
+static void count_put(struct registry *r, const struct op *op, enum change_kind kind, enum instance_state old_state)
+{
+    if (op->cause == OP_REGISTER)
+        r->counts.registers++;
+    if (op->cause == OP_RENEW)
+        r->counts.renews++;
+    if (kind == CHANGE_STATE && op->state != old_state)
+        r->counts.state_changes++;
+}
+
+/* Replies to a write that the store has refused. `what` names it, such as "registration". */
+static void reply_unwritten(struct registry *r, const struct op *op, const struct store_update *update,
+                            const char *what, struct effects *out)
+{
+    if (update->is_read_only)
+        reply_error(r, out, op->request, ERR_BLOCKED, STORE_READ_ONLY_MESSAGE);
+    else
+        reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                    "cannot write the %s to the store; nothing has changed, try again", what);
+}
+
+void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+               struct effects *out)
+{
+    struct entry *e = op->entry;
+    if (update->kind != UPDATE_DONE) {
+        reply_unwritten(r, op, update, "registration", out);
+        return;
+    }
+    struct instance_spec *old_spec = e->pub.spec;
+    enum instance_state old_state = e->pub.state;
+    enum change_kind kind = change_kind_between(old_spec, op->spec);
+    entry_install(r, e, op->spec, op->checks, now_ms);
+    op->checks = NULL;
+    if (old_spec == NULL)
+        entry_append(r, e, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
+    if (op->cause == OP_REGISTER)
+        entry_bind(r, e, &op->binding);
+    else if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
+    e->retry_ms = 0;
+    e->is_unsaved = false;
+    e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
+    entry_set_state(r, e, op->state);
+    revision_advance(r, update->revision);
+    change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
+    protection_update(r, service_of(e), false, now_ms, out);
+    count_put(r, op, kind, old_state);
+    reply_registered(r, op, out);
+}
+
+/* ── removals ── */
+
+/* Handles a delete that the store failed to commit. A client's DEREGISTER gets an error. Any other delete is retried
+ * after RETRY_MS, and an expired instance becomes STATE_LOST in the meantime. */
+static void delete_failed(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                          struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    if (op->cause == OP_DEREGISTER) {
+        reply_unwritten(r, op, update, "change", out);
+        return;
+    }
+    e->retry_ms = now_ms + RETRY_MS;
+    if (op->cause != OP_EXPIRE || old == STATE_LOST)
+        return;
+    entry_set_state(r, e, STATE_LOST);
+    e->is_unsaved = true;
+    revision_advance(r, 0);
+    change_add(r, out, e, CHANGE_STATE, old);
+    protection_state_changed(r, e, old, now_ms, out);
+    r->counts.state_changes++;
+}
+
+/* Called when the store has deleted the registration or re-registration block that a static definition replaces. Marks
+ * the entry as static, and ends the block and any retry delay. */
+static void static_row_deleted(struct entry *e)
+{
+    e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
+    e->retry_ms = 0;
+    if (!entry_is_registered(e))
+        entry_set_block(e, 0);
+}
+
+void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                  struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum change_kind kind = removal_kind(op);
+    if (update->kind != UPDATE_DONE) {
+        delete_failed(r, op, update, now_ms, out);
+        return;
+    }
+    if (op->cause == OP_ADD_STATIC) {
+        static_row_deleted(e);
+        return;
+    }
+    revision_advance(r, update->revision);
+    entry_unregister(r, e, kind, now_ms, out);
+    if (op->hold_ms > 0)
+        entry_set_block(e, now_ms + op->hold_ms);
+    if (kind == CHANGE_EXPIRED)
+        r->counts.expiries++;
+    if (kind == CHANGE_CRASHED)
+        r->counts.crashes++;
+    if (kind == CHANGE_DEREGISTERED)
+        r->counts.deregisters++;
+    reply_ok(r, out, op->request)->u.reply.removed = true;
+}
+
+/* ── state changes ── */
+
+/* Safety margin added to the TTL when draining: one second for caches that count whole seconds, such as nginx's, and
+ * one for requests that are still in flight. */
+enum { DRAIN_MARGIN_S = 2 };
+
+/* A short TTL does not reach every client in time: caches in a chain each add a second, and proxies poll. */
+enum { DRAIN_MIN_S = 5 };
+
+/* If a reload has lowered the TTL, records with the old one may be cached until old_ttl_until_ms. */
+uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
+{
+    uint32_t cached_s = s->pub.policy.ttl_s;
+    if (s->old_ttl_until_ms > now_ms + (uint64_t)cached_s * 1000)
+        cached_s = (uint32_t)((s->old_ttl_until_ms - now_ms + 999) / 1000);
+    if (cached_s + DRAIN_MARGIN_S < DRAIN_MIN_S)
+        return DRAIN_MIN_S;
+    return cached_s + DRAIN_MARGIN_S;
+}
+
+void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out)
+{
+    struct effect *reply = reply_ok(r, out, request);
+    if (e->pub.is_draining)
+        reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
+}
+
+/* Gives the instance the state, the draining flag and the check tags of `op`, and reports the change if there is
+ * one. */
+static void change_state(struct registry *r, const struct op *op, uint64_t revision, uint64_t now_ms,
+                         struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    struct instance_spec *old_spec = e->pub.spec;
+    bool has_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
+    bool has_new_tags = op->spec != NULL;
+    if (!has_new_state && !has_new_tags)
+        return;
+    if (has_new_tags)
+        check_tags_install(r, e, op->spec);
+    e->pub.is_draining = op->is_draining;
+    entry_set_state(r, e, op->state);
+    revision_advance(r, revision);
+    struct effect *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
+    change->u.change.old_spec = old_spec;
+    protection_state_changed(r, e, old, now_ms, out);
+    if (has_new_state)
+        r->counts.state_changes++;
+}
+
+/* Handles the result of a STORE_STATE. A failed DRAIN is rejected. A health change applies regardless, and is written
+ * again later. */
+static void state_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                        struct effects *out)
+{
+    struct entry *e = op->entry;
+    bool has_failed = update->kind != UPDATE_DONE;
+    if (has_failed && op->cause == OP_DRAIN) {
+        reply_unwritten(r, op, update, "change", out);
+        return;
+    }
+    e->is_unsaved = has_failed;
+    e->retry_ms = 0;
+    if (has_failed)
+        e->retry_ms = now_ms + RETRY_MS;
+    change_state(r, op, update->revision, now_ms, out);
+    if (op->cause == OP_DRAIN)
+        reply_drained(r, op->request, e, now_ms, out);
+    else
+        reply_ok(r, out, op->request);
+}
+
+/* ── all writes ── */
+
+static void (*const appliers[])(struct registry *, struct op *, const struct store_update *, uint64_t,
+                                struct effects *) = {
+    [STORE_PUT] = put_apply,
+    [STORE_DELETE] = delete_apply,
+    [STORE_STATE] = state_apply,
+};
+
+void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+              struct effects *out)
+{
+    size_t from = out->n;
+    appliers[op->kind](r, op, update, now_ms, out);
+    effects_set_actor(out, from, op->actor);
+}
+
+void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    static const struct store_update done = {.kind = UPDATE_DONE};
+    if (!op->entry->is_static) {
+        bool is_retry = op->entry->retry_ms != 0;
+        if (op->cause != OP_DRAIN && !is_retry)
+            quota_count_health(r, op->entry->pub.spec, now_ms);
+        op_persist(r, op, STORE_STATE, out);
+        return;
+    }
+    op->kind = STORE_STATE;
+    op_apply(r, op, &done, now_ms, out);
+    op_free(r, op);
+}

@@ -1,0 +1,275 @@
+/* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state.
+ *
+ * Nothing here can fail, because the store has already committed the change. */
+#include "model/registry/write/install.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "model/registry/change.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/entry.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/health/flap.h"
+#include "model/registry/health/protection.h"
+#include "model/registry/lease/overdue.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/override/apply.h"
+#include "model/registry/private.h"
+#include "model/registry/resolved.h"
+
+/* ── preserving check state across re-registration ── */
+
+/* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
+ * default check, which may be NULL. */
+static struct instance_spec *check_owner_for(const struct entry *e, struct instance_spec *spec)
+{
+    if (spec->n_checks > 0)
+        return spec;
+    return service_of(e)->check_owner;
+}
+
+/* Returns whether check `k` of the spec has the same text as one of the checks before it. */
+static bool repeats_earlier_check(const struct instance_spec *check_owner, size_t k)
+{
+    for (size_t i = 0; i < k; i++)
+        if (strcmp(check_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0)
+            return true;
+    return false;
+}
+
+/* Returns the index of the check in `old_owner`, which may be NULL, that check `k` of `check_owner` continues, or -1.
+ * Checks are matched by CheckID if both have one. Otherwise the first check with the same text matches. */
+static int previous_check(const struct instance_spec *old_owner, const struct instance_spec *check_owner, size_t k)
+{
+    if (old_owner == NULL)
+        return -1;
+    char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
+    const char *new_id = spec_check_id(check_owner, k, new_buffer);
+    bool may_match_by_text = !repeats_earlier_check(check_owner, k);
+    for (uint16_t i = 0; i < old_owner->n_checks; i++) {
+        const char *old_id = NULL;
+        if (new_id != NULL)
+            old_id = spec_check_id(old_owner, i, old_buffer);
+        bool is_match;
+        if (old_id != NULL)
+            is_match = strcmp(old_id, new_id) == 0;
+        else
+            is_match =
+                may_match_by_text && strcmp(old_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0;
+        if (is_match)
+            return i;
+    }
+    return -1;
+}
+
+/* Computes the state with which check `k` of the spec `check_owner` starts: the result that the registration states for
+ * an external check, the state of the check that it continues, or else a new state. Returns the continued check, which
+ * still owns out->output, or NULL. */
+static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *check_owner, size_t k,
+                                         uint64_t now_ms, struct check_state *out)
+{
+    const struct check_spec *spec = &check_owner->more->checks[k];
+    enum check_status result = check_status_parse(spec_check_meta(check_owner, META_RESULT, k));
+    if (result != CHECK_NONE) {
+        *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
+        return NULL;
+    }
+    check_begin(out, spec, now_ms);
+    if (instance_n_checks(&e->pub) == 0)
+        return NULL;
+    int i = previous_check(e->pub.checks->owner, check_owner, k);
+    if (i < 0 || e->pub.checks->states[i].is_external)
+        return NULL;
+    uint64_t new_expiry_ms = out->expiry_ms;
+    *out = e->pub.checks->states[i];
+    if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0) /* The TTL may have changed. */
+        out->expiry_ms = new_expiry_ms;
+    return &e->pub.checks->states[i];
+}
+
+/* Returns whether check `k` of `spec` continues none of the checks of `old_spec`. */
+static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, struct instance_spec *spec, size_t k)
+{
+    if (spec_same_checks(old_spec, spec))
+        return false;
+    return previous_check(check_owner_for(e, old_spec), check_owner_for(e, spec), k) < 0;
+}
+
+/* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
+ * instance's state is known here, and not the results of the single checks. */
+static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
+                                                 enum instance_state old_state, struct instance_spec *spec, size_t k)
+{
+    if (spec_same_checks(old_spec, spec))
+        return check_status_of(old_state);
+    if (is_new_check(e, old_spec, spec, k))
+        return (enum check_status)check_owner_for(e, spec)->more->checks[k].initial;
+    if (old_state == STATE_PASSING)
+        return CHECK_PASSING;
+    return CHECK_NONE; /* The check that failed may be another one. */
+}
+
+void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state)
+{
+    struct instance_checks *checks = e->pub.checks;
+    for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
+        if (checks->states[k].is_external || checks->specs[k].has_tag)
+            continue;
+        checks->states[k].status = inherited_remote_status(e, old_spec, old_state, e->pub.spec, k);
+        if (!is_new_check(e, old_spec, e->pub.spec, k))
+            checks->states[k].is_assumed = false;
+    }
+}
+
+enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
+{
+    if (e->pub.is_draining)
+        return STATE_DRAINING;
+    if (instance_has_lost_address(&e->pub, spec))
+        return STATE_CRITICAL;
+    const struct instance_spec *check_owner = check_owner_for(e, spec);
+    if (check_owner == NULL)
+        return STATE_PASSING;
+    enum instance_state worst = STATE_PASSING;
+    for (size_t i = 0; i < check_owner->n_checks; i++) {
+        struct check_state c;
+        if (check_owner->more->checks[i].has_tag)
+            continue;
+        (void)inherit_check(e, check_owner, i, now_ms, &c);
+        if (e->pub.owner != NULL && !c.is_external)
+            c.status = inherited_remote_status(e, e->pub.spec, instance_own_state(&e->pub), spec, i);
+        enum instance_state health = check_health(&c);
+        if (health == STATE_STARTING)
+            return STATE_STARTING;
+        worst = MAX(health, worst);
+    }
+    if (entry_is_suppressed(e, now_ms))
+        return STATE_HELD;
+    return worst;
+}
+
+char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
+                            char out[CHECK_TAGS_SIZE])
+{
+    const struct instance_spec *check_owner = check_owner_for(e, spec);
+    /* Another node runs the checks, so they have no local state. */
+    if (e->pub.owner != NULL && spec_same_checks(e->pub.spec, spec))
+        return spec_check_tags(e->pub.spec, out);
+    out[0] = '\0';
+    for (size_t i = 0; check_owner != NULL && i < check_owner->n_checks; i++) {
+        struct check_state c;
+        if (!check_owner->more->checks[i].has_tag)
+            continue;
+        (void)inherit_check(e, check_owner, i, now_ms, &c);
+        if (c.status == CHECK_PASSING)
+            check_tags_add(out, spec, &check_owner->more->checks[i]);
+    }
+    return out;
+}
+
+/* Returns whether the endpoint, the author and the checks are unchanged, so that the results of running probes remain
+ * valid. `check_owner` holds the checks that `spec` will have. */
+static bool is_same_target(const struct entry *e, const struct instance_spec *spec,
+                           const struct instance_spec *check_owner)
+{
+    const struct instance_spec *old = e->pub.spec;
+    size_t n = check_owner->n_checks;
+    if (old == NULL || n != instance_n_checks(&e->pub))
+        return false;
+    if (!spec_same_endpoint(old, spec) || !spec_same_author(old, spec))
+        return false;
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(e->pub.checks->specs[i].text, check_owner->more->checks[i].text) != 0)
+            return false;
+    return true;
+}
+
+/* Fills in the states of new `checks`, and moves the outputs of the entry's continued checks there. */
+static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
+{
+    for (size_t i = 0; i < checks->n; i++) {
+        struct check_state *previous = inherit_check(e, checks->owner, i, now_ms, &checks->states[i]);
+        if (previous != NULL)
+            previous->output = NULL; /* The new state now owns the string. */
+    }
+}
+
+/* ── installing and removing ── */
+
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
+{
+    e->pub.registered_ms = now_ms;
+    e->pub.order = ++r->last_order;
+    list_push(&e->pub.service->ordered, &e->pub.link);
+}
+
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
+                   uint64_t now_ms)
+{
+    struct instance_spec *check_owner = check_owner_for(e, spec);
+    if (check_owner != NULL) {
+        if (is_same_target(e, spec, check_owner))
+            checks_attach(checks, check_owner, e->pub.checks->epoch);
+        else
+            checks_attach(checks, check_owner, ++r->next_epoch);
+        begin_checks(e, checks, now_ms);
+        checks_replace(e, checks);
+    } else if (renew_timeout_ms(spec) > 0) {
+        checks_replace(e, checks); /* It holds no checks, but the state of the timeout. */
+    } else {
+        checks_clear(e->pub.checks);
+        checks_free(checks);
+    }
+    entry_set_spec(r, e, spec);
+    (void)overdue_restart(e, now_ms);
+    resolved_spec_changed(r, e, r->dead_spec);
+    override_update_flags(r, e);
+}
+
+void entry_set_owner(struct entry *e, struct owner *owner)
+{
+    if (e->pub.owner != NULL)
+        e->pub.owner->n_instances--;
+    if (owner != NULL)
+        owner->n_instances++;
+    e->pub.owner = owner;
+    e->pub.service->check_changes++; /* The callers drop or restore the results. */
+}
+
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
+{
+    entry_unbind(r, e);
+    checks_clear(e->pub.checks);
+    e->pub.deadline_ms = UINT64_MAX;
+    entry_set_owner(e, owner);
+}
+
+/* Resets a registered entry to the unregistered state. Its spec stays alive until the next step. */
+static void uninstall(struct registry *r, struct entry *e)
+{
+    entry_set_owner(e, NULL);
+    entry_unbind(r, e);
+    checks_clear(e->pub.checks);
+    cursors_step_back(r, &e->pub.link);
+    list_remove(&e->pub.link);
+    entry_set_spec(r, e, NULL);
+    resolved_spec_changed(r, e, r->dead_spec);
+    e->pub.is_draining = e->is_unsaved = e->is_static = false;
+    e->pub.deadline_ms = 0;
+    e->retry_ms = 0;
+    entry_set_state(r, e, STATE_NONE);
+}
+
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
+{
+    enum instance_state old = e->pub.state;
+    struct instance_spec *spec = e->pub.spec;
+    uninstall(r, e);
+    /* This must precede the removal effect, which may announce that the service no longer exists. */
+    protection_update(r, service_of(e), false, now_ms, out);
+    struct effect *at = change_add(r, out, e, kind, old);
+    at->u.change.old_spec = spec;
+    at->u.change.is_removed = true;
+    at->u.change.is_service_removed = !service_exists(e->pub.service);
+}

@@ -1,0 +1,30 @@
+/* Changes to an entry's spec, checks and owner. None of them can fail. */
+#ifndef MODEL_REGISTRY_WRITE_INSTALL_H
+#define MODEL_REGISTRY_WRITE_INSTALL_H
+
+#include "model/registry/entry.h"
+
+/* Returns the state that the entry would have if `spec` were installed now. */
+enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms);
+/* Lists the check tags that the entry would have if `spec` were installed now. Returns `out`. */
+char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
+                            char out[CHECK_TAGS_SIZE]);
+
+/* Appends a newly registered instance to its service's list. */
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
+/* Gives the entry a reference to `spec`, and the preallocated `checks`, which it takes over. Unchanged checks keep
+ * their state. It also restarts RENEW_TIMEOUT, charges the instance to its author, and updates the resolved
+ * addresses and override flags. The next step releases the old spec. */
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
+                   uint64_t now_ms);
+/* Sets the status of the installed health checks after a takeover from another node, at which the instance had
+ * `old_spec` and `old_state`. A new check gets its `initial=` status. */
+void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state);
+/* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
+void entry_set_owner(struct entry *e, struct owner *owner);
+/* Like entry_set_owner for another node, and also drops the local lease, session and checks. */
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner);
+/* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
+
+#endif

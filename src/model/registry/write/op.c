@@ -1,0 +1,188 @@
+/* Allocates operations, sends them to the store, and tracks those in flight by their ticket. */
+#include "model/registry/write/op.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/must.h"
+#include "model/registry/cluster/host.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/lease/overdue.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/private.h"
+
+int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out)
+{
+    struct op *op = calloc(1, sizeof(*op));
+    if (op == NULL)
+        return ERR_NOMEM;
+    op->cause = cause;
+    op->entry = e;
+    if (request != NULL)
+        op->request = request->request;
+    if (request != NULL && request->actor != NULL)
+        memcpy(op->actor, request->actor, strnlen(request->actor, ACTOR_MAX - 1));
+    list_init(&op->link);
+    list_init(&op->waiting);
+    *out = op;
+    return 0;
+}
+
+void put_release(struct registry *r, struct op *op)
+{
+    checks_free(op->checks);
+    op->checks = NULL;
+}
+
+void op_clear(struct registry *r, struct op *op)
+{
+    quota_unreserve(r, op);
+    put_release(r, op);
+    spec_unref(op->spec);
+    spec_unref(op->base);
+    free(op->note);
+    free(op->check);
+    binding_free(r, op->binding);
+    op->spec = op->base = NULL;
+    op->note = op->check = NULL;
+    op->binding = NULL;
+    op->request = op->hold_ms = 0;
+    op->has_crashed = false;
+    op->actor[0] = '\0';
+}
+
+struct op *op_pop_waiting(struct op *op)
+{
+    struct op *first = CONTAINER_OF(op->waiting.next, struct op, link);
+    list_remove(&first->link);
+    op->n_waiting--;
+    return first;
+}
+
+void op_free(struct registry *r, struct op *op)
+{
+    if (op == NULL)
+        return;
+    while (op->n_waiting > 0)
+        op_free(r, op_pop_waiting(op));
+    op_clear(r, op);
+    free(op);
+}
+
+static uint64_t ticket_hash(const struct registry *r, uint64_t ticket)
+{
+    return hash_mix(ticket ^ r->key, UINT64_C(0x9e3779b97f4a7c15));
+}
+
+struct op *op_find(const struct registry *r, uint64_t ticket)
+{
+    uint64_t hash = ticket_hash(r, ticket);
+    MAP_FOR_EACH_HASH (struct op, op, &r->ops, node, hash)
+        if (op->ticket == ticket)
+            return op;
+    return NULL;
+}
+
+enum change_kind removal_kind(const struct op *op)
+{
+    if (op->cause == OP_EXPIRE)
+        return CHANGE_EXPIRED;
+    if (op->cause == OP_REMOVE)
+        return CHANGE_REMOVED;
+    if (op->has_crashed)
+        return CHANGE_CRASHED;
+    return CHANGE_DEREGISTERED;
+}
+
+/* Returns whether the registry retries the write until it commits: a lease expiry, a removal by `remove=`, or a health
+ * change. */
+static bool is_forced(enum op_cause cause)
+{
+    return cause == OP_REPORT || cause == OP_EXPIRE || cause == OP_REMOVE || cause == OP_STATE;
+}
+
+struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
+{
+    struct effect *at = effects_add(out, EFFECT_PERSIST);
+    op->kind = kind;
+    op->ticket = ++r->next_ticket;
+    map_insert(&r->ops, &op->node, ticket_hash(r, op->ticket));
+    at->u.persist = (struct store_op){.ticket = op->ticket, .kind = kind, .revision = r->revision};
+    return at;
+}
+
+/* Returns whether the request is a REGISTER whose RENEW_TIMEOUT applies. The owner must then be the node that the
+ * client uses, or it would mistake that node's downtime for silence. */
+static bool is_timed_renewal(const struct op *op)
+{
+    if (op->cause != OP_REGISTER || renew_timeout_ms(op->spec) == 0)
+        return false;
+    return !spec_is_checked_by_server(op->spec, op->entry->pub.service->policy.check);
+}
+
+/* Fills in the cluster fields of a write: the data that other nodes need, and the compare-and-swap revision. */
+static void add_cluster_fields(const struct op *op, struct store_op *to)
+{
+    const struct instance *i = &op->entry->pub;
+    bool keeps_history = op->kind != STORE_DELETE && op->state != STATE_STARTING;
+    to->base = i->revision;
+    if (op->kind != STORE_PUT) /* A put makes this node the owner. */
+        to->owner = i->owner;
+    to->reason = (uint8_t)removal_kind(op);
+    to->is_deregistration = op->cause == OP_DEREGISTER;
+    to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
+    to->status = (uint8_t)op->status;
+    if (op->actor[0] != '\0')
+        to->actor = op->actor;
+    to->note = op->note;
+    to->check = op->check;
+    to->has_lost_address = instance_has_lost_address(i, to->spec);
+    to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
+    if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
+        to->checks = i->checks;
+}
+
+/* Returns whether the write removes a healthy instance, or gives it a state that is not served. */
+static bool takes_out_of_dns(const struct op *op, enum store_op_kind kind)
+{
+    if (!instance_is_healthy(&op->entry->pub))
+        return false;
+    return kind == STORE_DELETE || !instance_state_is_served(op->state);
+}
+
+void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
+{
+    struct entry *e = op->entry;
+    must(e->pending == NULL);
+    e->pending = op;
+    op->is_leaving = takes_out_of_dns(op, kind);
+    if (op->is_leaving)
+        e->pub.service->n_leaving++;
+    struct instance_spec *d = op->spec != NULL ? op->spec : e->pub.spec;
+    struct store_op *to = &op_send(r, op, kind, out)->u.persist;
+    quota_reserve(r, op);
+    to->service = e->pub.service->name;
+    to->id = d != NULL ? d->id : e->folded;
+    if (kind == STORE_PUT || kind == STORE_STATE)
+        to->spec = d;
+    to->state = (uint8_t)op->state;
+    to->is_draining = op->is_draining;
+    to->hold_ms = op->hold_ms;
+    to->is_forced = is_forced(op->cause);
+    if (r->options.is_shared)
+        add_cluster_fields(op, to);
+}
+
+void op_untrack(struct registry *r, struct op *op)
+{
+    map_remove(&r->ops, &op->node);
+    quota_unreserve(r, op);
+    if (op->entry != NULL)
+        op->entry->pending = NULL;
+    if (op->is_leaving)
+        op->entry->pub.service->n_leaving--;
+    op->is_leaving = false;
+}

@@ -1,0 +1,104 @@
+/* An operation is one write of an instance. Each stage of its path has a file:
+ *
+ *     request.c ──► reconcile.c ──► start.c ──► op.c ──► the store ──► reconcile.c ──► commit.c ──► install.c
+ *     creates it    queues it       validates   sends it               finds it        applies it
+ *
+ * An entry has at most one operation in flight (`pending`). Later requests are queued in `pending->waiting` and started
+ * in order. State changes and removals are level-triggered: after each event, entry_reconcile compares the actual state
+ * with the desired one and starts a write if they differ. */
+#ifndef MODEL_REGISTRY_WRITE_OP_H
+#define MODEL_REGISTRY_WRITE_OP_H
+
+#include "model/registry/entry.h"
+#include "model/registry/quota/enforce.h"
+
+#define START_EFFECTS 4 /* Maximum number of effects from starting one operation or reconciling one entry. */
+
+enum op_cause {
+    /* Client requests. */
+    OP_REGISTER,
+    OP_RENEW,
+    OP_DEREGISTER,
+    OP_DRAIN,
+    OP_REPORT,
+    /* Changes that the registry starts itself. */
+    OP_EXPIRE, /* Deletes an instance whose lease has ended. */
+    OP_REMOVE, /* Deletes an instance whose check was critical for longer than its `remove=` option allows. */
+    OP_STATE,  /* Writes a new state or new check tags. */
+    /* Changes to static (file-defined) instances. */
+    OP_ADD_STATIC,
+    OP_REMOVE_STATIC,
+    /* Operations that occur only in a cluster. */
+    OP_ADOPT,  /* Takes over an instance whose owning node has left. */
+    OP_STRAND, /* Writes the state of a host-bound instance whose node has left. It keeps that owner. */
+    OP_SYNC,   /* Waits until the replica has all earlier commits, and writes nothing. */
+};
+
+/* Whether a request must wait until the local replica has all writes that other nodes committed before it. */
+enum op_sync { SYNC_NONE, SYNC_NEEDED, SYNC_DONE };
+
+/* An operation on an instance, either queued or in flight to the store. */
+struct op {
+    struct map_node node; /* In registry->ops, keyed by ticket, while in flight. */
+    struct list link;     /* In the `waiting` list of the entry's in-flight operation, while queued. */
+    struct list waiting;  /* Later operations on the same entry, queued while this one is in flight. */
+    uint32_t n_waiting;
+    struct entry *entry; /* NULL for OP_SYNC. */
+    enum op_cause cause;
+    char actor[ACTOR_MAX]; /* Empty unless a client requested the operation. */
+    uint64_t request;
+    enum instance_state state; /* The state to write, together with is_draining. */
+    bool is_draining;
+    bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
+    enum store_op_kind kind; /* Set when the operation is sent to the store. */
+    uint64_t ticket;
+    struct quota_reservation reservation;
+    struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
+    struct instance_checks *checks; /* Check state for `spec`, preallocated before the write is sent. */
+    struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
+    bool no_takeover;               /* For REGISTER: see struct event. */
+    struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
+    uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
+    bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
+    enum check_status status;       /* For REPORT: the reported status. */
+    char *note;                     /* For REPORT: the sanitized note. Owned. */
+    char *check;                    /* For REPORT: see struct event. Owned. */
+
+    /* The remaining members are used only in a cluster. */
+    uint64_t since_ms;         /* Submission time on the lease clock. */
+    struct owner *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
+    bool must_take_over;       /* That node may be reachable, but the store wants the instance to move. */
+    bool is_proxied;           /* Another node proxied this request here. */
+    uint8_t n_tries;           /* Number of times that the operation was restarted. */
+    enum op_sync sync;
+};
+
+static inline bool entry_has_waiting(const struct entry *e)
+{
+    return e->pending != NULL && e->pending->n_waiting > 0;
+}
+
+/* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
+int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out) MUST_CHECK;
+void op_free(struct registry *r, struct op *op); /* Also frees the operations queued behind it. Accepts NULL. */
+/* Releases the resources of an operation so that it can be reused. Its queue of waiting operations is preserved. */
+void op_clear(struct registry *r, struct op *op);
+/* Frees the check state that put_prepare has allocated for `op`, if it still has any. */
+void put_release(struct registry *r, struct op *op);
+/* Removes and returns the first operation that is queued behind `op`. There must be one. */
+struct op *op_pop_waiting(struct op *op);
+
+/* Makes `op` the pending operation of its entry, which must have none, and appends the EFFECT_PERSIST that sends it to
+ * the store. If it will take a healthy instance out of DNS, it counts in the service's n_leaving. */
+void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
+/* Assigns a ticket to `op` and appends an EFFECT_PERSIST without instance data. `op` need not have an entry. */
+struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
+/* Returns the in-flight operation with this ticket, or NULL. */
+struct op *op_find(const struct registry *r, uint64_t ticket);
+/* Stops tracking an in-flight operation, so that any later result from the store is ignored. Its entry then has no
+ * pending operation. `op` is not freed. */
+void op_untrack(struct registry *r, struct op *op);
+/* Returns the kind of change to report if the operation deletes its instance. */
+enum change_kind removal_kind(const struct op *op);
+
+#endif

@@ -1,0 +1,348 @@
+/* Turns the requests of clients and the definitions of service files into operations on an entry.
+ *
+ * A request is validated here as far as it does not depend on earlier writes of the instance; start.c does the rest.
+ * Most renewals need no operation and are answered here. */
+#include "model/registry/write/request.h"
+
+#include <string.h>
+
+#include "base/duration.h"
+#include "base/must.h"
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/lease/lease.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/names.h"
+#include "model/registry/private.h"
+#include "model/registry/write/op.h"
+#include "model/registry/write/reconcile.h"
+#include "model/registry/write/static.h"
+
+/* ── DEREGISTER, DRAIN and REPORT ── */
+
+/* Replies to a request for an unknown instance: success for DEREGISTER, otherwise an error. */
+static void reply_not_found(struct registry *r, const struct event *ev, struct effects *out)
+{
+    struct err x;
+    if (service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
+        reply_err(r, out, ev->request, &x);
+    else if (ev->type == EVENT_DEREGISTER)
+        reply_ok(r, out, ev->request); /* Deregistering an unknown instance succeeds with removed = false. */
+    else
+        reply_error(r, out, ev->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", ev->id,
+                    ev->service);
+}
+
+/* Copies the request's arguments from the event to the operation. Returns 0 or ERR_NOMEM. */
+static int copy_arguments(struct op *op, const struct event *ev)
+{
+    op->is_proxied = ev->is_proxied;
+    if (ev->type == EVENT_DEREGISTER) {
+        op->hold_ms = ev->u.deregister.hold_ms;
+        op->has_crashed = ev->u.deregister.has_crashed;
+    }
+    if (ev->type == EVENT_DRAIN)
+        op->is_draining = !ev->u.drain.off;
+    if (ev->type != EVENT_REPORT)
+        return 0;
+    op->status = ev->u.report.status;
+    if (ev->u.report.check != NULL) {
+        op->check = strndup(ev->u.report.check, CHECK_ID_SIZE);
+        if (op->check == NULL)
+            return ERR_NOMEM;
+    }
+    return check_output_copy(ev->u.report.note, &op->note);
+}
+
+int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
+                   struct effects *out)
+{
+    /* The replica may lag, so a cluster node creates an entry on which the request can wait for STORE_SYNC. */
+    if (e == NULL && r->options.is_shared) {
+        int rc = entry_create_unlimited(r, ev->service, ev->id, &e);
+        if (rc == ERR_NOMEM)
+            return rc;
+    }
+    if (e == NULL) {
+        reply_not_found(r, ev, out);
+        return 0;
+    }
+    struct op *op = NULL;
+    int rc = op_new(cause, e, ev, &op);
+    if (rc == 0)
+        rc = copy_arguments(op, ev);
+    if (rc == 0)
+        rc = op_submit(r, op, now_ms, out);
+    if (rc != 0) {
+        op_free(r, op);
+        entry_discard_if_unused(r, e);
+    }
+    return rc;
+}
+
+int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    static const enum op_cause causes[] = {
+        [EVENT_DEREGISTER] = OP_DEREGISTER, [EVENT_DRAIN] = OP_DRAIN, [EVENT_REPORT] = OP_REPORT};
+    int rc = effects_reserve(out, 1, 1);
+    if (rc != 0)
+        return rc;
+    return request_submit(r, ev, causes[ev->type], entry_lookup(r, ev->service, ev->id, 0), now_ms, out);
+}
+
+/* ── RENEW ── */
+
+/* Returns whether a pending write will remove the instance or mark it as lost. */
+static bool has_pending_removal(const struct entry *e)
+{
+    const struct op *op = e->pending;
+    if (op == NULL)
+        return false;
+    return op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST);
+}
+
+/* Returns whether a renewal only has to move the deadline. Otherwise it needs an operation, to wait for earlier
+ * requests, to consult the cluster, or to write the instance again. */
+static bool can_renew_at_once(const struct registry *r, const struct entry *e)
+{
+    if (!entry_is_registered(e) || e->pub.state == STATE_LOST)
+        return false;
+    bool needs_cluster = e->pub.owner != NULL || e->is_delete_in_doubt || r->is_paused;
+    if (needs_cluster)
+        return false;
+    return !entry_has_waiting(e) && !has_pending_removal(e);
+}
+
+int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = entry_lookup(r, ev->service, ev->id, ev->u.renew.hash);
+    int rc = effects_reserve(out, 2, 1);
+    if (rc != 0)
+        return rc;
+    if (e != NULL && can_renew_at_once(r, e)) {
+        lease_renew(r, e, false, now_ms, out);
+        reply_renewed(r, ev->request, e, out);
+        return 0;
+    }
+    bool is_known = e != NULL && (entry_is_registered(e) || e->pending != NULL);
+    if (!is_known && !r->options.is_shared) {
+        reply_not_found(r, ev, out);
+        return 0;
+    }
+    return request_submit(r, ev, OP_RENEW, e, now_ms, out);
+}
+
+void registry_prefetch(const struct registry *r, struct event *renewals, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        renewals[i].u.renew.hash = entry_hash(r, renewals[i].service, renewals[i].id);
+        map_prefetch_bucket(&r->instances, renewals[i].u.renew.hash);
+    }
+    for (size_t i = 0; i < n; i++)
+        map_prefetch_first(&r->instances, renewals[i].u.renew.hash);
+    for (size_t i = 0; i < n; i++)
+        entry_prefetch(r, renewals[i].u.renew.hash);
+}
+
+/* ── REGISTER ── */
+
+/* Returns ERR_BADARG unless the configuration allows a lease of this duration. 0 requests a permanent instance. */
+static int check_lease(const struct registry_options *o, uint32_t lease_ms, struct err *e)
+{
+    char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], requested[DURATION_TEXT_MAX];
+    if (lease_ms == 0 && o->allow_permanent)
+        return 0;
+    if (lease_ms != 0 && lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms)
+        return 0;
+    duration_format(o->lease_min_ms, min);
+    duration_format(o->lease_max_ms, max);
+    if (lease_ms == 0)
+        return err_set(e, ERR_BADARG,
+                       "TTL 0: permanent instances are not allowed (allow_permanent); use a TTL from %s to %s", min,
+                       max);
+    return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, requested), min, max);
+}
+
+/* Returns ERR_BADARG if a REGISTER sets META_ETCD_KEY, which makes the instance's lifetime depend on that key, unless
+ * it comes from the etcd importer or repeats an imported registration unchanged. */
+static int check_import_key(const struct registry *r, const struct event *ev, struct err *e)
+{
+    const struct instance_spec *spec = ev->u.reg.spec;
+    if (ev->u.reg.is_imported || !spec_is_imported(spec))
+        return 0;
+    const struct instance *existing = registry_find(r, ev->service, spec->id);
+    if (existing != NULL && spec_equal(existing->spec, spec))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "metadata \"%s\" is reserved for instances created by [etcd] import; edit the etcd key instead, or "
+                   "omit this metadata",
+                   META_ETCD_KEY);
+}
+
+/* Creates a service for the token that registers `spec`. Returns 0, ERR_LIMIT or ERR_NOMEM. A token may create half of
+ * the services that the others leave, so that it cannot lock them out. */
+static int add_service(struct registry *r, const char *name, const struct instance_spec *spec,
+                       struct service_entry **out, struct err *x)
+{
+    uint32_t max = r->options.max_services;
+    if (r->services.len >= max)
+        return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached", max);
+    int rc = service_create(r, name, out);
+    if (rc != 0)
+        return rc;
+    service_charge(r, *out, spec);
+    if ((*out)->account == NULL)
+        return 0;
+    size_t n_created_before = (*out)->account->n_services - 1;
+    size_t n_free = max - r->services.len;
+    if (n_created_before <= n_free)
+        return 0;
+    service_discard_if_unused(r, *out);
+    return err_set(x, ERR_LIMIT, "cannot add a service: token \"%s\" has used its share of [registry] max_services",
+                   spec_token(spec));
+}
+
+int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
+                         struct err *x)
+{
+    struct service_entry *s = service_find(r, service);
+    int rc = 0;
+    if (s == NULL)
+        rc = add_service(r, service, spec, &s, x);
+    if (rc != 0)
+        return rc;
+    *out = entry_find(s, spec->id);
+    if (*out != NULL)
+        return 0;
+    if (s->n_entries >= r->options.max_instances)
+        rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
+                     r->options.max_instances);
+    else
+        rc = entry_create(r, s, spec->id, out);
+    if (rc != 0)
+        service_discard_if_unused(r, s);
+    return rc;
+}
+
+/* Replies to the request with the error `x`. Returns 0, or ERR_NOMEM if there is no room for the reply. */
+static int reject(struct registry *r, const struct event *ev, const struct err *x, struct effects *out)
+{
+    int rc = effects_reserve(out, 1, 1);
+    if (rc == 0)
+        reply_err(r, out, ev->request, x);
+    return rc;
+}
+
+/* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Replies
+ * with an error if the quota has no room in the queue. Returns 0 or ERR_NOMEM. */
+static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct op *op;
+    struct err x;
+    int rc = op_new(OP_REGISTER, e, ev, &op);
+    if (rc != 0)
+        return rc;
+    op->spec = spec_ref(ev->u.reg.spec);
+    if (ev->u.reg.base != NULL)
+        op->base = spec_ref(ev->u.reg.base);
+    op->no_takeover = ev->u.reg.no_takeover;
+    if (e->pending != NULL && quota_admit_waiting(r, op, now_ms, &x) != 0) {
+        op_free(r, op);
+        return reject(r, ev, &x, out);
+    }
+    if (ev->u.reg.session != 0)
+        rc = binding_new(r, ev->u.reg.session, &op->binding);
+    if (rc == 0)
+        rc = op_submit(r, op, now_ms, out);
+    if (rc != 0)
+        op_free(r, op);
+    return rc;
+}
+
+void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg)
+{
+    r->verify = fn;
+    r->verify_arg = arg;
+}
+
+/* Lets the verifier judge the checks of a REGISTER. An identical registration is exempt: it is a renewal, which must
+ * still succeed after the configuration has changed. */
+static int verify_checks(struct registry *r, const struct event *ev, struct err *x)
+{
+    if (r->verify == NULL || ev->u.reg.spec->n_checks == 0)
+        return 0;
+    const struct instance *old = registry_find(r, ev->service, ev->u.reg.spec->id);
+    if (old != NULL && spec_equal(old->spec, ev->u.reg.spec))
+        return 0;
+    return r->verify(r->verify_arg, ev, x);
+}
+
+int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct err x = {0};
+    struct entry *e;
+    int rc = service_name_check(ev->service, &x);
+    if (rc == 0)
+        rc = check_lease(&r->options, ev->u.reg.spec->lease_ms, &x);
+    if (rc == 0)
+        rc = check_import_key(r, ev, &x);
+    if (rc == 0)
+        rc = verify_checks(r, ev, &x);
+    if (rc == 0)
+        rc = entry_find_or_create(r, ev->service, ev->u.reg.spec, &e, &x);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0)
+        return reject(r, ev, &x, out);
+    rc = submit(r, e, ev, now_ms, out);
+    if (rc != 0)
+        entry_discard_if_unused(r, e);
+    return rc;
+}
+
+/* ── static definitions ── */
+
+/* Reconciles the entry, unless a pending write will do so when it completes. */
+static int reconcile_if_idle(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
+{
+    if (e->pending != NULL)
+        return 0;
+    return entry_reconcile(r, e, NULL, now_ms, out);
+}
+
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
+                        uint64_t now_ms, struct effects *out, struct err *x)
+{
+    struct entry *e;
+    must(spec->lease_ms == 0);
+    registry_free_dead(r);
+    int rc = service_name_check(service, x);
+    if (rc == 0)
+        rc = effects_reserve(out, START_EFFECTS, 0);
+    if (rc == 0)
+        rc = entry_find_or_create(r, service, spec, &e, x);
+    if (rc != 0)
+        return rc;
+    rc = check_name_conflicts(r, e, spec, x);
+    if (rc == 0)
+        rc = static_def_set(r, e, spec, file);
+    if (rc == 0)
+        return reconcile_if_idle(r, e, now_ms, out);
+    entry_discard_if_unused(r, e);
+    return rc;
+}
+
+int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                           struct effects *out)
+{
+    registry_free_dead(r);
+    struct entry *e = entry_lookup(r, service, id, 0);
+    int rc = effects_reserve(out, START_EFFECTS, 0);
+    if (rc != 0)
+        return rc;
+    bool is_defined = e != NULL && (e->is_static || e->is_static_dirty);
+    if (!is_defined)
+        return 0;
+    static_def_unset(r, e);
+    return reconcile_if_idle(r, e, now_ms, out);
+}

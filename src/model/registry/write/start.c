@@ -1,0 +1,254 @@
+/* Starts a request that has reached the front of its instance's queue.
+ *
+ * Only now can the request be validated, because the writes before it may have changed the instance. It is rejected,
+ * answered at once if it changes nothing that is stored, or sent to the store. Each NAME_start function follows the
+ * contract of request_start. */
+#include "model/registry/write/start.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "model/registry/emit.h"
+#include "model/registry/entry.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/health/flap.h"
+#include "model/registry/health/results.h"
+#include "model/registry/lease/lease.h"
+#include "model/registry/lease/session.h"
+#include "model/registry/names.h"
+#include "model/registry/private.h"
+#include "model/registry/write/commit.h"
+#include "model/registry/write/op.h"
+#include "model/registry/write/static.h"
+
+/* ── REGISTER ── */
+
+/* Completes a REGISTER that repeats the current spec as a renewal: restarts the lease, replies and frees `op`. Unless
+ * the instance is static, the request's session, or its lack of one, replaces the earlier session. */
+static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    bool is_shortened = !e->is_static && binding_is_closed(op->binding);
+    if (!e->is_static)
+        entry_bind(r, e, &op->binding);
+    lease_renew(r, e, is_shortened, now_ms, out);
+    r->counts.renews++;
+    reply_registered(r, op, out);
+    op_free(r, op);
+}
+
+/* Returns whether both strings are set and are different. */
+static bool texts_differ(const char *a, const char *b)
+{
+    return a != NULL && b != NULL && strcmp(a, b) != 0;
+}
+
+/* Returns whether `spec` is for another Consul instance than the registered one with the same ID. Different ServiceIDs,
+ * such as Web_1 and web-1, can map to the same instance ID, and each node has its own ServiceIDs. */
+static bool is_other_instance(const struct entry *e, const struct instance_spec *spec)
+{
+    const struct instance_spec *old = e->pub.spec;
+    if (old == NULL)
+        return false;
+    if (texts_differ(spec_meta(old, META_ID), spec_meta(spec, META_ID)))
+        return true;
+    /* A remote client's instance, or one without a recorded node, is recognized at any node by its endpoint. */
+    const char *old_node = attribute_text(old, ATTRIBUTE_NODE);
+    bool can_change_node = old_node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0;
+    if (can_change_node && spec_same_endpoint(old, spec))
+        return false;
+    if (old_node == NULL) /* Its owner counts as its node. */
+        return e->pub.owner != NULL;
+    return texts_differ(old_node, attribute_text(spec, ATTRIBUTE_NODE));
+}
+
+/* Returns whether `spec` would replace a host-bound instance of another live node with one that is bound elsewhere.
+ * Hosts that import the same service file would otherwise replace each other's instances. */
+static bool is_on_other_host(const struct entry *e, const struct instance_spec *spec)
+{
+    const struct owner *owner = e->pub.owner;
+    if (!entry_is_registered(e) || owner == NULL || owner->is_down)
+        return false;
+    if (!spec_is_bound(e->pub.spec) || !spec_is_bound(spec))
+        return false;
+    if (spec_same_endpoint(e->pub.spec, spec))
+        return false;
+    return texts_differ(owner->name, attribute_text(spec, ATTRIBUTE_NODE));
+}
+
+/* Returns an error if the entry's current registration, or its re-registration block, forbids the REGISTER. */
+static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x)
+{
+    const struct entry *e = op->entry;
+    const char *id = op->spec->id;
+    if (op->base != NULL) {
+        bool is_base_current = entry_is_registered(e) && spec_equal(e->pub.spec, op->base);
+        if (!is_base_current)
+            return err_set(x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", id);
+    } else if (op->no_takeover && is_other_instance(e, op->spec)) {
+        return err_set(x, ERR_MOVED, "id \"%s\" is already used by a different instance", id);
+    }
+    if (is_on_other_host(e, op->spec))
+        return err_set(x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
+                       id, e->pub.owner->name);
+    if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
+        return err_set(x, ERR_BLOCKED, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more", id,
+                       (e->pub.deadline_ms - now_ms + 999) / 1000);
+    return 0;
+}
+
+/* Returns whether `spec` equals, apart from its lease and author, a static instance whose definition is not about to
+ * change. Such a REGISTER counts as a renewal, so the client need not know that a file defines the instance. */
+static bool repeats_static(const struct registry *r, const struct entry *e, const struct instance_spec *spec)
+{
+    if (!e->is_static || e->is_static_dirty || r->is_changing_static)
+        return false;
+    return spec_equal_except_lease(e->pub.spec, spec);
+}
+
+/* Returns whether the store already has this registration. A static instance whose file was removed is not stored, and
+ * a lost one may be about to be deleted. */
+static bool repeats_stored(const struct entry *e, const struct instance_spec *spec)
+{
+    if (!entry_is_registered(e) || e->is_static || e->pub.state == STATE_LOST)
+        return false;
+    return spec_equal(e->pub.spec, spec);
+}
+
+/* Replies with an error and frees `op`. Returns 0, because the request has been handled. */
+static int reject(struct registry *r, struct op *op, const struct err *x, struct effects *out)
+{
+    reply_err(r, out, op->request, x);
+    op_free(r, op);
+    return 0;
+}
+
+/* Starts a REGISTER: rejects it, completes it as a renewal if it repeats the current registration, or sends it to the
+ * store. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
+static int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    struct err x;
+    if (repeats_static(r, e, op->spec)) {
+        renew_same(r, op, now_ms, out);
+        return 0;
+    }
+    if (static_check_write(r, e, &x) != 0)
+        return reject(r, op, &x, out);
+    if (check_replacement(op, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
+    if (repeats_stored(e, op->spec)) {
+        renew_same(r, op, now_ms, out);
+        return 0;
+    }
+    if (check_name_conflicts(r, e, op->spec, &x) != 0)
+        return reject(r, op, &x, out);
+    if (quota_admit_registration(r, op, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
+    return put_start(r, op, now_ms, out);
+}
+
+/* ── requests for an existing instance ── */
+
+/* Starts a RENEW: extends the lease and replies, or rejects it. A lost instance is written to the store again instead.
+ * Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
+static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    struct err x;
+    if (!entry_is_registered(e)) {
+        reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
+                    e->pub.service->name);
+        op_free(r, op);
+        return 0;
+    }
+    if (e->pub.state == STATE_LOST) {
+        if (static_check_write(r, e, &x) != 0) /* The instance will be restored from its service file. */
+            return reject(r, op, &x, out);
+        return put_rewrite(r, op, now_ms, out); /* A delete with an unknown outcome may still be in flight. */
+    }
+    lease_renew(r, e, false, now_ms, out);
+    reply_renewed(r, op->request, e, out);
+    op_free(r, op);
+    return 0;
+}
+
+/* Starts a DEREGISTER: sends the delete to the store, or replies at once if a file defines the instance (an error) or
+ * it is not registered. Takes ownership of `op`, and always returns 0. */
+static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct err x;
+    if (static_check_write(r, op->entry, &x) != 0)
+        return reject(r, op, &x, out);
+    if (entry_is_registered(op->entry)) {
+        op_persist(r, op, STORE_DELETE, out);
+        return 0;
+    }
+    reply_ok(r, out, op->request); /* Deregistering an unknown instance succeeds with removed = false. */
+    op_free(r, op);
+    return 0;
+}
+
+/* Starts a DRAIN, which sets or clears the draining flag: writes the resulting state, or replies at once if the
+ * instance is unknown, nothing changes or the quota forbids it. Takes ownership of `op`, and always returns 0. */
+static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    if (!entry_is_registered(e)) {
+        reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", e->folded,
+                    e->pub.service->name);
+        op_free(r, op);
+        return 0;
+    }
+    if (op->is_draining == e->pub.is_draining) {
+        reply_drained(r, op->request, e, now_ms, out);
+        op_free(r, op);
+        return 0;
+    }
+    struct err x;
+    if (!op->is_draining && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
+    if (e->pub.state == STATE_LOST)
+        op->state = STATE_LOST;
+    else if (op->is_draining)
+        op->state = STATE_DRAINING;
+    else
+        op->state = entry_health(e, now_ms);
+    op_write_state(r, op, now_ms, out);
+    return 0;
+}
+
+/* Starts a REPORT: rejects it, or updates the TTL checks at once. The store is involved only if that changes the
+ * instance's state or tags. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
+static int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    struct err x;
+    if (report_validate(op, &x) != 0)
+        return reject(r, op, &x, out);
+    if (report_is_recovery(op) && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
+    int rc = report_apply_with_tags(r, op, now_ms);
+    if (rc != 0)
+        return rc;
+    op->state = flap_next_state(r, e, now_ms);
+    op->is_draining = e->pub.is_draining;
+    bool has_new_tags = op->spec != NULL;
+    if (has_new_tags || op->state != instance_stored_state(&e->pub)) {
+        op_write_state(r, op, now_ms, out);
+        return 0;
+    }
+    reply_ok(r, out, op->request);
+    op_free(r, op);
+    return 0;
+}
+
+static int (*const starters[])(struct registry *, struct op *, uint64_t, struct effects *) = {
+    [OP_REGISTER] = register_start, [OP_RENEW] = renew_start,   [OP_DEREGISTER] = deregister_start,
+    [OP_DRAIN] = drain_start,       [OP_REPORT] = report_start,
+};
+
+int request_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    return starters[op->cause](r, op, now_ms, out);
+}

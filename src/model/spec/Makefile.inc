@@ -1,0 +1,16 @@
+noinst_LIBRARIES += libspec.a
+libspec_a_SOURCES = \
+	src/model/spec/address.c \
+	src/model/spec/address.h \
+	src/model/spec/attribute.c \
+	src/model/spec/attribute.h \
+	src/model/spec/author.c \
+	src/model/spec/author.h \
+	src/model/spec/check_spec.c \
+	src/model/spec/check_spec.h \
+	src/model/spec/check_tags.c \
+	src/model/spec/label.c \
+	src/model/spec/spec.c \
+	src/model/spec/spec.h \
+	src/model/spec/spec_text.c \
+	src/model/spec/spec_text.h

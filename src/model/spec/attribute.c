@@ -1,0 +1,321 @@
+/* Generic access to the attributes of an instance spec, and the comparison that is built on it. Only the repeatable
+ * attributes need code here, because each has its own representation. */
+#include "model/spec/attribute.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/text/ascii.h"
+#include "model/spec/spec.h"
+
+#define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
+    {.keyword = #KEYWORD,                                                                                              \
+     .name = #field,                                                                                                   \
+     .usage = syntax,                                                                                                  \
+     .stored_as = #field,                                                                                              \
+     .input = offsetof(struct spec_input, field),                                                                      \
+     __VA_ARGS__},
+#define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
+    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
+
+const struct attribute attribute_table[N_REGISTER_OPTIONS] = {REGISTER_OPTIONS(ONE, MANY)};
+
+const struct spec_extra *spec_extra(const struct instance_spec *d)
+{
+    static const struct spec_extra none;
+    if (!d->has_extra)
+        return &none;
+    return (const struct spec_extra *)(const void *)(d->more + 1);
+}
+
+const char *attribute_text(const struct instance_spec *d, enum attribute_id id)
+{
+    const struct spec_extra *extra = spec_extra(d);
+    const char *text = extra->values;
+    if ((extra->present & 1U << id) == 0)
+        return NULL;
+    /* Skip one string for each attribute that is set and precedes this one. */
+    for (uint32_t earlier = extra->present & ((1U << id) - 1); earlier != 0; earlier &= earlier - 1)
+        text += strlen(text) + 1;
+    return text;
+}
+
+uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
+{
+    const struct attribute *a = &attribute_table[id];
+    if (a->member != 0) /* the offset of the number in struct instance_spec */
+        return *(const uint16_t *)(const void *)((const char *)d + a->member);
+    const char *text = attribute_text(d, id);
+    if (text == NULL)
+        return a->fallback;
+    if (a->type == ATTR_FLAG)
+        return 1;
+    return (uint32_t)strtoul(text, NULL, 10);
+}
+
+const char *attribute_source_origin(const char *source)
+{
+    if (ascii_has_prefix(source, SOURCE_STOPPING))
+        return source + strlen(SOURCE_STOPPING);
+    return source;
+}
+
+size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
+{
+    switch (id) {
+    case ATTRIBUTE_TAG:
+        return spec_n_registered_tags(d);
+    case ATTRIBUTE_META:
+        return d->n_meta;
+    case ATTRIBUTE_PORT:
+        return d->n_ports;
+    case ATTRIBUTE_CHECK:
+        return d->n_checks;
+    case ATTRIBUTE_ADDR:
+        return spec_extra(d)->n_addresses;
+    default: /* An attribute with a member in struct instance_spec is always set. */
+        return attribute_table[id].member != 0 || (spec_extra(d)->present & 1U << id) != 0;
+    }
+}
+
+size_t attribute_count_shown(const struct instance_spec *d, enum attribute_id id)
+{
+    if (id == ATTRIBUTE_TAG)
+        return d->n_tags;
+    return attribute_count(d, id);
+}
+
+void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out)
+{
+    out->key = NULL;
+    out->value = out->buffer;
+    if (id == ATTRIBUTE_TAG) {
+        out->value = d->more->tags[i];
+    } else if (id == ATTRIBUTE_META) {
+        out->key = d->more->meta[i].key;
+        out->value = d->more->meta[i].value;
+    } else if (id == ATTRIBUTE_PORT) {
+        out->key = d->more->ports[i].name;
+        strcpy(decimal_put(out->buffer, d->more->ports[i].number), d->more->ports[i].is_udp ? "/udp" : "/tcp");
+    } else if (id == ATTRIBUTE_CHECK) {
+        out->value = d->more->checks[i].text;
+    } else if (id == ATTRIBUTE_ADDR) {
+        out->key = spec_extra(d)->addresses[i].region;
+        region_address_text(&spec_extra(d)->addresses[i], out->buffer);
+    } else if (attribute_table[id].member != 0) { /* It is a number in struct instance_spec itself. */
+        *decimal_put(out->buffer, (uint16_t)attribute_number(d, id)) = '\0';
+    } else {
+        out->value = attribute_text(d, id);
+    }
+}
+
+void attribute_add(struct spec_input *in, const struct attribute_lists *lists, enum attribute_id id, const char *key,
+                   const char *value)
+{
+    if (id == ATTRIBUTE_TAG) {
+        in->tags = lists->tags;
+        lists->tags[in->n_tags++] = value;
+    } else if (id == ATTRIBUTE_META) {
+        in->meta = lists->meta;
+        lists->meta[in->n_meta++] = (struct meta){key, value};
+    } else if (id == ATTRIBUTE_PORT) {
+        in->ports = lists->ports;
+        lists->ports[in->n_ports++] = (struct port_input){key, value};
+    } else if (id == ATTRIBUTE_CHECK) {
+        in->checks = lists->checks;
+        lists->checks[in->n_checks++] = value;
+    } else if (id == ATTRIBUTE_ADDR) {
+        in->region_addresses = lists->region_addresses;
+        lists->region_addresses[in->n_region_addresses++] = (struct region_input){key, value};
+    } else {
+        *(const char **)(void *)((char *)in + attribute_table[id].input) = value;
+    }
+}
+
+/* ── named ports and metadata ── */
+
+const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp)
+{
+    for (unsigned k = 0; k < d->n_ports; k++)
+        if (d->more->ports[k].is_udp == is_udp && strcmp(d->more->ports[k].name, folded) == 0)
+            return &d->more->ports[k];
+    return NULL;
+}
+
+const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded)
+{
+    const struct named_port *tcp = spec_port(d, folded, false);
+    if (tcp != NULL)
+        return tcp;
+    return spec_port(d, folded, true);
+}
+
+const char *spec_meta(const struct instance_spec *d, const char *key)
+{
+    for (uint16_t i = 0; i < d->n_meta; i++)
+        if (strcmp(d->more->meta[i].key, key) == 0)
+            return d->more->meta[i].value;
+    return NULL;
+}
+
+bool spec_is_imported(const struct instance_spec *d)
+{
+    return spec_meta(d, META_ETCD_KEY) != NULL;
+}
+
+/* ── host-bound instances ── */
+
+const char *spec_local_node(const struct instance_spec *d)
+{
+    if (!d->has_extra || spec_meta(d, META_NODE) != NULL)
+        return NULL;
+    bool is_from_local_consul_client = spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0;
+    if (!is_from_local_consul_client && !spec_is_bound(d))
+        return NULL;
+    return attribute_text(d, ATTRIBUTE_NODE);
+}
+
+bool spec_is_bound(const struct instance_spec *d)
+{
+    return attribute_count(d, ATTRIBUTE_BOUND) > 0 && attribute_count(d, ATTRIBUTE_NODE) > 0;
+}
+
+/* Returns whether check `c` of the instance connects to a loopback address. In Consul's mode, the check's own host
+ * counts only if the instance `is_local` to the probing host; otherwise the instance's address decides. */
+static bool check_probes_loopback(const struct instance_spec *d, const struct check_spec *c, bool is_local)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (c->type == CHECK_TTL)
+        return false;
+    bool has_own_host = c->host[0] != '\0' && (is_local || !c->is_consul);
+    if (has_own_host)
+        return host_is_loopback(c->host);
+    return host_is_loopback(spec_target(d, NULL, address));
+}
+
+bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local)
+{
+    if (d->n_checks == 0)
+        return fallback != NULL && check_probes_loopback(d, fallback, is_local);
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (check_probes_loopback(d, &d->more->checks[k], is_local))
+            return true;
+    return false;
+}
+
+/* ── check IDs ── */
+
+const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k)
+{
+    char key[META_KEY_MAX + 1];
+    if (d->n_meta == 0)
+        return NULL;
+    *decimal_put(stpcpy(key, prefix), (uint16_t)(k + 1)) = '\0';
+    return spec_meta(d, key);
+}
+
+char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE])
+{
+    int len = snprintf(out, CHECK_ID_SIZE, "service:%.*s", CONSUL_ID_MAX, service_id);
+    if (n > 1) {
+        out[len] = ':';
+        *decimal_put(out + len + 1, (uint16_t)(k + 1)) = '\0';
+    }
+    return out;
+}
+
+const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE])
+{
+    const char *id = spec_check_meta(d, META_CHECK, k);
+    if (id != NULL)
+        return id;
+    const char *service_id = spec_meta(d, META_ID);
+    if (service_id == NULL)
+        return NULL;
+    return check_default_id(service_id, k, d->n_checks, buffer);
+}
+
+/* ── comparison ── */
+
+/* Returns whether both specs have the same values for the attribute, in the same order. Check tags do not count. */
+static bool is_same_attribute(const struct instance_spec *a, const struct instance_spec *b, enum attribute_id id)
+{
+    if (attribute_table[id].member != 0) /* It is a number in struct instance_spec itself. */
+        return attribute_number(a, id) == attribute_number(b, id);
+    if (a->more == NULL && b->more == NULL)
+        return true;
+    size_t n = attribute_count(a, id);
+    if (n != attribute_count(b, id))
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        struct attribute_item x, y;
+        attribute_get(a, id, i, &x);
+        attribute_get(b, id, i, &y);
+        if (strcmp(x.value, y.value) != 0)
+            return false;
+        if (x.key != NULL && strcmp(x.key, y.key) != 0)
+            return false;
+    }
+    return true;
+}
+
+bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b)
+{
+    for (size_t i = 0; i < a->n_checks && i < b->n_checks; i++)
+        if (strcmp(a->more->checks[i].text, b->more->checks[i].text) != 0)
+            return false;
+    return a->n_checks == b->n_checks;
+}
+
+bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)
+{
+    if (a->is_by_admin != b->is_by_admin)
+        return false;
+    if (!a->has_extra && !b->has_extra)
+        return true;
+    return is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
+}
+
+/* Every repeated REGISTER runs this. Unrolling the loop and inlining resolves each row of the table at compile time. */
+__attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
+{
+    if (a == b)
+        return true;
+    if (strcmp(a->id, b->id) != 0 || !spec_same_endpoint(a, b))
+        return false;
+#pragma GCC unroll 32
+    ATTRIBUTE_FOREACH (id) {
+        bool describes_client = id == ATTRIBUTE_AUTHOR || id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE;
+        if (!describes_client && !is_same_attribute(a, b, id))
+            return false;
+    }
+    return true;
+}
+
+/* Compares the lease duration, RENEW_TIMEOUT and SOURCE. */
+static bool is_same_lease_and_source(const struct instance_spec *a, const struct instance_spec *b)
+{
+    if (a->lease_ms != b->lease_ms)
+        return false;
+    if (!a->has_extra && !b->has_extra)
+        return true;
+    return is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT) && is_same_attribute(a, b, ATTRIBUTE_SOURCE);
+}
+
+bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
+{
+    return is_same_lease_and_source(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
+}
+
+bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)
+{
+    bool has_same_kinds = a->has_v4 == b->has_v4 && a->has_v6 == b->has_v6 && a->has_host == b->has_host;
+    if (!has_same_kinds || a->port != b->port)
+        return false;
+    if (a->has_host)
+        return strcmp(a->more->host, b->more->host) == 0;
+    if (a->has_v6 && memcmp(a->more->v6, b->more->v6, sizeof(a->more->v6)) != 0)
+        return false;
+    return memcmp(a->v4, b->v4, sizeof(a->v4)) == 0; /* It is all zero without has_v4. */
+}

@@ -1,0 +1,144 @@
+/* The attributes of an instance, defined once. The table drives REGISTER and its help, validation, comparison, LIST,
+ * the stores, the HTTP API, service files and the client. A new number, string or flag is one more row at its end.
+ * It takes memory only in the instances that set it. */
+#ifndef MODEL_SPEC_ATTRIBUTE_H
+#define MODEL_SPEC_ATTRIBUTE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "model/spec/address.h"
+
+#define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
+#define SOURCE_MAX            200  /* bytes */
+
+/* ONE defines a single value, and MANY a repeatable one. The columns are:
+ *
+ *     the keyword of REGISTER, which also names the constant ATTRIBUTE_<keyword>
+ *     the name in LIST, JSON, service files and struct spec_input
+ *     the usage in HELP REGISTER
+ *     the client's option, the placeholder for its value (NULL for a flag), and its help
+ *     further members of struct attribute */
+/* clang-format off */
+#define ATTRIBUTE_TABLE(ONE, MANY) \
+    ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "relative load balancing weight, 1 to 65535 (default: 1)", \
+        .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct instance_spec, weight)) \
+    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535, lowest first (default: 0)", \
+        .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct instance_spec, priority)) \
+    MANY(TAG, tags, "TAG t", "tag", "TAG", "add a tag; repeatable", \
+        .type = ATTR_LIST, .stored_as = "tag") \
+    MANY(META, meta, "META k v", "meta", "KEY=VALUE", "add a metadata entry; repeatable", \
+        .type = ATTR_MAP, .stored_as = "meta", .separator = "=") \
+    MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "add a named port; repeatable", \
+        .type = ATTR_MAP, .stored_as = "port", .separator = " ") \
+    MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
+        "add a health check, such as \"http://:8080/healthz\"; repeatable", \
+        .type = ATTR_LIST, .stored_as = "check") \
+    ONE(AUTHOR, author, "AUTHOR admin|local:token|remote:token", "author", "AUTHOR", \
+        "restrict the checks as for the client admin, local:TOKEN or remote:TOKEN (default: set by the server)", \
+        .type = ATTR_STRING, .validate = author_check) \
+    ONE(REGION, region, "REGION name", "region", "REGION", "region of the instance; clients prefer their own region", \
+        .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
+    MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
+        "address to return to clients in REGION, for example a NAT address; repeatable", \
+        .type = ATTR_MAP, .stored_as = "addr", .separator = " ") \
+    ONE(NODE, node, "NODE name", "node", "NAME", "cluster node of the instance (default: set by the server)", \
+        .type = ATTR_STRING, .validate = node_name_check) \
+    ONE(BOUND, bound, "BOUND", "bound", NULL, "fail together with the node instead of moving to another", \
+        .type = ATTR_FLAG) \
+    ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
+        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
+    ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
+        "without checks, leave DNS after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
+        .type = ATTR_NUMBER, .max = 86400) \
+    ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
+        "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
+    ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance; it is only shown to operators", \
+        .type = ATTR_STRING, .max = SOURCE_MAX)
+
+/* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
+#define REGISTER_OPTIONS(ONE, MANY) \
+    ONE(ID, id, "ID id", "id", "ID", "instance ID (default: derived from the address and port)", .type = ATTR_STRING) \
+    ONE(TTL, ttl, "TTL duration", "ttl", "DURATION", \
+        "lease duration, such as 30s; 0 is permanent (default: set by the server)", .type = ATTR_STRING) \
+    ATTRIBUTE_TABLE(ONE, MANY) \
+    ONE(SESSION, session, "SESSION", "session", NULL, "shorten the lease when the connection closes", .type = ATTR_FLAG)
+/* clang-format on */
+
+#define ATTRIBUTE_SKIP(...)
+#define ATTRIBUTE_ENUM(keyword, ...) ATTRIBUTE_##keyword,
+enum attribute_id { REGISTER_OPTIONS(ATTRIBUTE_ENUM, ATTRIBUTE_ENUM) N_REGISTER_OPTIONS };
+_Static_assert(N_REGISTER_OPTIONS <= 32, "sets of attributes are 32-bit masks");
+
+/* Iterates over the rows of ATTRIBUTE_TABLE. */
+#define ATTRIBUTE_FOREACH(id) for (enum attribute_id id = ATTRIBUTE_TTL + 1; id < ATTRIBUTE_SESSION; id++)
+
+#define ATTRIBUTE_FLAG_SET "yes" /* the text of a flag that is set */
+
+enum attribute_type { ATTR_NUMBER, ATTR_STRING, ATTR_FLAG, ATTR_LIST, ATTR_MAP };
+
+struct attribute {
+    const char *keyword, *name, *usage;
+    const char *stored_as;                            /* Keyword in the storage format (spec_text.h). */
+    const char *separator;                            /* Separates a map's key and value in the storage format. */
+    int (*validate)(const char *text, struct err *e); /* For strings. If NULL, 1 to `max` printable bytes are valid. */
+    enum attribute_type type;
+    uint32_t min, max, fallback; /* the range and the default of a number */
+    uint16_t input;              /* the offset of a single value in struct spec_input */
+    /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
+    uint16_t member;
+    bool is_repeatable;
+    bool is_folded; /* the string is normalized by label_fold */
+};
+extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
+
+struct instance_spec;
+struct spec_input;
+
+/* Returns the text of a non-repeatable attribute that has no struct member, or NULL if unset. `d` owns the string. */
+const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
+/* Returns a number, or its default if it is not set. A flag is 0 or 1. */
+uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
+
+/* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
+#define SOURCE_STOPPING "stopping "
+/* Returns a SOURCE without that prefix, such as "container web1 on app1". The result points into `source`. */
+const char *attribute_source_origin(const char *source);
+
+/* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
+struct attribute_item {
+    const char *key; /* NULL unless the attribute is a map */
+    const char *value;
+    char buffer[HOST_NAME_LEN_MAX + 1];
+};
+/* Returns how many values the spec has for an attribute, which is 0 or 1 unless it is repeatable. Tags that come from
+ * passing checks do not count. */
+size_t attribute_count(const struct instance_spec *d, enum attribute_id id);
+/* Like attribute_count, but includes the check tags, which are shown like registered tags. */
+size_t attribute_count_shown(const struct instance_spec *d, enum attribute_id id);
+/* Gets the i-th value of an attribute. `i` must be less than attribute_count_shown. */
+void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out);
+
+/* Storage for the repeatable attributes of an input. The caller owns the arrays and must make them large enough. */
+struct attribute_lists {
+    const char **tags, **checks;
+    struct meta *meta;
+    struct port_input *ports;
+    struct region_input *region_addresses;
+};
+/* Sets a single value of `in` (`lists` may then be NULL) or appends an item. Neither copies nor validates strings. */
+void attribute_add(struct spec_input *in, const struct attribute_lists *lists, enum attribute_id id, const char *key,
+                   const char *value);
+
+/* Returns a single value of `in`, or NULL if it is not set or the attribute is repeatable. */
+static inline const char *attribute_input(const struct spec_input *in, enum attribute_id id)
+{
+    const void *value = (const char *)in + attribute_table[id].input;
+    if (attribute_table[id].is_repeatable)
+        return NULL;
+    return *(const char *const *)value;
+}
+
+#endif

@@ -1,0 +1,166 @@
+/* The check tags of a spec: those that it has because a check with `tag=` passes. They follow its registered tags. */
+#include "model/spec/spec.h"
+
+#include <string.h>
+
+#include "base/must.h"
+#include "model/spec/spec_text.h"
+
+static void list_append(char list[CHECK_TAGS_SIZE], const char *tag)
+{
+    size_t len = strlen(list);
+    if (len > 0)
+        list[len++] = ',';
+    must(len + strlen(tag) < CHECK_TAGS_SIZE); /* spec_new limits the total size. */
+    strcpy(list + len, tag);
+}
+
+bool check_tags_contain(const char *list, const char *tag)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+        if (len == strlen(tag) && memcmp(list, tag, len) == 0)
+            return true;
+        list += len + strspn(list + len, ",");
+    }
+    return false;
+}
+
+char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE])
+{
+    out[0] = '\0';
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        list_append(out, d->more->tags[k]);
+    return out;
+}
+
+bool spec_has_check_tag(const struct instance_spec *d, const char *tag)
+{
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        if (strcmp(d->more->tags[k], tag) == 0)
+            return true;
+    return false;
+}
+
+static bool has_registered_tag(const struct instance_spec *d, const char *tag)
+{
+    for (size_t k = 0; k < spec_n_registered_tags(d); k++)
+        if (label_equal(d->more->tags[k], tag))
+            return true;
+    return false;
+}
+
+int spec_verify_tag_checks(const struct instance_spec *d, struct err *e)
+{
+    char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];
+    size_t size = 0;
+    for (size_t i = 0; i < d->n_checks; i++) {
+        if (!d->more->checks[i].has_tag)
+            continue;
+        size += strlen(check_tag(&d->more->checks[i], tag)) + 1;
+        if (size >= CHECK_TAGS_SIZE)
+            return err_set(e, ERR_LIMIT, "the tags of the checks have more than %d bytes in total",
+                           CHECK_TAGS_SIZE - 1);
+        if (has_registered_tag(d, tag))
+            return err_set(e, ERR_BADARG, "tag \"%.64s\" follows a check, so it cannot also be a fixed tag; remove one",
+                           tag);
+        for (size_t j = 0; j < i; j++)
+            if (label_equal(check_tag(&d->more->checks[j], other), tag))
+                return err_set(e, ERR_BADARG, "two checks have tag=%.64s; a tag can follow only one check", tag);
+    }
+    return 0;
+}
+
+bool spec_check_tags_are(const struct instance_spec *d, const char *tags)
+{
+    char own[CHECK_TAGS_SIZE];
+    return strcmp(spec_check_tags(d, own), tags) == 0;
+}
+
+bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    if (d->n_checks == 0)
+        return fallback != NULL && !fallback->has_tag;
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (!d->more->checks[k].has_tag)
+            return true;
+    return false;
+}
+
+bool spec_is_checked_by_server(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    if (d->n_checks == 0)
+        return spec_has_health_check(d, fallback);
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (!d->more->checks[k].has_tag && !d->more->checks[k].is_delegated)
+            return true;
+    return false;
+}
+
+int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg, struct instance_spec **out,
+              struct err *e)
+{
+    static const struct spec_limits unlimited = {
+        .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
+    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
+    struct attribute_item weight, priority;
+    struct spec_text text = {0};
+    struct buf attributes = {0};
+    *decimal_put(port, d->port) = '\0';
+    attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
+    attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);
+    struct spec_input in = {.id = d->id,
+                            .address = spec_address(d, address),
+                            .port = port,
+                            .weight = weight.value,
+                            .priority = priority.value,
+                            .lease_ms = d->lease_ms};
+    spec_text_write(d, &attributes);
+    buf_putc(&attributes, '\0');
+    int rc;
+    if (attributes.failed)
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    else
+        rc = spec_text_read(&text, (char *)attributes.data, &in, e);
+    if (rc == 0) {
+        edit(&in, arg);
+        rc = spec_new(&in, &unlimited, out, e);
+    }
+    spec_text_fini(&text);
+    buf_fini(&attributes);
+    return rc;
+}
+
+static void set_check_tags(struct spec_input *in, const void *tags)
+{
+    in->check_tags = tags;
+}
+
+int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
+{
+    if (spec_check_tags_are(d, tags)) {
+        *out = spec_ref(d);
+        return 0;
+    }
+    return spec_edit(d, set_check_tags, tags, out, NULL);
+}
+
+static void set_address(struct spec_input *in, const void *address)
+{
+    in->address = address;
+}
+
+int spec_with_address(const struct instance_spec *d, const char *address, struct instance_spec **out)
+{
+    return spec_edit(d, set_address, address, out, NULL);
+}
+
+void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing)
+{
+    char tag[CHECK_SPEC_TEXT_MAX];
+    if (!passing->has_tag)
+        return;
+    check_tag(passing, tag);
+    if (!has_registered_tag(d, tag)) /* The check of a [service NAME] section may name a registered tag. */
+        list_append(tags, tag);
+}

@@ -1,0 +1,171 @@
+/* Validates and normalizes service names, instance IDs, tags and region names. All use the same normalization, under
+ * which `user_service` equals `User-Service`. The input is untrusted. */
+#include "model/spec/spec.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/text/ascii.h"
+
+#define LABEL_MAX   63 /* RFC 1035 section 2.3.4 */
+#define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */
+
+static inline char fold_char(char c)
+{
+    if (c >= 'A' && c <= 'Z')
+        return (char)(c - 'A' + 'a');
+    if (c == '_')
+        return '-';
+    return c;
+}
+
+char *label_fold(const char *in, char *out)
+{
+    char *at = out;
+    for (; *in != '\0'; in++, at++)
+        *at = fold_char(*in);
+    *at = '\0';
+    return out;
+}
+
+bool label_equal(const char *a, const char *b)
+{
+    while (*a != '\0' && fold_char(*a) == fold_char(*b)) {
+        a++;
+        b++;
+    }
+    return *a == '\0' && *b == '\0';
+}
+
+/* Returns whether `s` is 1 to `max` letters and digits. Characters from `inner` are allowed except at the ends. */
+static bool is_name(const char *s, size_t max, const char *inner)
+{
+    size_t len = strnlen(s, max + 1);
+    if (len == 0 || len > max)
+        return false;
+    if (!ascii_is_alnum(s[0]) || !ascii_is_alnum(s[len - 1]))
+        return false;
+    for (size_t i = 1; i + 1 < len; i++)
+        if (!ascii_is_alnum(s[i]) && strchr(inner, s[i]) == NULL)
+            return false;
+    return true;
+}
+
+static bool is_label(const char *s, size_t max)
+{
+    return is_name(s, max, "-_");
+}
+
+int service_name_check(const char *name, struct err *e)
+{
+    if (is_name(name, SERVICE_NAME_MAX, "-_."))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "invalid service \"%.64s\": expected 1 to %d letters, digits, '-', '_' and '.', beginning and "
+                   "ending with a letter or digit",
+                   name, SERVICE_NAME_MAX);
+}
+
+bool service_name_is_in_dns(const char *name)
+{
+    return strchr(name, '.') == NULL;
+}
+
+int instance_id_check(const char *id, struct err *e)
+{
+    if (is_label(id, INSTANCE_ID_MAX))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "invalid id \"%.64s\": expected 1 to %d letters, digits and hyphens, beginning and ending with a "
+                   "letter or digit",
+                   id, INSTANCE_ID_MAX);
+}
+
+/* Uses unseeded FNV-1a, because every node and every release must derive the same ID. */
+static uint64_t stable_hash(const char *text)
+{
+    uint64_t h = UINT64_C(0xcbf29ce484222325);
+    for (; *text != '\0'; text++)
+        h = (h ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
+    return h;
+}
+
+char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1])
+{
+    size_t len = 0;
+    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
+        if (ascii_is_alnum(*at))
+            out[len++] = *at;
+        else if (len > 0 && out[len - 1] != '-')
+            out[len++] = '-';
+    while (len > 0 && out[len - 1] == '-')
+        len--;
+    if (len > 0)
+        out[len++] = '-';
+    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%0*" PRIx64, ID_HASH_LEN,
+             stable_hash(text) >> (64 - 4 * ID_HASH_LEN));
+    return out;
+}
+
+int region_name_check(const char *name, struct err *e)
+{
+    if (is_name(name, REGION_NAME_MAX, "-_."))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "invalid region \"%.64s\": expected 1 to %d letters, digits, '-', '_' and '.', beginning and ending "
+                   "with a letter or digit",
+                   name, REGION_NAME_MAX);
+}
+
+bool tag_is_name(const char *tag)
+{
+    char label[LABEL_MAX + 1];
+    unsigned n_labels = 0;
+    for (const char *at = tag;; at++) {
+        size_t len = strcspn(at, ".");
+        size_t total_len = (size_t)(at - tag) + len;
+        n_labels++;
+        if (len > LABEL_MAX || total_len > TAG_NAME_MAX || n_labels > TAG_LABELS_MAX)
+            return false;
+        memcpy(label, at, len);
+        label[len] = '\0';
+        at += len;
+        if (!is_name(label, LABEL_MAX, "-_" TAG_SYMBOLS))
+            return false;
+        if (*at == '\0')
+            return true;
+    }
+}
+
+bool tag_is_label(const char *tag)
+{
+    return is_label(tag, LABEL_MAX);
+}
+
+bool label_is_first(const char *label, const char *text)
+{
+    size_t len = strlen(label);
+    return strncasecmp(text, label, len) == 0 && (text[len] == '\0' || text[len] == '.');
+}
+
+bool label_is_reserved(const char *text)
+{
+    return label_is_first(LABEL_ALL, text) || label_is_first(LABEL_PEERS, text);
+}
+
+bool node_name_is_valid(const char *name)
+{
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
+    return len > 0 && len <= NODE_NAME_MAX && name[len] == '\0';
+}
+
+int node_name_check(const char *name, struct err *e)
+{
+    if (node_name_is_valid(name))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "invalid node name \"%.64s\": expected 1 to %d letters, digits, dots, hyphens and underscores", name,
+                   NODE_NAME_MAX);
+}

@@ -1,0 +1,178 @@
+/* The weighted round-robin schedule is computed when a template is built, so a query only looks up a slot.
+ *
+ * wrr_counts gives each member a number of slots, and wrr_spread orders them. The j-th of a member's c slots is due at
+ * (j + phase) / c of the cycle, with a different phase for each member. Sorting by due time yields a smooth order, in
+ * which every part of the cycle holds roughly each member's share. A counting sort makes this O(slots). */
+#include "nameserver/answer/db/wrr.h"
+
+#include <stdbool.h>
+#include <stdlib.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+
+#define SLOTS_PER_MEMBER 4 /* The mean, if there are too many members for WRR_SLOTS. */
+
+uint64_t wrr_gcd(uint64_t a, uint64_t b)
+{
+    while (b != 0) {
+        uint64_t rest = a % b;
+        a = b;
+        b = rest;
+    }
+    return a;
+}
+
+uint64_t wrr_step(uint64_t n)
+{
+    uint64_t step = n * 618 / 1000;
+    while (step > 1 && wrr_gcd(step, n) != 1)
+        step--;
+    return MAX(step, 1);
+}
+
+static int by_descending_value(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a;
+    uint64_t y = *(const uint64_t *)b;
+    return (x < y) - (x > y);
+}
+
+struct apportionment { /* What remains to be divided among the members that have no slots yet. */
+    uint64_t slots, weight;
+};
+
+/* Gives one slot to each member whose share is below one. That shrinks the remaining shares, so it repeats until none
+ * is below one. */
+static void serve_light_members(const uint32_t *weights, uint32_t n, uint32_t *counts, struct apportionment *rest)
+{
+    bool has_changed = true;
+    while (has_changed) {
+        has_changed = false;
+        for (uint32_t i = 0; i < n; i++) {
+            if (counts[i] != 0 || weights[i] * rest->slots >= rest->weight)
+                continue;
+            counts[i] = 1;
+            rest->weight -= weights[i];
+            rest->slots--;
+            has_changed = true;
+        }
+    }
+}
+
+/* Divides the slots by largest remainder, with at least one for each member. `counts` must be zeroed, and `scratch`
+ * must have n elements. */
+static void wrr_apportion(const uint32_t *weights, uint32_t n, struct apportionment rest, uint32_t *counts,
+                          uint64_t *scratch)
+{
+    serve_light_members(weights, n, counts, &rest);
+    uint64_t assigned = 0;
+    uint32_t n_open = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        if (counts[i] != 0)
+            continue;
+        uint64_t share = weights[i] * rest.slots;
+        counts[i] = (uint32_t)(share / rest.weight);
+        assigned += counts[i];
+        /* The remainder is below 2^48 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
+        scratch[n_open++] = (share % rest.weight) << 16 | (WRR_MEMBERS - i);
+    }
+    qsort(scratch, n_open, sizeof(scratch[0]), by_descending_value);
+    for (uint32_t rank = 0; rank < rest.slots - assigned; rank++) {
+        uint32_t i = WRR_MEMBERS - (uint16_t)scratch[rank];
+        counts[i]++;
+    }
+}
+
+/* Computes each member's number of slots into `counts` and returns the total. */
+static uint32_t wrr_counts(const uint32_t *weights, uint32_t n, uint32_t *counts, uint64_t *scratch)
+{
+    uint32_t cap = MAX(SLOTS_PER_MEMBER * n, WRR_SLOTS);
+    uint32_t divisor = 0;
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        must(weights[i] >= 1);
+        divisor = (uint32_t)wrr_gcd(weights[i], divisor);
+        sum += weights[i];
+    }
+    if (sum / divisor > cap) {
+        wrr_apportion(weights, n, (struct apportionment){.slots = cap, .weight = sum}, counts, scratch);
+        return cap;
+    }
+    for (uint32_t i = 0; i < n; i++)
+        counts[i] = weights[i] / divisor;
+    return (uint32_t)(sum / divisor);
+}
+
+/* Returns the ideal position of the j-th of a member's `count` slots in a cycle of `total` slots, which is the fraction
+ * (j + (phase + 1/2) / n) / count of the cycle. The phase is below n. */
+static uint32_t wrr_due(uint64_t phase, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
+{
+    uint64_t numerator = (uint64_t)j * 2 * n + 2 * phase + 1;
+    uint64_t denominator = 2 * (uint64_t)n * count;
+    return (uint32_t)(numerator * total / denominator);
+}
+
+/* Fills `slots` by a counting sort on the ideal positions. `heads` must have total + 1 zeroed elements. */
+static void wrr_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint16_t *slots, uint32_t *heads)
+{
+    uint64_t step = wrr_step(n); /* Neighbours often have equal weights, so their phases must be far apart. */
+    for (uint32_t i = 0; i < n; i++) {
+        for (uint32_t j = 0; j < counts[i]; j++) {
+            uint32_t due = wrr_due(i * step % n, n, j, counts[i], total);
+            heads[due + 1]++;
+        }
+    }
+    /* Afterwards, heads[due] is the first slot of those that are due then. */
+    for (uint32_t due = 0; due < total; due++)
+        heads[due + 1] += heads[due];
+    for (uint32_t i = 0; i < n; i++) {
+        for (uint32_t j = 0; j < counts[i]; j++) {
+            uint32_t due = wrr_due(i * step % n, n, j, counts[i], total);
+            slots[heads[due]++] = (uint16_t)i;
+        }
+    }
+}
+
+static bool weights_are_equal(const uint32_t *weights, uint32_t n)
+{
+    for (uint32_t i = 1; i < n; i++)
+        if (weights[i] != weights[0])
+            return false;
+    return true;
+}
+
+int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n)
+{
+    must(n >= 1 && n <= WRR_MEMBERS);
+    *s = (struct wrr_schedule){0};
+    if (weights_are_equal(weights, n))
+        return 0;
+    int rc = ERR_NOMEM;
+    uint32_t *heads = NULL;
+    uint32_t *counts = calloc(n, sizeof(*counts));
+    uint64_t *scratch = malloc(n * sizeof(*scratch));
+    if (counts == NULL || scratch == NULL)
+        goto out;
+    uint32_t total = wrr_counts(weights, n, counts, scratch);
+    heads = calloc((size_t)total + 1, sizeof(*heads));
+    s->slots = malloc(total * sizeof(*s->slots));
+    if (heads == NULL || s->slots == NULL)
+        goto out;
+    wrr_spread(counts, n, total, s->slots, heads);
+    s->n = total;
+    rc = 0;
+out:
+    if (rc != 0)
+        wrr_fini(s);
+    free(heads);
+    free(scratch);
+    free(counts);
+    return rc;
+}
+
+void wrr_fini(struct wrr_schedule *s)
+{
+    free(s->slots);
+    *s = (struct wrr_schedule){0};
+}

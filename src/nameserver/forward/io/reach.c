@@ -1,0 +1,85 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "nameserver/forward/io/reach.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "nameserver/forward/io/transport.h"
+#include "platform/net/hostnet/kernel.h"
+
+#define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
+
+/* Returns true for a private address (RFC 1918, 4193, 6598). */
+static bool is_private(const struct hostnet_ip *ip)
+{
+    static const struct {
+        struct hostnet_ip ip;
+        unsigned prefix_len;
+    } networks[] = {
+        {{4, {10}}, 8}, {{4, {172, 16}}, 12}, {{4, {192, 168}}, 16}, {{4, {100, 64}}, 10}, {{16, {0xfc}}, 7},
+    };
+    for (size_t i = 0; i < sizeof(networks) / sizeof(networks[0]); i++)
+        if (hostnet_ip_shares_prefix(ip, &networks[i].ip, networks[i].prefix_len))
+            return true;
+    return false;
+}
+
+/* Returns true if the interface has a default route and is not a tunnel. */
+static bool is_lan(const struct hostnet *h, unsigned link)
+{
+    for (size_t i = 0; i < h->n_defaults; i++)
+        if (h->defaults[i].link == link)
+            return hostnet_role(h, hostnet_find_link(h, link)) == HOSTNET_UPLINK;
+    return false;
+}
+
+enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward_server *server)
+{
+    struct hostnet_ip ip = hostnet_ip(server->is_v6, server->address);
+    enum defaults_reach reach = REACH_ROUTED;
+    for (const struct hostnet_address *a = h->addresses; a != h->addresses + h->n_addresses; a++) {
+        if (!hostnet_ip_shares_prefix(&ip, &a->ip, a->prefix_len))
+            continue;
+        if (is_lan(h, a->link))
+            return REACH_LAN;
+        if (hostnet_is_tunnel(h, a->link))
+            reach = REACH_TUNNEL;
+        else
+            reach = REACH_CONNECTED;
+    }
+    /* A tunnel may carry all traffic, but a global address remains reachable without it. */
+    if (reach != REACH_ROUTED || !is_private(&ip))
+        return reach;
+    struct hostnet_ip source_ip = hostnet_source_towards(&ip, server->port);
+    const struct hostnet_address *source = hostnet_find_address(h, &source_ip);
+    if (source != NULL && hostnet_is_tunnel(h, source->link))
+        return REACH_TUNNEL;
+    return REACH_ROUTED;
+}
+
+static bool is_loopback(const struct forward_server *server)
+{
+    if (server->is_v6)
+        return memcmp(server->address, &in6addr_loopback, sizeof(in6addr_loopback)) == 0;
+    return server->address[0] == LOOPBACK_NET;
+}
+
+bool upstream_is_closed_here(const struct hostnet *h, const struct forward_server *server)
+{
+    if (!is_loopback(server) && !hostnet_has_address(h, server->is_v6, server->address))
+        return false;
+    int fd = forward_server_connect(server, SOCK_DGRAM);
+    if (fd < 0) /* These errors mean that IPv6 is disabled. */
+        return errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL || errno == ENETUNREACH;
+    static const char query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1"; /* localhost IN A, without RD */
+    /* Within one host, the ICMP error arrives before send returns. */
+    (void)send(fd, query, sizeof(query) - 1, 0);
+    char byte;
+    bool is_closed = recv(fd, &byte, sizeof(byte), 0) < 0 && errno == ECONNREFUSED;
+    close(fd);
+    return is_closed;
+}

@@ -1,0 +1,675 @@
+/* Sends and retries upstream queries, and matches their responses.
+ *
+ * A query goes to the best upstream, and after that upstream's retransmission timeout to the next. Each round over the
+ * upstreams doubles the timeout, until `tries` attempts are used or the deadline passes. SERVFAIL, REFUSED, FORMERR and
+ * NOTIMP cause an immediate retry on the next upstream, if any; the last response is relayed.
+ *
+ * On an ordered route, the first upstream is preferred and the later ones are spares. A spare may not know internal
+ * names, so its negative response is held back while a preferred upstream can still respond.
+ *
+ * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
+ * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
+ * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
+#include "nameserver/forward/retry.h"
+
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "nameserver/forward/chain.h"
+#include "nameserver/forward/delegation.h"
+#include "nameserver/forward/inflight.h"
+#include "nameserver/forward/loop.h"
+#include "nameserver/forward/share.h"
+#include "nameserver/forward/upstream.h"
+
+#define UNMATCHED_MAX 16
+#define BUSY_MS       50   /* Retry delay while no TCP socket is free. */
+#define ORDERED_MS    1000 /* How long a preferred upstream may take before the next one is queried. */
+#define SPARE_MS      5000 /* How long the response of a spare is cached. */
+#define ID_ATTEMPTS   16   /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
+
+static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id)
+{
+    return hash_mix(f->key ^ ((uint64_t)sock << 16 | id), HASH_C1);
+}
+
+static struct forward_attempt *attempt_find(const struct forward *f, uint32_t sock, uint16_t id)
+{
+    for (struct map_node *n = map_first(&f->attempts, attempt_hash(f, sock, id)); n != NULL; n = map_next(n)) {
+        struct forward_attempt *attempt = CONTAINER_OF(n, struct forward_attempt, node);
+        if (attempt->sock == sock && attempt->id == id)
+            return attempt;
+    }
+    return NULL;
+}
+
+/* Marks an attempt as closed and unlinks it, so that no response matches it. Leaves its socket open. */
+static void attempt_remove(struct forward *f, struct forward_attempt *attempt)
+{
+    attempt->is_open = false;
+    map_remove(&f->attempts, &attempt->node);
+    list_remove(&attempt->link);
+}
+
+/* Ends an attempt, so that no response matches it. Its socket then tolerates duplicates of the response if
+ * `is_answered`, and otherwise one late response. Closes the socket if it has no other attempt, unless it is active and
+ * may receive a late response, which would show that the upstream is alive. */
+static void attempt_close(struct forward *f, struct forward_attempt *attempt, bool is_answered)
+{
+    struct forward_socket *socket = &f->sockets[attempt->sock];
+    attempt_remove(f, attempt);
+    if (is_answered) {
+        socket->recent_ids[socket->n_answered % FORWARD_RECENT_IDS] = attempt->id;
+        socket->n_answered++;
+    } else {
+        socket->n_late++;
+    }
+    bool awaits_late_response = socket->is_active && socket->n_late > 0;
+    if (list_is_empty(&socket->attempts) && !awaits_late_response)
+        forward_socket_retire(f, attempt->sock);
+}
+
+void forward_attempts_close(struct forward *f, struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open)
+            attempt_close(f, &inflight->attempts[i], false);
+    free(inflight->held);
+    inflight->held = NULL;
+}
+
+/* ── sending ── */
+
+/* Returns an unused attempt of the query, or NULL. */
+static struct forward_attempt *attempt_alloc(struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (!inflight->attempts[i].is_open)
+            return &inflight->attempts[i];
+    return NULL;
+}
+
+/* Returns the query as sent upstream. If the route has a remote_domain, the renamed query is built in `scratch`. */
+static const struct forward_query *query_sent(const struct forward_inflight *inflight, struct forward_query *scratch)
+{
+    const struct forward_route *route = inflight->route;
+    if (route == NULL || route->remote_domain.len == 0)
+        return &inflight->query;
+    if (!forward_query_rename(&inflight->query, route->domain.len, &route->remote_domain, scratch))
+        return &inflight->query;
+    return scratch;
+}
+
+/* Returns true if TCP socket `a` should be closed before `b`: its client has more sockets, or as many and `a` is
+ * older. */
+static bool is_better_victim(const struct forward *f, const struct forward_socket *a, const struct forward_socket *b)
+{
+    if (f->tcp_usage[a->bucket] != f->tcp_usage[b->bucket])
+        return f->tcp_usage[a->bucket] > f->tcp_usage[b->bucket];
+    return a->opened_ms < b->opened_ms;
+}
+
+/* Returns the shares of the query's first waiter, or NULL if it has none. */
+static const struct forward_shares *first_shares(const struct forward_inflight *inflight)
+{
+    if (list_is_empty(&inflight->waiters))
+        return NULL;
+    return &CONTAINER_OF(inflight->waiters.next, struct forward_waiter, link)->shares;
+}
+
+/* Closes the attempt on a random TCP socket if it belongs to a flood and `inflight` does not. This separates the
+ * programs that have one address. Returns true if it has closed one. */
+static bool displace_tcp_attempt(struct forward *f, const struct forward_inflight *inflight)
+{
+    size_t sock = FORWARD_TCP_FROM + forward_random(f) % (FORWARD_SOCKETS_MAX - FORWARD_TCP_FROM);
+    if (list_is_empty(&f->sockets[sock].attempts))
+        return false;
+    struct forward_attempt *attempt = CONTAINER_OF(f->sockets[sock].attempts.next, struct forward_attempt, link);
+    const struct forward_shares *theirs = first_shares(attempt->inflight);
+    const struct forward_shares *mine = first_shares(inflight);
+    if (theirs == NULL || mine == NULL || !forward_shares_outweigh(f, theirs, mine))
+        return false;
+    attempt_close(f, attempt, false);
+    return !f->sockets[sock].is_open;
+}
+
+/* Returns true if a TCP socket slot is free or has been freed. Unresponsive upstreams tie up sockets until the timeout,
+ * so if all are in use, this closes the oldest attempt of the client with the most sockets, provided that it has at
+ * least two more than the query's client, or else an attempt of a flood. */
+static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *inflight)
+{
+    const struct forward_socket *victim = NULL;
+    for (size_t i = FORWARD_TCP_FROM; i < FORWARD_SOCKETS_MAX; i++) {
+        const struct forward_socket *socket = &f->sockets[i];
+        if (!socket->is_open)
+            return true;
+        if (list_is_empty(&socket->attempts))
+            continue;
+        if (victim == NULL || is_better_victim(f, socket, victim))
+            victim = socket;
+    }
+    if (victim == NULL || f->tcp_usage[victim->bucket] <= f->tcp_usage[inflight->bucket] + 1)
+        return displace_tcp_attempt(f, inflight);
+    attempt_close(f, CONTAINER_OF(victim->attempts.next, struct forward_attempt, link), false);
+    return true;
+}
+
+/* Returns a random query ID that is almost certainly unused on the socket. */
+static uint16_t pick_id(const struct forward *f, uint16_t sock)
+{
+    uint16_t id = 0;
+    for (int i = 0; i < ID_ATTEMPTS; i++) {
+        id = (uint16_t)forward_random(f);
+        if (attempt_find(f, sock, id) == NULL)
+            break;
+    }
+    return id;
+}
+
+/* Records a new attempt in the statistics of its socket and upstream, and in its client's TCP quota. */
+static void count_attempt(struct forward *f, const struct forward_attempt *attempt)
+{
+    struct forward_socket *socket = &f->sockets[attempt->sock];
+    struct forward_upstream *upstream = &f->upstreams[attempt->server];
+    counter_add(&f->counters.sent, 1);
+    if (upstream->waiting_since_ms[socket->is_tcp] == 0)
+        upstream->waiting_since_ms[socket->is_tcp] = attempt->sent_ms;
+    if (socket->is_tcp) {
+        socket->bucket = attempt->inflight->bucket;
+        f->tcp_usage[socket->bucket]++;
+    } else {
+        upstream->sent_ms = attempt->sent_ms;
+    }
+}
+
+/* Sends the query to one upstream with a new random ID, and records the attempt. Returns false if the upstream is
+ * unreachable, no socket is available, or the query has too many open attempts. The upstream counts as queried in any
+ * case. */
+static bool send_attempt(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
+{
+    forward_server_queried(f, server, now_ms);
+    struct forward_attempt *attempt = attempt_alloc(inflight);
+    if (attempt == NULL || !forward_server_is_reachable(f, server, now_ms))
+        return false;
+    uint16_t sock = forward_socket_get(f, server, forward_inflight_uses_tcp(inflight), now_ms);
+    if (sock == FORWARD_NO_SOCKET)
+        return false;
+
+    uint16_t id = pick_id(f, sock);
+    *attempt = (struct forward_attempt){
+        .inflight = inflight, .sent_ms = now_ms, .sock = sock, .id = id, .server = server, .is_open = true};
+    map_insert(&f->attempts, &attempt->node, attempt_hash(f, sock, id));
+    list_push(&f->sockets[sock].attempts, &attempt->link);
+    count_attempt(f, attempt);
+
+    struct forward_query scratch;
+    const struct forward_query *query = query_sent(inflight, &scratch);
+    uint8_t bytes[FORWARD_QUERY_MAX];
+    forward_query_mix_case(query, inflight->seed, bytes);
+    wire_put16(bytes, id);
+    f->callbacks.send(f->callbacks.arg, sock, bytes, query->len);
+    return true;
+}
+
+/* Returns true if an open attempt is still within its retransmission timeout. */
+static bool has_unexpired_attempt(const struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open && !inflight->attempts[i].is_timed_out)
+            return true;
+    return false;
+}
+
+static bool has_open_attempt(const struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open)
+            return true;
+    return false;
+}
+
+/* Selects the upstream of the next attempt and marks it as tried. Begins a new round when all have been tried. */
+static uint8_t take_next_server(const struct forward *f, struct forward_inflight *inflight)
+{
+    if (inflight->untried == 0) {
+        inflight->untried = inflight->servers;
+        inflight->round++;
+    }
+    uint8_t server;
+    if (inflight->route->is_ordered)
+        server = forward_server_first(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+    else
+        server = forward_server_best(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+    inflight->untried &= ~forward_server_bit(server);
+    return server;
+}
+
+/* Returns the bit mask of all upstreams whose index is lower than `server`. */
+static uint32_t servers_before(uint8_t server)
+{
+    return forward_server_bit(server) - 1;
+}
+
+/* Returns the bit mask of the untried upstreams from `server` onwards if the route is ordered (its upstreams are tried
+ * in their configured order, and the later ones are spares). Returns 0 for other routes. */
+static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t server)
+{
+    if (!inflight->route->is_ordered)
+        return 0;
+    return inflight->untried & ~servers_before(server);
+}
+
+/* Duplicates the attempt at `server` to an idle upstream whose health is due for a recheck, if there is one. On an
+ * ordered route, the upstreams after `server` are spares that may not know the name, so they are excluded. */
+static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
+{
+    int due = forward_server_to_recheck(f, inflight->untried & ~spares_after(inflight, server), now_ms);
+    if (due >= 0)
+        (void)send_attempt(f, inflight, (uint8_t)due, now_ms);
+}
+
+/* Returns how long to wait for `server` before the next attempt: its retransmission timeout or, if an ordered route has
+ * later upstreams to try, a quarter of the query timeout up to ORDERED_MS. The time doubles with each round over the
+ * upstreams. */
+static uint64_t retry_delay_ms(const struct forward *f, const struct forward_inflight *inflight, uint8_t server)
+{
+    uint64_t delay_ms;
+    if (spares_after(inflight, server) != 0)
+        delay_ms = MIN(f->options.timeout_ms / 4, ORDERED_MS);
+    else
+        delay_ms = forward_server_rto_ms(f, server);
+    return delay_ms << inflight->round;
+}
+
+/* Tries upstreams until an attempt is sent or none is left. Returns when the query's timer should fire: at the next
+ * retry, soon if no TCP socket is free, or when the query fails. A first attempt may also be duplicated to check an
+ * idle upstream. */
+static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    bool has_open = has_open_attempt(inflight);
+    while (inflight->servers != 0 && inflight->n_attempts < f->options.tries) {
+        if (forward_inflight_uses_tcp(inflight)) {
+            bool has_socket = reserve_tcp_socket(f, inflight);
+            if (!has_socket)
+                return now_ms + BUSY_MS;
+        }
+        uint8_t server = take_next_server(f, inflight);
+        inflight->n_attempts++;
+        if (!send_attempt(f, inflight, server, now_ms))
+            continue;
+        if (inflight->n_attempts == 1)
+            recheck_idle_server(f, inflight, server, now_ms);
+        return now_ms + retry_delay_ms(f, inflight, server);
+    }
+    /* Wait for the earlier attempts. Without any, fail at once. */
+    return has_open ? inflight->deadline_ms : now_ms;
+}
+
+void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    uint64_t next_ms = send_next_attempt(f, inflight, now_ms);
+    wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
+}
+
+/* Caches the response to a query, unless a flush has happened since it began. A spare's response expires soon. */
+static void cache_response(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
+                           size_t len, bool is_spare, uint64_t now_ms)
+{
+    if (forward_inflight_is_flushed(f, inflight))
+        return;
+    bool is_partial = forward_chain_is_partial(f, &inflight->query, packet, len);
+    forward_cache_put(f->cache, &inflight->query, packet, len, is_partial, now_ms);
+    if (is_spare)
+        forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+}
+
+/* Ends a query with the negative response that a spare (a later upstream of an ordered route) has sent, and caches it
+ * briefly. If a preferred upstream has not responded to a coalesced query, probes for a forwarding loop. */
+static void complete_with_held(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    uint32_t servers = inflight->servers; /* forward_complete releases the query and its held response. */
+    bool needs_probe = inflight->is_coalesced && has_open_attempt(inflight);
+    counter_add(&f->counters.answered, 1);
+    cache_response(f, inflight, inflight->held, inflight->held_len, true, now_ms);
+    memcpy(f->scratch, inflight->held, inflight->held_len);
+    forward_complete(f, inflight, f->scratch, inflight->held_len, now_ms);
+    if (needs_probe)
+        forward_loop_probe(f, servers, now_ms);
+}
+
+/* Ends a query whose remaining upstreams have failed. The waiters get a stale cached response if there is one, else the
+ * negative response that was held back from a spare upstream, and else SERVFAIL with `ede`. */
+static void give_up(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
+{
+    if (inflight->held == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
+        forward_fail(f, inflight, ede, now_ms);
+    else
+        complete_with_held(f, inflight, now_ms);
+}
+
+/* Marks the attempts whose retransmission timeout has passed, and charges each to its upstream once. */
+static void mark_timed_out(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        struct forward_attempt *attempt = &inflight->attempts[i];
+        if (!attempt->is_open || attempt->is_timed_out)
+            continue;
+        if (now_ms - attempt->sent_ms < forward_server_rto_ms(f, attempt->server))
+            continue;
+        attempt->is_timed_out = true;
+        if (f->sockets[attempt->sock].is_tcp)
+            f->upstreams[attempt->server].tcp_timeouts++;
+        else
+            forward_server_timed_out(f, attempt->server, attempt->sent_ms, now_ms);
+        counter_add(&f->counters.timeouts, 1);
+    }
+}
+
+/* Probes the upstreams of a slow or failing query for a forwarding loop, if its route has a fallback. */
+static void suspect_loop(struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
+{
+    if (inflight->route != NULL && inflight->route->fallback != 0)
+        forward_loop_probe_replaceable(f, inflight->servers, now_ms);
+}
+
+void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    mark_timed_out(f, inflight, now_ms);
+    suspect_loop(f, inflight, now_ms);
+    bool has_open = has_open_attempt(inflight);
+    bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
+    bool has_failed = now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0;
+    if (!has_failed)
+        forward_attempt_next(f, inflight, now_ms);
+    else if (has_open)
+        give_up(f, inflight, EDE_NO_REACHABLE_AUTHORITY, now_ms);
+    else
+        give_up(f, inflight, EDE_NETWORK_ERROR, now_ms);
+}
+
+/* ── responses ── */
+
+/* Closes a socket on which spoofing is suspected and resends its queries over TCP. */
+static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
+{
+    struct forward_socket *socket = &f->sockets[sock];
+    struct list attempts;
+    counter_add(&f->counters.spoofing_suspected, 1);
+    forward_socket_deactivate(f, sock);
+    list_init(&attempts);
+    list_splice(&attempts, &socket->attempts);
+    while (!list_is_empty(&attempts)) {
+        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+        struct forward_inflight *inflight = attempt->inflight;
+        uint8_t server = attempt->server;
+        attempt_remove(f, attempt);
+        inflight->force_tcp = true;
+        bool is_sent = send_attempt(f, inflight, server, now_ms);
+        if (!is_sent && !has_open_attempt(inflight))
+            forward_attempt_next(f, inflight, now_ms);
+    }
+    forward_socket_retire(f, sock);
+}
+
+/* Returns true if the packet has the ID of a recent response on this socket. Some networks duplicate packets, and
+ * ignoring such an ID is safe, because it is a wasted guess for a spoofer. */
+static bool is_duplicate(const struct forward_socket *socket, const uint8_t *packet, size_t len)
+{
+    if (len < DNS_HEADER_LEN)
+        return false;
+    for (size_t i = 0; i < FORWARD_RECENT_IDS; i++)
+        if (socket->recent_ids[i] == wire_get16(packet))
+            return true;
+    return false;
+}
+
+/* Handles a packet that matches no open attempt: a duplicate, a late response, or else a possible forgery. A late
+ * response shows that the upstream is alive. After UNMATCHED_MAX possible forgeries, the socket is closed and its
+ * queries move to TCP. */
+static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *packet, size_t len, uint64_t now_ms)
+{
+    struct forward_socket *socket = &f->sockets[sock];
+    counter_add(&f->counters.unmatched_responses, 1);
+    if (is_duplicate(socket, packet, len))
+        return;
+    if (socket->n_late > 0) {
+        socket->n_late--;
+        forward_server_late_response(f, socket->server, now_ms);
+        return;
+    }
+    socket->n_unmatched++;
+    if (socket->n_unmatched >= UNMATCHED_MAX)
+        handle_spoofing(f, sock, now_ms);
+}
+
+/* Translates the names of a response from the route's remote_domain. Returns the length, or 0 if the response is
+ * malformed. The result is in f->scratch. */
+static size_t rename_response(struct forward *f, const struct forward_inflight *inflight, const uint8_t *packet,
+                              size_t len)
+{
+    const struct forward_renaming rule = {.from = &inflight->route->remote_domain,
+                                          .to = &inflight->route->domain,
+                                          .ttl_max_s = UINT32_MAX,
+                                          .is_tcp = forward_inflight_uses_tcp(inflight)};
+    return forward_rename(&rule, packet, len, f->scratch, forward_inflight_limit(inflight));
+}
+
+/* Prepares a response for the cache and the clients: translates its names if the route has a remote_domain, limits its
+ * TTLs, and removes the records that the server may not send. Returns `packet` or f->scratch, and updates `*len`, which
+ * becomes 0 if the response is unusable. */
+static uint8_t *sanitize_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
+                                  size_t *len)
+{
+    if (inflight->route->remote_domain.len != 0) {
+        *len = rename_response(f, inflight, packet, *len);
+        if (*len == 0)
+            return packet;
+        packet = f->scratch;
+    }
+    forward_cap_ttls(packet, *len, inflight->query.end);
+    if (inflight->route == &f->zone_route)
+        return forward_zone_filter(f, inflight, packet, len);
+    return forward_filter_local(f, inflight, packet, len);
+}
+
+/* Returns the sanitized response, in `packet` or f->scratch, and updates `*len`. An unusable one becomes SERVFAIL. If
+ * it is truncated, and so may end anywhere, it only loses its records. */
+static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
+                                 size_t *len)
+{
+    bool is_truncated = forward_is_truncated(packet);
+    packet = sanitize_response(f, inflight, packet, len);
+    if (*len > 0)
+        return packet;
+    if (is_truncated)
+        *len = forward_write_truncated(&inflight->query, f->scratch);
+    else
+        *len = forward_write_error(&inflight->query, DNS_SERVFAIL, FORWARD_NO_EDE, f->scratch);
+    return f->scratch;
+}
+
+/* Returns true if the route is ordered, and an upstream that is listed before `server` can still respond to the query:
+ * it is untried or has an open attempt, and has not been down for long. */
+static bool awaits_preferred(const struct forward *f, const struct forward_inflight *inflight, uint8_t server,
+                             uint64_t now_ms)
+{
+    if (!inflight->route->is_ordered)
+        return false;
+    uint32_t pending = inflight->untried;
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open)
+            pending |= forward_server_bit(inflight->attempts[i].server);
+    for (uint8_t i = 0; i < server; i++) {
+        bool is_pending = (pending & forward_server_bit(i)) != 0;
+        if (is_pending && !forward_server_is_long_down(f, i, forward_inflight_uses_tcp(inflight), now_ms))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true for a response that is not truncated, and is NXDOMAIN or has no records. */
+static bool is_negative(const uint8_t *packet, size_t len)
+{
+    if (forward_is_truncated(packet))
+        return false;
+    return dns_rcode(packet) == DNS_NXDOMAIN || !forward_has_records(packet, len);
+}
+
+/* Keeps a copy of the negative response of upstream `spare` as a last resort, and continues the query with only the
+ * upstreams that are listed before it. Returns false if out of memory. */
+static bool hold_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
+                          size_t len, uint64_t now_ms)
+{
+    uint8_t *held = realloc(inflight->held, len);
+    if (held == NULL)
+        return false;
+    memcpy(held, packet, len);
+    inflight->held = held;
+    inflight->held_len = (uint16_t)len;
+    inflight->servers &= servers_before(spare);
+    inflight->untried &= inflight->servers;
+    forward_attempt_next(f, inflight, now_ms);
+    return true;
+}
+
+/* Records, for each attempt that is still open, that another upstream was faster. */
+static void end_race(struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open)
+            forward_server_lost_race(f, &inflight->attempts[i], now_ms);
+}
+
+/* Blames the upstreams that have timed out on a query to which another one has a usable response. */
+static void blame_silent_servers(struct forward *f, const struct forward_inflight *inflight)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        const struct forward_attempt *attempt = &inflight->attempts[i];
+        if (attempt->is_open && attempt->is_timed_out)
+            f->upstreams[attempt->server].is_at_fault = true;
+    }
+}
+
+/* Ends the query with a usable response from `server`, and caches it. A spare (a later upstream of an ordered route)
+ * may not know internal names, so its response is cached only briefly, and a negative one is held back while an earlier
+ * upstream can still respond. */
+static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
+                          size_t len, uint64_t now_ms)
+{
+    forward_loop_mark_usable(f, &inflight->query, server);
+    blame_silent_servers(f, inflight);
+    if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
+        if (hold_response(f, inflight, server, packet, len, now_ms))
+            return;
+    }
+    end_race(f, inflight, now_ms);
+    counter_add(&f->counters.answered, 1);
+    bool is_spare = inflight->route->is_ordered && server != __builtin_ctz(inflight->servers);
+    cache_response(f, inflight, packet, len, is_spare, now_ms);
+    forward_complete(f, inflight, packet, len, now_ms);
+}
+
+/* Handles an error response, such as SERVFAIL, from `server`. Waits for another attempt or retries if it can. Otherwise
+ * ends the query with a stale or held response, or else relays the error, which is cached as a failure if it has no
+ * answer records. */
+static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
+                         size_t len, uint64_t now_ms)
+{
+    suspect_loop(f, inflight, now_ms);
+    if (has_unexpired_attempt(inflight))
+        return;
+    bool can_retry = inflight->untried != 0 && inflight->n_attempts < f->options.tries;
+    if (can_retry || awaits_preferred(f, inflight, server, now_ms)) {
+        forward_attempt_next(f, inflight, now_ms);
+        return;
+    }
+    end_race(f, inflight, now_ms);
+    if (inflight->held != NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
+        give_up(f, inflight, FORWARD_NO_EDE, now_ms);
+        return;
+    }
+    counter_add(&f->counters.answered, 1);
+    bool follows_cname = dns_answer_count(packet) > 0; /* Such an error may concern only a local target. */
+    if (!follows_cname && !forward_inflight_is_flushed(f, inflight))
+        forward_cache_failed(f->cache, &inflight->query, dns_rcode(packet), now_ms);
+    forward_complete(f, inflight, packet, len, now_ms);
+}
+
+/* Returns the open attempt to which the packet responds, or NULL. The socket, the ID and the question must match,
+ * except that an error response may lack the question. */
+static struct forward_attempt *match_attempt(const struct forward *f, uint32_t sock, const uint8_t *packet, size_t len)
+{
+    if (len < DNS_HEADER_LEN)
+        return NULL;
+    struct forward_attempt *attempt = attempt_find(f, sock, wire_get16(packet));
+    if (attempt == NULL)
+        return NULL;
+    if (forward_is_bare_error(packet, len))
+        return attempt;
+    struct forward_query scratch;
+    const struct forward_query *sent = query_sent(attempt->inflight, &scratch);
+    return forward_match_response(sent, attempt->inflight->seed, packet, len) ? attempt : NULL;
+}
+
+void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms)
+{
+    struct forward_attempt *attempt = match_attempt(f, sock, packet, len);
+    if (attempt == NULL) {
+        handle_unmatched(f, sock, packet, len, now_ms);
+        return;
+    }
+    struct forward_inflight *inflight = attempt->inflight;
+    uint8_t server = attempt->server;
+    if (forward_is_bare_error(packet, len)) { /* Clients need the question. */
+        len = forward_write_error(&inflight->query, dns_rcode(packet), FORWARD_NO_EDE, f->scratch);
+        packet = f->scratch;
+    } else {
+        dns_set_flags(packet, DNS_RA);
+        packet = rewrite_response(f, inflight, packet, &len);
+    }
+    bool is_error = forward_is_server_error(dns_rcode(packet));
+    forward_server_responded(f, attempt, is_error ? dns_rcode(packet) : 0, now_ms);
+    attempt_close(f, attempt, true);
+    if (is_error)
+        handle_error(f, inflight, server, packet, len, now_ms);
+    else
+        handle_usable(f, inflight, server, packet, len, now_ms);
+}
+
+/* Returns true if the list of attempts is not empty, and all of them are loop probes. */
+static bool are_all_probes(const struct forward *f, const struct list *attempts)
+{
+    LIST_FOR_EACH (const struct forward_attempt, attempt, attempts, link)
+        if (attempt->inflight->route != &f->probe_route)
+            return false;
+    return !list_is_empty(attempts);
+}
+
+void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
+{
+    struct forward_socket *socket = &f->sockets[sock];
+    struct list attempts;
+    forward_socket_deactivate(f, sock);
+    list_init(&attempts);
+    list_splice(&attempts, &socket->attempts);
+    if (!socket->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
+        /* A VPN's resolver is often probed just before it starts. That must not make it miss the first client. */
+        if (!are_all_probes(f, &attempts))
+            f->upstreams[socket->server].unreachable_ms = now_ms;
+        if (!list_is_empty(&attempts)) {
+            forward_server_timed_out(f, socket->server, now_ms, now_ms);
+            f->upstreams[socket->server].is_at_fault = true;
+        }
+    }
+    while (!list_is_empty(&attempts)) {
+        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+        counter_add(&f->counters.unreachable, 1);
+        attempt_remove(f, attempt);
+        if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
+            attempt->inflight->force_tcp = false;
+        if (!has_unexpired_attempt(attempt->inflight))
+            forward_attempt_next(f, attempt->inflight, now_ms);
+    }
+    forward_socket_retire(f, sock);
+}

@@ -1,0 +1,440 @@
+/* Keeps one target per distinct host name and token, with its instances and with the inputs that its addresses came
+ * from. Tokens do not share a target, because its lookups would wait in the queue of the first.
+ *
+ *     instance ──► target ──► inputs: services, external names, the zones
+ *
+ * A change of an input may affect 100,000 targets, and a target as many instances. Both steps therefore only move a
+ * whole list to a queue, from which the core takes as much per event loop iteration as it has time for.
+ *
+ * After an allocation failure, a target stays queued, and host_instances_resync creates the missing entries. */
+#include "nameserver/hostnames/instances.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/map.h"
+#include "nameserver/publish/resolve.h"
+
+#define SERVICE_LISTS  1024  /* Services share these lists by hash. A collision only causes a needless search. */
+#define COST_PER_BATCH 16384 /* In the unit of resolve_result.cost; about a millisecond. */
+
+/* Something that a target's addresses depend on. */
+struct input {
+    struct list link; /* In one of host_instances->by_service or in ->by_zones, and in ->changed after a change. */
+    struct target *target;
+    struct input *next;
+    struct host_subscriber subscriber; /* Subscribed if the input is an external name. */
+};
+
+struct target {
+    struct map_node node; /* In host_instances->targets, keyed by the name and the token. */
+    uint64_t token_hash;
+    struct host_instances *owner;
+    struct input zones;            /* The input that every target has. */
+    struct input *inputs;          /* The others; owned. */
+    struct list current, outdated; /* Its instances, by whether the registry has received `addresses`. */
+    struct list pending;           /* In host_instances->pending while `outdated` is not empty. */
+    struct address_set *addresses; /* A reference, or NULL. */
+    const char *reason, *limit;    /* See struct resolve_result. */
+    char name[];                   /* In lower case. */
+};
+
+struct host_instance {
+    struct map_node node; /* In host_instances->instances, keyed by the instance pointer. */
+    struct list link;     /* In target->current or ->outdated. */
+    struct target *target;
+    struct instance *instance;
+    struct instance_spec *spec; /* Counted reference to the spec that has the target's name. */
+};
+
+struct host_instances {
+    struct host_cache *hosts;
+    const struct publisher *publisher;
+    struct map instances, targets;
+    uint64_t key;
+    uint64_t zone_version; /* The publish_zone_version that the inputs in by_zones have seen. */
+    struct list changed;   /* Inputs whose targets must be resolved again. */
+    struct list pending;   /* Targets that have outdated instances. */
+    struct list by_zones, by_service[SERVICE_LISTS];
+};
+
+int host_instances_new(struct host_cache *hosts, const struct publisher *p, uint64_t key, struct host_instances **out)
+{
+    struct host_instances *r = calloc(1, sizeof(*r));
+    if (r == NULL)
+        return ERR_NOMEM;
+    if (map_init(&r->instances) != 0 || map_init(&r->targets) != 0) {
+        map_fini(&r->instances);
+        free(r);
+        return ERR_NOMEM;
+    }
+    r->hosts = hosts;
+    r->publisher = p;
+    r->key = key;
+    list_init(&r->changed);
+    list_init(&r->pending);
+    list_init(&r->by_zones);
+    for (size_t i = 0; i < SERVICE_LISTS; i++)
+        list_init(&r->by_service[i]);
+    *out = r;
+    return 0;
+}
+
+/* ── inputs ── */
+
+/* Returns the list of the inputs that stand for the service with this normalised name. */
+static struct list *list_of_service(struct host_instances *r, const char *service)
+{
+    return &r->by_service[hash_bytes(service, strlen(service), r->key) % SERVICE_LISTS];
+}
+
+/* Frees a chain of inputs. */
+static void free_inputs(struct host_instances *r, struct input *input)
+{
+    while (input != NULL) {
+        struct input *next = input->next;
+        host_cache_unsubscribe(r->hosts, &input->subscriber);
+        list_remove(&input->link);
+        free(input);
+        input = next;
+    }
+}
+
+/* Gives the target a new input, which is not in any list yet. Returns NULL if out of memory. */
+static struct input *add_input(struct target *target)
+{
+    struct input *input = calloc(1, sizeof(*input));
+    if (input == NULL)
+        return NULL;
+    list_init(&input->link);
+    input->target = target;
+    input->next = target->inputs;
+    target->inputs = input;
+    return input;
+}
+
+/* Called when an external name has a new result. Queues the input, unless it is queued. */
+static void on_update(struct host_subscriber *sub)
+{
+    struct input *input = CONTAINER_OF(sub, struct input, subscriber);
+    if (list_is_empty(&input->link))
+        list_push(&input->target->owner->changed, &input->link);
+}
+
+/* ── resolving ── */
+
+struct resolution { /* The argument of the resolve_callbacks. */
+    struct target *target;
+    uint64_t now_ms;
+};
+
+static int on_service(void *arg, const char *service)
+{
+    struct target *target = ((struct resolution *)arg)->target;
+    struct input *input = add_input(target);
+    if (input == NULL)
+        return ERR_NOMEM;
+    list_push(list_of_service(target->owner, service), &input->link);
+    return 0;
+}
+
+/* Returns one of the target's instances. It always has one. */
+static const struct host_instance *any_instance(const struct target *target)
+{
+    if (list_is_empty(&target->current))
+        return CONTAINER_OF(target->outdated.next, struct host_instance, link);
+    return CONTAINER_OF(target->current.next, struct host_instance, link);
+}
+
+static int on_external(void *arg, const char *name, const struct host_addresses **out)
+{
+    const struct resolution *resolution = arg;
+    struct target *target = resolution->target;
+    struct input *input = add_input(target);
+    if (input == NULL)
+        return ERR_NOMEM;
+    const struct host_instance *entry = any_instance(target);
+    input->subscriber = (struct host_subscriber){
+        .on_update = on_update, .token = spec_token(entry->spec), .service = entry->instance->service->name};
+    int rc = host_cache_subscribe(target->owner->hosts, name, resolution->now_ms, &input->subscriber);
+    if (rc != 0)
+        return rc;
+    *out = host_cache_addresses(&input->subscriber);
+    return 0;
+}
+
+static const struct dns_name *local_name_of(void *arg, const char *name)
+{
+    const struct resolution *resolution = arg;
+    return host_cache_local_name(resolution->target->owner->hosts, name);
+}
+
+/* Puts the target at the end of the pending queue if it has outdated instances, and otherwise takes it off. */
+static void requeue(struct target *target)
+{
+    list_remove(&target->pending);
+    if (!list_is_empty(&target->outdated))
+        list_push(&target->owner->pending, &target->pending);
+}
+
+/* Resolves the target's name and replaces its inputs. Adds the work to *cost. On ERR_NOMEM it is queued again. */
+static int resolve_target(struct host_instances *r, struct target *target, uint64_t now_ms, size_t *cost)
+{
+    struct resolution resolution = {.target = target, .now_ms = now_ms};
+    const struct resolve_callbacks callbacks = {
+        .on_service = on_service, .on_external = on_external, .local_name_of = local_name_of, .arg = &resolution};
+    struct resolve_result result;
+    struct input *old = target->inputs; /* Freed last, so that the cache keeps the external names. */
+    target->inputs = NULL;
+    int rc = publish_resolve(r->publisher, target->name, &callbacks, &result);
+    free_inputs(r, old);
+    list_remove(&target->zones.link);
+    if (rc != 0) {
+        list_push(&r->changed, &target->zones.link);
+        return rc;
+    }
+    list_push(&r->by_zones, &target->zones.link);
+    *cost += result.cost;
+    target->reason = result.reason;
+    target->limit = result.limit;
+    if (address_set_is_equal(target->addresses, result.addresses)) {
+        address_set_unref(result.addresses);
+        return 0;
+    }
+    address_set_unref(target->addresses);
+    target->addresses = result.addresses;
+    list_splice(&target->outdated, &target->current);
+    if (list_is_empty(&target->pending))
+        requeue(target);
+    return 0;
+}
+
+static bool have_zones_changed(const struct host_instances *r)
+{
+    return r->zone_version != publish_zone_version(r->publisher);
+}
+
+int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
+{
+    if (have_zones_changed(r))
+        list_splice(&r->changed, &r->by_zones);
+    r->zone_version = publish_zone_version(r->publisher);
+    size_t cost = 0;
+    while (!list_is_empty(&r->changed) && cost < COST_PER_BATCH) {
+        const struct input *input = CONTAINER_OF(r->changed.next, struct input, link);
+        int rc = resolve_target(r, input->target, now_ms, &cost);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+bool host_instances_has_work(const struct host_instances *r)
+{
+    if (r->targets.len == 0)
+        return false;
+    return !list_is_empty(&r->changed) || !list_is_empty(&r->pending) || have_zones_changed(r);
+}
+
+/* ── targets ── */
+
+static uint64_t hash_token(const struct host_instances *r, const struct instance_spec *spec)
+{
+    const char *token = spec_token(spec);
+    if (token == NULL)
+        return r->key;
+    return hash_bytes(token, strlen(token), r->key);
+}
+
+/* Finds the target of a spec, or creates it and queues it to be resolved. Returns NULL if out of memory. */
+static struct target *get_target(struct host_instances *r, const struct instance_spec *spec)
+{
+    const char *host = spec->more->host;
+    uint64_t token_hash = hash_token(r, spec);
+    char name[HOST_NAME_LEN_MAX + 1];
+    size_t len = strlen(host);
+    for (size_t i = 0; i <= len; i++)
+        name[i] = (char)tolower((unsigned char)host[i]);
+    uint64_t hash = hash_bytes(name, len, token_hash);
+    MAP_FOR_EACH_HASH (struct target, known, &r->targets, node, hash)
+        if (known->token_hash == token_hash && strcmp(known->name, name) == 0)
+            return known;
+
+    struct target *target = calloc(1, sizeof(*target) + len + 1);
+    if (target == NULL)
+        return NULL;
+    memcpy(target->name, name, len + 1);
+    target->token_hash = token_hash;
+    target->owner = r;
+    target->zones.target = target;
+    list_init(&target->current);
+    list_init(&target->outdated);
+    list_init(&target->pending);
+    list_push(&r->changed, &target->zones.link);
+    map_insert(&r->targets, &target->node, hash);
+    return target;
+}
+
+/* Updates the queue after the target has lost an instance, and frees the target if that was its last. */
+static void release_target(struct host_instances *r, struct target *target)
+{
+    if (!list_is_empty(&target->outdated))
+        return;
+    list_remove(&target->pending);
+    if (!list_is_empty(&target->current))
+        return;
+    free_inputs(r, target->inputs);
+    list_remove(&target->zones.link);
+    map_remove(&r->targets, &target->node);
+    address_set_unref(target->addresses);
+    free(target);
+}
+
+/* ── instances ── */
+
+static uint64_t hash_of(const struct instance *i)
+{
+    return hash_mix((uint64_t)(uintptr_t)i, HASH_C1);
+}
+
+static struct host_instance *find(const struct host_instances *r, const struct instance *i)
+{
+    if (r->instances.len == 0) /* Most registries have no host names. */
+        return NULL;
+    MAP_FOR_EACH_HASH (struct host_instance, entry, &r->instances, node, hash_of(i))
+        if (entry->instance == i)
+            return entry;
+    return NULL;
+}
+
+static void remove_entry(struct host_instances *r, struct host_instance *entry)
+{
+    list_remove(&entry->link);
+    release_target(r, entry->target);
+    map_remove(&r->instances, &entry->node);
+    spec_unref(entry->spec);
+    free(entry);
+}
+
+void host_instances_free(struct host_instances *r)
+{
+    if (r == NULL)
+        return;
+    MAP_FOR_EACH_SAFE (struct host_instance, entry, &r->instances, node)
+        remove_entry(r, entry);
+    map_fini(&r->instances);
+    map_fini(&r->targets);
+    free(r);
+}
+
+/* Adds the instance to the target of its host name, and queues it for the registry. Returns 0 or ERR_NOMEM. */
+static int add_entry(struct host_instances *r, struct instance *i)
+{
+    struct host_instance *entry = calloc(1, sizeof(*entry));
+    if (entry == NULL)
+        return ERR_NOMEM;
+    struct target *target = get_target(r, i->spec);
+    if (target == NULL) {
+        free(entry);
+        return ERR_NOMEM;
+    }
+    entry->target = target;
+    entry->instance = i;
+    entry->spec = spec_ref(i->spec);
+    map_insert(&r->instances, &entry->node, hash_of(i));
+    list_push(&target->outdated, &entry->link);
+    if (list_is_empty(&target->pending))
+        requeue(target);
+    return 0;
+}
+
+/* Creates, updates or removes the entry to match the instance's current spec. */
+static int sync_instance(struct host_instances *r, struct instance *i, bool is_removed)
+{
+    bool has_host = !is_removed && i->spec != NULL && i->spec->has_host;
+    struct host_instance *entry = find(r, i);
+    if (entry != NULL) {
+        bool is_same_host = has_host && strcmp(i->spec->more->host, entry->spec->more->host) == 0;
+        if (is_same_host) {
+            spec_unref(entry->spec);
+            entry->spec = spec_ref(i->spec);
+            return 0;
+        }
+        remove_entry(r, entry);
+    }
+    if (!has_host)
+        return 0;
+    return add_entry(r, i);
+}
+
+int host_instances_effect(struct host_instances *r, const struct effect *effect)
+{
+    if (effect->type != EFFECT_CHANGE)
+        return 0;
+    if (r->targets.len > 0)
+        list_splice(&r->changed, list_of_service(r, effect->u.change.service->folded));
+    if (effect->u.change.instance == NULL)
+        return 0;
+    return sync_instance(r, effect->u.change.instance, effect->u.change.is_removed);
+}
+
+int host_instances_resync(struct host_instances *r, const struct registry *registry)
+{
+    int rc = 0;
+    for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
+        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+            if (sync_instance(r, instance, false) != 0)
+                rc = ERR_NOMEM;
+    return rc;
+}
+
+bool host_instances_peek(const struct host_instances *r, struct event *ev)
+{
+    if (list_is_empty(&r->pending))
+        return false;
+    const struct target *target = CONTAINER_OF(r->pending.next, struct target, pending);
+    const struct host_instance *entry = CONTAINER_OF(target->outdated.next, struct host_instance, link);
+    *ev = (struct event){.type = EVENT_RESOLVED,
+                         .service = entry->instance->service->name,
+                         .id = entry->spec->id,
+                         .u.resolved = target->addresses};
+    return true;
+}
+
+void host_instances_pop(struct host_instances *r)
+{
+    struct target *target = CONTAINER_OF(r->pending.next, struct target, pending);
+    struct list *entry = target->outdated.next;
+    list_remove(entry);
+    list_push(&target->current, entry);
+    requeue(target); /* Targets take turns, so that one with many instances does not delay the others. */
+}
+
+const char *host_instances_error(const struct host_instances *r, const struct instance *i)
+{
+    if (r == NULL)
+        return NULL;
+    const struct host_instance *entry = find(r, i);
+    if (entry == NULL)
+        return NULL;
+    for (const struct input *input = entry->target->inputs; input != NULL; input = input->next) {
+        if (input->subscriber.host == NULL)
+            continue;
+        const char *reason = host_cache_error(&input->subscriber);
+        if (reason[0] != '\0')
+            return reason;
+    }
+    return entry->target->reason;
+}
+
+const char *host_instances_limit(const struct host_instances *r, const struct instance *i)
+{
+    if (r == NULL)
+        return NULL;
+    const struct host_instance *entry = find(r, i);
+    if (entry == NULL || entry->target->addresses == NULL)
+        return NULL;
+    return entry->target->limit;
+}

@@ -1,0 +1,247 @@
+/* Applies the configuration. A reload takes the cheapest of three paths:
+ *
+ * - If the inputs of the snapshot are unchanged (reload_key.c), it stays.
+ * - If the domains are unchanged, a new snapshot gets new static names and shares the nodes of the registered names.
+ * - Otherwise the nodes of all registered names are created again.
+ *
+ * A new snapshot is complete before it is swapped in, and is discarded if memory runs out. */
+#include "nameserver/publish/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "dns/reverse.h"
+
+/* Stores the two options that a reload may change in a snapshot that workers are reading. */
+static void set_options(struct snapshot *snap, const struct answer_options *options)
+{
+    atomic_store_explicit(&snap->is_ra_always, options->is_ra_always, memory_order_relaxed);
+    atomic_store_explicit(&snap->has_chaos, options->has_chaos, memory_order_relaxed);
+}
+
+/* Adds the options and the static names to an empty snapshot. */
+static int fill_snapshot(struct publisher *p, const struct publish_options *o, struct snapshot *snap)
+{
+    snap->stamp = rng_u64(&p->rng);
+    snap->version = o->answer.version;
+    snap->server_id = o->answer.server_id;
+    snap->ttl_floor_s = publish_ttl_floor_s(o);
+    snap->has_failover = o->has_failover;
+    set_options(snap, &o->answer);
+    for (size_t i = 0; i < o->n_domains; i++) {
+        struct snapshot_domain *d = &snap->domains[i];
+        d->apex = o->domains[i].apex;
+        d->is_reverse = reverse_is_arpa(d->apex.wire, d->apex.len);
+        d->failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = d->apex.len};
+        memcpy(d->failover.clusters, o->failover, sizeof(o->failover));
+        dns_name_text(d->apex.wire, d->text);
+    }
+    for (size_t i = 0; i < o->n_clusters; i++)
+        snap->domains[o->n_domains + i].apex = o->clusters[i];
+    if (o->regions.n > 0) {
+        int rc = regions_new(&o->regions, &snap->regions);
+        if (rc != 0)
+            return rc;
+    }
+    const struct snapshot *old = publisher_snapshot(p);
+    if (old != NULL) {
+        int rc = table_reserve(&snap->table, &old->table);
+        if (rc != 0)
+            return rc;
+    }
+    return pub_static_build(p, snap, o);
+}
+
+/* ── registered names ── */
+
+static bool has_same_domains(const struct snapshot *a, const struct snapshot *b)
+{
+    if (a->n_domains != b->n_domains || a->n_clusters != b->n_clusters)
+        return false;
+    for (size_t d = 0; d < a->n_domains + a->n_clusters; d++)
+        if (!dns_name_is_equal(&a->domains[d].apex, &b->domains[d].apex))
+            return false;
+    return true;
+}
+
+struct sharing {
+    struct publisher *p;
+    struct snapshot *snap;
+    int rc;
+};
+
+/* Makes the next flush install the name's nodes again. */
+static void queue_reinstall(struct publisher *p, struct pub_name *n)
+{
+    n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    pub_name_mark_dirty(p, n);
+}
+
+/* Called for a static node. Makes the next flush install the nodes of the registered name with the same DNS name again,
+ * if there is one, because a static name may shadow a registered name or lie below it. */
+static void mark_overlapped(void *arg, struct answer_node *node)
+{
+    const struct sharing *s = arg;
+    struct dns_name name = {.len = node->len};
+    memcpy(name.wire, node->name, node->len);
+    for (const struct snapshot_domain *d = s->snap->domains; d < s->snap->domains + s->snap->n_domains; d++) {
+        if (!dns_name_is_under(&name, &d->apex))
+            continue;
+        struct pub_name *n = pub_name_at(s->p, d, &name);
+        if (n != NULL)
+            queue_reinstall(s->p, n);
+    }
+}
+
+/* Called for each node of the old snapshot. Inserts a registered node into the new one, keeping the first error in
+ * s->rc. For a static node, queues the registered name that it may have shadowed to be installed again. */
+static void share_node(void *arg, struct answer_node *node)
+{
+    struct sharing *s = arg;
+    if (node_is_static(node))
+        mark_overlapped(s, node);
+    else if (s->rc == 0)
+        s->rc = table_insert(&s->snap->table, node, &s->p->db->batch);
+}
+
+/* Adds the nodes of registered names from `old` to `snap`, and marks the names that the new zone files may affect. The
+ * static names are already in the table, so they come first in a lookup even before the flush. */
+static int share_nodes(struct publisher *p, const struct snapshot *old, struct snapshot *snap)
+{
+    struct sharing s = {.p = p, .snap = snap};
+    table_each(&snap->table, mark_overlapped, &s);
+    table_each(&old->table, share_node, &s);
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        if (old->domains[d].has_wildcards == snap->domains[d].has_wildcards)
+            continue;
+        MAP_FOR_EACH (struct pub_name, n, &p->names, node)
+            if (name_is_port(&n->shared) && (n->layout & LAYOUT_DENIED) != 0) /* See needs_aliases. */
+                queue_reinstall(p, n);
+    }
+    return s.rc;
+}
+
+/* Creates the table nodes of all registered names in a new snapshot. Returns 0 or ERR_NOMEM. */
+static int create_nodes(struct publisher *p, struct snapshot *snap)
+{
+    MAP_FOR_EACH (struct pub_name, n, &p->names, node)
+        if (pub_name_install(p, snap, n, n->layout) != 0)
+            return ERR_NOMEM;
+    return 0;
+}
+
+/* Makes the new snapshot's region map the current one, and queues all names to be published with it in the background.
+ * If the region numbers have changed, also discards the names' regional state. If the map equals the current one, the
+ * snapshot shares that instead and no name is queued. */
+static void switch_regions(struct publisher *p, struct snapshot *snap)
+{
+    if (regions_are_equal(p->regions, snap->regions)) {
+        regions_unref(snap->regions, &p->db->batch);
+        snap->regions = p->regions;
+        if (p->regions != NULL)
+            p->regions->refs++;
+        return;
+    }
+    bool is_renumbered = !regions_have_same_numbers(p->regions, snap->regions);
+    p->regions = snap->regions;
+    MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
+        if (is_renumbered)
+            pub_regions_reset(p, n);
+        n->has_old_regions = true;
+        pub_name_defer(p, n);
+    }
+}
+
+/* Publishes the dirty names into a snapshot that is not visible yet, because a name that the new zone files uncover
+ * must exist as soon as it is. The names stay dirty, and errors are left to the next flush. */
+static void prepare_names(struct publisher *p, struct snapshot *snap)
+{
+    if (pub_sync(p) != 0)
+        return;
+    LIST_FOR_EACH (struct pub_name, n, &p->dirty, dirty)
+        if (pub_name_prepare(p, snap, n) != 0)
+            return; /* The next flush retries. */
+}
+
+/* ── snapshots ── */
+
+/* Builds a snapshot and swaps it in. After an error, the old one remains in use. */
+static int replace_snapshot(struct publisher *p, const struct publish_options *o)
+{
+    struct snapshot *old = publisher_snapshot(p);
+    struct snapshot *snap;
+    int rc = snapshot_new(o->n_domains, o->n_clusters, &snap);
+    if (rc != 0)
+        return rc;
+    rc = fill_snapshot(p, o, snap);
+    if (rc != 0) {
+        snapshot_retire(p->db, snap, false);
+        return rc;
+    }
+    bool is_shared = old != NULL && has_same_domains(old, snap);
+    if (is_shared)
+        rc = share_nodes(p, old, snap);
+    else
+        rc = create_nodes(p, snap);
+    if (rc != 0) {
+        snapshot_retire(p->db, snap, is_shared);
+        return rc;
+    }
+    switch_regions(p, snap);
+    prepare_names(p, snap);
+    atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
+    p->own_subdomain = o->own_subdomain;
+    p->zone_version++;
+    if (old != NULL)
+        snapshot_retire(p->db, old, is_shared);
+    return 0;
+}
+
+/* Returns true if the current snapshot was built from the options that `key` serialises. */
+static bool is_current_key(const struct publisher *p, const struct buf *key)
+{
+    if (publisher_snapshot(p) == NULL || key->len != p->reload_key.len)
+        return false;
+    return memcmp(key->data, p->reload_key.data, key->len) == 0;
+}
+
+/* Replaces the snapshot if the options that it is built from have changed, and sets `*is_replaced` accordingly.
+ * Otherwise updates only its RA and CHAOS options. After an error, the old snapshot remains in use. */
+static int update_snapshot(struct publisher *p, const struct publish_options *o, bool *is_replaced)
+{
+    struct buf key;
+    buf_init(&key, 0);
+    pub_reload_key_write(&key, o);
+    *is_replaced = false;
+    int rc = 0;
+    if (key.failed) {
+        rc = ERR_NOMEM;
+    } else if (is_current_key(p, &key)) {
+        set_options(publisher_snapshot(p), &o->answer);
+    } else {
+        rc = replace_snapshot(p, o);
+        *is_replaced = rc == 0;
+    }
+    if (*is_replaced) {
+        buf_fini(&p->reload_key);
+        p->reload_key = key;
+    } else {
+        buf_fini(&key);
+    }
+    return rc;
+}
+
+int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms)
+{
+    bool is_replaced;
+    int rc = update_snapshot(p, o, &is_replaced);
+    if (rc == 0) {
+        if (p->now_ms == 0) /* There has been no flush yet. */
+            p->now_ms = now_ms;
+        if (pub_flush_names(p) != 0)
+            p->needs_sync = true; /* The next flush retries. */
+        pub_serial_configure(p, o->serial_clock, is_replaced);
+    }
+    rcu_flush(&p->db->rcu, &p->db->batch);
+    return rc;
+}

@@ -1,0 +1,469 @@
+/* Keeps the members in step with the registry's instances. A change of health rewrites only the instance's slots; a new
+ * spec, address or override makes a new member. Either costs one list edit per name of the instance.
+ *
+ * Each step can be repeated, which is how the next flush recovers from an allocation failure. A former member waits in
+ * p->unlinking until it has left every draft, and then in p->replaced until those are published. */
+#include "nameserver/publish/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+/* ── members ── */
+
+/* Returns when the instance's records expire without a renewal (lease clock). */
+static uint64_t expiry_of(const struct instance *i)
+{
+    if (i->state == STATE_LOST)
+        return instance_end_ms(i);
+    return i->deadline_ms;
+}
+
+/* Returns the weight of the instance's SRV record: its registered weight, or its warning weight in the warning state,
+ * raised to at least 1. A weight override takes precedence. */
+static uint16_t srv_weight_of(const struct instance *i)
+{
+    uint16_t weight = i->spec->weight;
+    if (i->state == STATE_WARNING) {
+        const char *text = spec_meta(i->spec, META_WARNING_WEIGHT);
+        if (text != NULL)
+            weight = (uint16_t)strtoul(text, NULL, 10);
+    }
+    if (weight == 0) /* The rotation schedule needs positive weights. */
+        weight = 1;
+    if (i->has_override)
+        return instance_overridden_weight(i, weight);
+    return weight;
+}
+
+/* Returns true if the instance's published member exists and still has its spec, order, priority and `extra` values.
+ * `extra` is NULL if the member should have none. */
+static bool has_current_member(const struct instance *i, const struct member_extra *extra)
+{
+    const struct member *m = i->publish;
+    if (m == NULL || m->spec != i->spec)
+        return false;
+    if (m->order != i->order || m->priority != instance_priority(i))
+        return false;
+    if (extra == NULL)
+        return !m->has_extra;
+    return m->has_extra && memcmp(m->extra, extra, sizeof(*extra)) == 0;
+}
+
+/* Returns the instance's member if that is up to date, otherwise a new one, or NULL if out of memory. */
+static struct member *member_for(const struct publisher *p, struct pub_name *head, struct instance *i)
+{
+    struct member_extra extra;
+    memset(&extra, 0, sizeof(extra)); /* It is compared with memcmp. */
+    extra.weight = instance_weight(i);
+    extra.srv_weight = srv_weight_of(i);
+    extra.is_weight_overridden = i->has_override && instance_overridden_weight(i, 0) != 0;
+    extra.addresses = registry_addresses(p->registry, i);
+    bool has_extra = extra.addresses != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;
+    if (has_current_member(i, has_extra ? &extra : NULL))
+        return i->publish;
+
+    size_t extra_size = has_extra ? sizeof(extra) : 0;
+    struct member *m = malloc(sizeof(*m) + extra_size);
+    if (m == NULL)
+        return NULL;
+    m->instance = i;
+    atomic_init(&m->expiry_ms, expiry_of(i));
+    m->spec = spec_ref(i->spec);
+    m->service = &head->shared;
+    m->order = i->order;
+    m->has_extra = has_extra;
+    m->priority = instance_priority(i);
+    memcpy(m->extra, &extra, extra_size);
+    address_set_ref(extra.addresses);
+    return m;
+}
+
+/* Called just before a retired member is freed. */
+static void release_member(struct retired *member)
+{
+    struct member *m = CONTAINER_OF(member, struct member, retired);
+    spec_unref(m->spec);
+    if (m->has_extra)
+        address_set_unref(m->extra->addresses);
+}
+
+void pub_member_retire(struct retire_batch *batch, struct member *m)
+{
+    retire_holder(batch, &m->retired, release_member);
+}
+
+/* Returns MEMBER_V4 and MEMBER_V6 for the families of all the member's addresses: default, resolved and regional. */
+static unsigned family_flags(const struct member *m)
+{
+    bool has_v4 = m->spec->has_v4;
+    bool has_v6 = m->spec->has_v6;
+    if (m->has_extra && m->extra->addresses != NULL) {
+        has_v4 |= m->extra->addresses->n_v4 > 0;
+        has_v6 |= m->extra->addresses->n_v6 > 0;
+    }
+    const struct spec_extra *regional = spec_extra(m->spec);
+    for (size_t k = 0; k < regional->n_addresses; k++) {
+        has_v4 |= regional->addresses[k].has_v4;
+        has_v6 |= regional->addresses[k].has_v6;
+    }
+    unsigned flags = 0;
+    if (has_v4)
+        flags |= MEMBER_V4;
+    if (has_v6)
+        flags |= MEMBER_V6;
+    return flags;
+}
+
+/* Returns the member_flag bits for the instance's health. MEMBER_EXPECTED means healthy now or earlier, and
+ * MEMBER_OTHER neither healthy nor failed. */
+static unsigned health_flags(const struct instance *i)
+{
+    unsigned flags = MEMBER_OTHER;
+    if (instance_is_healthy(i))
+        flags = MEMBER_HEALTHY | MEMBER_EXPECTED;
+    else if (i->is_failed)
+        flags = MEMBER_FAILED;
+    if (i->has_passed)
+        flags |= MEMBER_EXPECTED;
+    if (i->state == STATE_STARTING)
+        flags |= MEMBER_STARTING;
+    return flags;
+}
+
+/* Returns the slot for the current state of an instance that has a member. */
+static member_slot slot_for(const struct publisher *p, const struct instance *i)
+{
+    const struct member *m = i->publish;
+    uint8_t flags = (uint8_t)(health_flags(i) | family_flags(m));
+    return pub_slot_with_region(p->regions, member_slot_new(m, flags, 0));
+}
+
+/* ── the member index ── */
+
+enum { KEY_ID, KEY_V4, KEY_V6, KEYS };
+
+struct index_keys {
+    bool is_set[KEYS];
+    uint32_t hash[KEYS];
+};
+
+/* Returns the index hash of ID.SERVICE in wire format. */
+static uint32_t instance_name_hash(const struct publisher *p, const struct member *m)
+{
+    char labels[INSTANCE_ID_MAX + SERVICE_NAME_MAX + 3]; /* With two length bytes and a NUL. */
+    label_fold(m->spec->id, labels + 1);
+    size_t id_len = strlen(labels + 1);
+    size_t service_len = strlen(m->service->label);
+    labels[0] = (char)id_len;
+    labels[1 + id_len] = (char)service_len;
+    memcpy(labels + 2 + id_len, m->service->label, service_len);
+    return member_index_hash(labels, 2 + id_len + service_len, p->db->key);
+}
+
+/* Returns the keys under which the index has a member, which may be NULL. */
+static struct index_keys keys_of(const struct publisher *p, const struct member *m)
+{
+    struct index_keys keys = {.is_set = {false}};
+    if (m == NULL)
+        return keys;
+    const struct instance_spec *spec = m->spec;
+    /* all.NAME and peers.NAME are not instance names, so these IDs have only the node all.ID.NAME. */
+    if (!label_is_reserved(spec->id)) {
+        keys.is_set[KEY_ID] = true;
+        keys.hash[KEY_ID] = instance_name_hash(p, m);
+    }
+    if (spec->has_v4) {
+        keys.is_set[KEY_V4] = true;
+        keys.hash[KEY_V4] = member_index_hash(spec->v4, sizeof(spec->v4), p->db->key);
+    }
+    if (spec->has_v6) {
+        keys.is_set[KEY_V6] = true;
+        keys.hash[KEY_V6] = member_index_hash(spec->more->v6, sizeof(spec->more->v6), p->db->key);
+    }
+    return keys;
+}
+
+/* Adds a member to the index under each of the keys. On ERR_NOMEM nothing has changed. */
+static int index_add(struct publisher *p, const struct index_keys *keys, const struct member *m)
+{
+    for (int k = 0; k < KEYS; k++) {
+        if (!keys->is_set[k])
+            continue;
+        int rc = member_index_add(&p->db->members, keys->hash[k], m, &p->db->batch);
+        if (rc == 0)
+            continue;
+        for (int added = 0; added < k; added++)
+            if (keys->is_set[added])
+                member_index_replace(&p->db->members, keys->hash[added], m, NULL, &p->db->batch);
+        return rc;
+    }
+    return 0;
+}
+
+/* Replaces the index entries of `old` by those of `next`. Either may be NULL. On ERR_NOMEM nothing has changed. */
+static int reindex(struct publisher *p, const struct member *old, const struct member *next)
+{
+    const struct index_keys old_keys = keys_of(p, old);
+    struct index_keys new_keys = keys_of(p, next);
+    /* An entry whose key stays the same is replaced in place, so that workers always find one of the two members. */
+    const struct member *replacements[KEYS] = {NULL};
+    for (int k = 0; k < KEYS; k++) {
+        bool has_same_key = old_keys.is_set[k] && new_keys.is_set[k] && old_keys.hash[k] == new_keys.hash[k];
+        if (has_same_key && old->order == next->order) {
+            replacements[k] = next;
+            new_keys.is_set[k] = false;
+        }
+    }
+    int rc = index_add(p, &new_keys, next);
+    if (rc != 0)
+        return rc;
+    answer_db_advance_version(p->db);
+    for (int k = 0; k < KEYS; k++)
+        if (old_keys.is_set[k])
+            member_index_replace(&p->db->members, old_keys.hash[k], old, replacements[k], &p->db->batch);
+    return 0;
+}
+
+/* ── member lists ── */
+
+struct name_walk { /* The arguments of pub_member_names, and the name of the member's service. */
+    struct pub_name *head;
+    member_slot slot;
+    bool may_create;
+    pub_name_fn *each;
+};
+
+/* Calls walk->each for the name of one tag or port, unless the label cannot be part of a DNS name. A missing name is
+ * created with walk->may_create, and skipped otherwise. Returns the callback's result, ERR_NOMEM, or 0 if it skips. */
+static int visit_label(struct publisher *p, const struct name_walk *walk, enum member_name_kind kind, const char *label)
+{
+    if (!tag_is_name(label))
+        return 0;
+    char folded[TAG_NAME_MAX + 1];
+    label_fold(label, folded);
+    struct pub_name *n;
+    if (walk->may_create) {
+        n = pub_name_find_or_create(p, walk->head, kind, folded);
+        if (n == NULL)
+            return ERR_NOMEM;
+    } else {
+        n = pub_name_find(p, walk->head, kind, folded);
+        if (n == NULL)
+            return 0;
+    }
+    return walk->each(p, n, walk->slot);
+}
+
+int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each)
+{
+    const struct instance_spec *spec = slot_member(slot)->spec;
+    struct pub_name *head = CONTAINER_OF(slot_member(slot)->service, struct pub_name, shared);
+    const struct name_walk walk = {.head = head, .slot = slot, .may_create = may_create, .each = each};
+    int rc = each(p, head, slot);
+    if (rc != 0)
+        return rc;
+    for (unsigned k = 0; k < spec->n_tags; k++) {
+        rc = visit_label(p, &walk, NAME_LABEL, spec->more->tags[k]);
+        if (rc != 0)
+            return rc;
+    }
+    if (label_is_reserved(spec->id)) { /* Such an ID is published like a tag; see keys_of. */
+        rc = visit_label(p, &walk, NAME_LABEL, spec->id);
+        if (rc != 0)
+            return rc;
+    }
+    for (unsigned k = 0; k < spec->n_ports; k++) {
+        const struct named_port *port = &spec->more->ports[k];
+        rc = visit_label(p, &walk, port->is_udp ? NAME_UDP_PORT : NAME_TCP_PORT, port->name);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Sets `*found` to the name's latest slot with the member's key, or to 0. Outdated regions are assigned first, so that
+ * the slot can be compared and subtracted from the regional weights. That gives the name a draft and queues it for the
+ * next flush, and may fail with ERR_NOMEM. */
+static int find_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot *found)
+{
+    if (n->has_old_regions) {
+        int rc = pub_name_open_draft(p, n);
+        if (rc != 0)
+            return rc;
+    }
+    *found = member_find(pub_latest_list(n), member_key(m));
+    return 0;
+}
+
+/* Replaces the slot `old` of the member's key by `next` in the name's draft. Either may be 0. Queues the name for the
+ * next flush and updates its regional weights. Returns 0 or ERR_NOMEM. */
+static int replace_slot(struct publisher *p, struct pub_name *n, const struct member *m, member_slot old,
+                        member_slot next)
+{
+    int rc = pub_name_open_draft(p, n);
+    if (rc != 0)
+        return rc;
+    rc = member_list_set(&n->draft, member_key(m), next, &p->replaced);
+    if (rc != 0)
+        return rc;
+    p->visits++;
+    pub_regions_count(p, n, old, next);
+    return 0;
+}
+
+/* Puts the slot into the name's list, unless it is there already. */
+static int link_name(struct publisher *p, struct pub_name *n, member_slot slot)
+{
+    member_slot old;
+    int rc = find_slot(p, n, slot_member(slot), &old);
+    if (rc != 0)
+        return rc;
+    if (old == slot)
+        return 0;
+    return replace_slot(p, n, slot_member(slot), old, slot);
+}
+
+/* Removes the slot's member from the name's list, unless it is absent or its successor has taken its place. */
+static int unlink_name(struct publisher *p, struct pub_name *n, member_slot slot)
+{
+    member_slot old;
+    int rc = find_slot(p, n, slot_member(slot), &old);
+    if (rc != 0)
+        return rc;
+    if (slot_member(old) != slot_member(slot))
+        return 0;
+    return replace_slot(p, n, slot_member(slot), old, 0);
+}
+
+/* A callback for pub_member_names that queues each name for the next flush. */
+static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)
+{
+    pub_name_mark_dirty(p, n);
+    return 0;
+}
+
+/* Queues the member's service for the next flush, and also the tag whose label equals the member's ID, if any, because
+ * that name serves the member. */
+static void mark_service_and_id_tag(struct publisher *p, const struct member *m)
+{
+    char id[INSTANCE_ID_MAX + 1];
+    struct pub_name *head = CONTAINER_OF(m->service, struct pub_name, shared);
+    struct pub_name *n = pub_name_find(p, head, NAME_LABEL, label_fold(m->spec->id, id));
+    pub_name_mark_dirty(p, head); /* Its version covers the instance names and the PTR names. */
+    if (n != NULL)
+        pub_name_mark_dirty(p, n);
+}
+
+/* Removes the former members in p->unlinking from the drafts of their names, and retires them. On ERR_NOMEM some
+ * remain. */
+static int unlink_former(struct publisher *p)
+{
+    while (p->unlinking != NULL) {
+        struct member *m = p->unlinking;
+        if (pub_member_names(p, member_slot_new(m, 0, 0), false, unlink_name) != 0)
+            return ERR_NOMEM;
+        p->unlinking = (struct member *)m->retired.next;
+        pub_member_retire(&p->replaced, m);
+    }
+    return 0;
+}
+
+/* ── instances ── */
+
+/* Makes `next`, which may be NULL, the instance's member in i->publish and in the index, and queues its service for the
+ * next flush. The old member waits in p->unlinking to leave the lists. On ERR_NOMEM, `next` is retired instead. */
+static int replace_member(struct publisher *p, struct instance *i, struct member *next)
+{
+    struct member *old = i->publish;
+    if (reindex(p, old, next) != 0) {
+        pub_member_retire(&p->replaced, next); /* A worker may have found it in the index. */
+        return ERR_NOMEM;
+    }
+    mark_service_and_id_tag(p, next != NULL ? next : old);
+    i->publish = next;
+    if (old != NULL) {
+        old->retired.next = (struct retired *)p->unlinking;
+        p->unlinking = old;
+    }
+    return 0;
+}
+
+int pub_instance_update(struct publisher *p, struct pub_name *head, struct instance *i)
+{
+    if (i->publish != NULL)
+        pub_instance_renewed(p, i);
+    struct member *m = member_for(p, head, i);
+    if (m == NULL)
+        return ERR_NOMEM;
+    if (m != i->publish) {
+        int rc = replace_member(p, i, m);
+        if (rc != 0)
+            return rc;
+    }
+    /* The new slots overwrite the old ones, which leaves only the names that the instance has lost. */
+    int rc = pub_member_names(p, slot_for(p, i), true, link_name);
+    if (rc != 0)
+        return rc;
+    return unlink_former(p);
+}
+
+void pub_instance_remove(struct publisher *p, struct instance *i)
+{
+    if (i->publish == NULL)
+        return;
+    must(replace_member(p, i, NULL) == 0); /* Removal from the index cannot fail. */
+    if (unlink_former(p) != 0)
+        p->needs_sync = true;
+}
+
+/* Workers notice a longer lease by themselves (nameserver/answer/source.c). A shorter one must invalidate their
+ * templates. */
+void pub_instance_renewed(struct publisher *p, const struct instance *i)
+{
+    struct member *m = i->publish;
+    uint64_t expiry_ms = expiry_of(i);
+    bool is_shortened = expiry_ms < member_expiry_ms(m);
+    atomic_store_explicit(&m->expiry_ms, expiry_ms, memory_order_relaxed);
+    if (!is_shortened)
+        return;
+    must(pub_member_names(p, member_slot_new(m, 0, 0), false, mark_name) == 0);
+    mark_service_and_id_tag(p, m);
+}
+
+/* ── recovery ── */
+
+/* Creates the service's name if it has none. If the name is new or has needs_sync set, updates the members of all
+ * instances from the registry and clears that flag. Returns 0 or ERR_NOMEM. */
+static int sync_service(struct publisher *p, struct service *s)
+{
+    bool is_new = s->publish == NULL;
+    struct pub_name *head = pub_service_ensure_name(p, s);
+    if (head == NULL)
+        return ERR_NOMEM;
+    head->needs_sync |= is_new;
+    if (!head->needs_sync)
+        return 0;
+    LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+        if (pub_instance_update(p, head, i) != 0)
+            return ERR_NOMEM;
+    head->needs_sync = false;
+    return 0;
+}
+
+int pub_sync(struct publisher *p)
+{
+    if (!p->needs_sync)
+        return 0;
+    int rc = unlink_former(p);
+    if (rc != 0)
+        return rc;
+    for (struct service *s = registry_each(p->registry, NULL); s != NULL; s = registry_each(p->registry, s)) {
+        rc = sync_service(p, s);
+        if (rc != 0)
+            return rc;
+    }
+    p->needs_sync = false;
+    return 0;
+}

@@ -1,0 +1,187 @@
+/* All zone files are read before anything is applied, so a reload with an invalid file changes nothing. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "dns/io/zone_file.h"
+#include "nameserver/publish/io/zones.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/log.h"
+
+static int no_memory(struct err *e)
+{
+    return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+}
+
+/* Adds a copy of a name, which is relative to its domain, to those that services cannot have. */
+static int reserve(struct zones *n, const char *name)
+{
+    char **grown = array_reserve(n->reserved, sizeof(*grown), n->n_reserved, &n->cap_reserved, 16);
+    if (grown == NULL)
+        return ERR_NOMEM;
+    n->reserved = grown;
+    char *copy = strdup(name);
+    if (copy == NULL)
+        return ERR_NOMEM;
+    n->reserved[n->n_reserved++] = copy;
+    return 0;
+}
+
+/* Formats `owner` relative to the apex, without a trailing dot. The apex itself yields "". */
+static void relative_text(const struct dns_name *owner, const struct dns_name *apex, char out[DNS_NAME_TEXT_MAX])
+{
+    uint8_t wire[DNS_NAME_MAX];
+    size_t len = (size_t)owner->len - apex->len;
+    memcpy(wire, owner->wire, len);
+    wire[len] = 0;
+    dns_name_text(wire, out);
+    out[strlen(out) - 1] = '\0';
+}
+
+/* Adds each owner name of the zone, except the apex, to the names that services cannot have. Returns 0 or ERR_NOMEM. */
+static int reserve_zone(struct zones *n, const struct zone *z)
+{
+    char text[DNS_NAME_TEXT_MAX];
+    for (size_t i = 0; i < z->n; i++) {
+        relative_text(&z->rrsets[i].owner, &z->apex, text);
+        if (text[0] == '\0')
+            continue;
+        if (reserve(n, text) != 0)
+            return ERR_NOMEM;
+    }
+    return 0;
+}
+
+/* Reserves the service names that end in the domain. Returns 0 or ERR_NOMEM. */
+static int reserve_suffix(struct zones *n, const struct dns_name *apex)
+{
+    char suffix[1 + DNS_NAME_TEXT_MAX] = ".";
+    dns_name_text(apex->wire, suffix + 1);
+    suffix[strlen(suffix) - 1] = '\0';
+    return reserve(n, suffix);
+}
+
+/* Returns true if the server adds the name ns.DOMAIN, because the zone, which may be NULL, has no NS records. */
+static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
+{
+    return z == NULL || zone_find(z, apex, DNS_NS) == NULL;
+}
+
+/* Loads the zone file of domain i, if it has one, and reserves its static names. Adds the domain to `n`, and logs a
+ * warning if the zone is signed. */
+static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
+{
+    struct dns_name apex = c->dns.domains[i];
+    dns_name_fold_exact(&apex);
+    if (c->dns.zone_files[i] != NULL) {
+        int rc = zone_load(c->dns.zone_files[i], &apex, c->dns.policy.ttl_s, &n->zones[i], e);
+        if (rc != 0)
+            return rc;
+        if (zone_find(n->zones[i], &apex, DNS_RRSIG) != NULL)
+            log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", c->dns.zone_files[i], "impact",
+                      "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
+        if (reserve_zone(n, n->zones[i]) != 0)
+            return no_memory(e);
+    }
+    if (needs_default_ns(n->zones[i], &apex)) {
+        if (reserve(n, "ns") != 0)
+            return no_memory(e);
+    }
+    if (reserve_suffix(n, &apex) != 0)
+        return no_memory(e);
+    n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
+    n->n_domains++;
+    return 0;
+}
+
+/* Returns the index of the local domain that contains a remote cluster's subdomain. */
+static size_t parent_domain(const struct config *c, const struct dns_name *cluster, const struct zones *n)
+{
+    size_t i = 0;
+    while (i + 1 < c->dns.n_domains && !dns_name_is_under(cluster, &n->domains[i].apex))
+        i++;
+    return i;
+}
+
+/* Sets `e` to say that the local name `owner` lies in a remote cluster's subdomain, and returns ERR_BADARG. `file` is
+ * the zone file that defines the name, or NULL. */
+static int cluster_conflict(const struct dns_name *cluster, const struct dns_name *owner, const char *file,
+                            struct err *e)
+{
+    char domain[DNS_NAME_TEXT_MAX], name[DNS_NAME_TEXT_MAX];
+    const char *separator = " in ";
+    if (file == NULL) {
+        separator = "";
+        file = "";
+    }
+    return err_set(e, ERR_BADARG, "%.100s is the subdomain of a cluster, but contains the local name %.100s%s%.100s",
+                   dns_name_text(cluster->wire, domain), dns_name_text(owner->wire, name), separator, file);
+}
+
+/* Adds a remote cluster's subdomain. Fails if a local static name lies within it. */
+static int load_cluster(const struct config *c, const struct dns_name *cluster, struct zones *n, struct err *e)
+{
+    size_t i = parent_domain(c, cluster, n);
+    const struct dns_name *apex = &n->domains[i].apex;
+    const struct zone *z = n->zones[i];
+    struct dns_name ns = {.len = (uint8_t)(3 + apex->len), .wire = "\2ns"};
+    memcpy(ns.wire + 3, apex->wire, apex->len);
+    if (dns_name_is_equal(&ns, cluster) && needs_default_ns(z, apex))
+        return cluster_conflict(cluster, &ns, NULL, e);
+    for (size_t k = 0; z != NULL && k < z->n; k++) {
+        struct dns_name owner = z->rrsets[k].owner;
+        dns_name_fold_exact(&owner);
+        if (dns_name_is_under(&owner, cluster))
+            return cluster_conflict(cluster, &owner, c->dns.zone_files[i], e);
+    }
+    n->clusters[n->n_clusters++] = *cluster;
+    return 0;
+}
+
+/* Adds the subdomains of all remote clusters, and reserves their names. */
+static int load_clusters(const struct config *c, struct zones *n, struct err *e)
+{
+    n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters)); /* The spare element avoids a size of 0. */
+    if (n->clusters == NULL)
+        return no_memory(e);
+    for (size_t i = 0; i < c->n_clusters; i++) {
+        const struct dns_name *cluster = c->clusters[i];
+        int rc = load_cluster(c, cluster, n, e);
+        if (rc != 0)
+            return rc;
+        char text[DNS_NAME_TEXT_MAX];
+        relative_text(cluster, &n->domains[parent_domain(c, cluster, n)].apex, text);
+        if (reserve(n, text) != 0)
+            return no_memory(e);
+    }
+    return 0;
+}
+
+int zones_load(const struct config *c, struct zones *out, struct err *e)
+{
+    memset(out, 0, sizeof(*out));
+    for (size_t i = 0; i < c->dns.n_domains; i++) {
+        int rc = load_domain(c, i, out, e);
+        if (rc != 0) {
+            zones_fini(out);
+            return rc;
+        }
+    }
+    int rc = load_clusters(c, out, e);
+    if (rc != 0)
+        zones_fini(out);
+    return rc;
+}
+
+void zones_fini(struct zones *n)
+{
+    for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
+        zone_free(n->zones[i]);
+    for (size_t i = 0; i < n->n_reserved; i++)
+        free(n->reserved[i]);
+    free(n->reserved);
+    free(n->clusters);
+    memset(n, 0, sizeof(*n));
+}

@@ -1,0 +1,277 @@
+/* Tracks and publishes the names that have member lists: one per service, tag and named port.
+ *
+ * Publishing a name completes its draft with the service's policy and swaps it in. Table nodes are touched only if the
+ * name appears, disappears or changes its aliases. */
+#include "nameserver/publish/private.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/must.h"
+
+void pub_name_mark_dirty(struct publisher *p, struct pub_name *n)
+{
+    if (!n->is_urgent) {
+        list_remove(&n->dirty);
+        list_push(&p->dirty, &n->dirty);
+    }
+    n->is_urgent = true;
+}
+
+void pub_name_defer(struct publisher *p, struct pub_name *n)
+{
+    if (list_is_empty(&n->dirty))
+        list_push(&p->background, &n->dirty);
+}
+
+void pub_service_mark_dirty(struct publisher *p, struct pub_name *head)
+{
+    pub_name_mark_dirty(p, head);
+    LIST_FOR_EACH (struct pub_name, n, &head->link, link)
+        pub_name_mark_dirty(p, n);
+}
+
+int pub_name_open_draft(struct publisher *p, struct pub_name *n)
+{
+    pub_name_mark_dirty(p, n);
+    if (n->draft == NULL)
+        n->draft = member_list_draft(name_list(&n->shared));
+    if (n->draft == NULL)
+        return ERR_NOMEM;
+    if (n->has_old_regions)
+        return pub_regions_assign(p, n);
+    return 0;
+}
+
+/* ── creation and removal ── */
+
+static uint64_t name_hash(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
+                          const char *label)
+{
+    return hash_bytes(label, strlen(label), p->key ^ (uintptr_t)head ^ kind);
+}
+
+struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
+                               const char *label)
+{
+    if (head != NULL && list_is_empty(&head->link)) /* Most services have no tags or named ports. */
+        return NULL;
+    uint64_t hash = name_hash(p, head, kind, label);
+    MAP_FOR_EACH_HASH (struct pub_name, n, &p->names, node, hash) {
+        if (head != NULL && pub_head(n) != head)
+            continue;
+        if (n->shared.kind == kind && strcmp(n->shared.label, label) == 0)
+            return n;
+    }
+    return NULL;
+}
+
+struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
+                                         const char *label)
+{
+    struct pub_name *n = pub_name_find(p, head, kind, label);
+    if (n != NULL)
+        return n;
+    size_t len = strlen(label);
+    size_t size = offsetof(struct pub_name, shared.label) + len + 1;
+    n = calloc(1, MAX(size, sizeof(*n))); /* A short label fits in the struct's padding. */
+    if (n == NULL)
+        return NULL;
+    list_init(&n->link);
+    list_init(&n->dirty);
+    n->region = REGION_UNSET;
+    n->shared.service = &n->shared;
+    n->shared.kind = (uint8_t)kind;
+    memcpy(n->shared.label, label, len + 1);
+    if (head != NULL) {
+        n->shared.service = &head->shared;
+        list_push(&head->link, &n->link);
+    }
+    map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
+    pub_name_mark_dirty(p, n);
+    return n;
+}
+
+struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s)
+{
+    if (s->publish != NULL)
+        return s->publish;
+    struct pub_name *head = pub_name_find_or_create(p, NULL, NAME_SERVICE, s->folded);
+    if (head == NULL)
+        return NULL;
+    head->service = s;
+    s->publish = head;
+    return head;
+}
+
+/* Publishes `list` in place of the name's current list, which is retired, and advances the versions that invalidate
+ * cached templates. `list` is NULL for a name that is being removed; its pointer to the retired list then remains. */
+static void swap_list(struct publisher *p, struct pub_name *n, struct member_list *list)
+{
+    struct member_list *old = atomic_load_explicit(&n->shared.list, memory_order_relaxed);
+    if (list != NULL) /* A worker that has found a removed name must still find a list. */
+        atomic_store_explicit(&n->shared.list, list, memory_order_release);
+    uint64_t version = answer_db_advance_version(p->db);
+    atomic_store_explicit(&n->shared.version, version, memory_order_release);
+    if (old == NULL)
+        return;
+    if (old->plan != NULL) {
+        regions_unref(old->plan->regions, &p->db->batch);
+        retire(&p->db->batch, &old->plan->retired);
+    }
+    retire(&p->db->batch, &old->retired);
+}
+
+void pub_name_retire(struct publisher *p, struct pub_name *n)
+{
+    struct pub_name *head = pub_head(n);
+    if (pub_latest_list(n) != NULL)
+        member_list_retire_chunks(pub_latest_list(n), &p->replaced);
+    free(n->draft);
+    swap_list(p, n, NULL);
+    pub_regions_reset(p, n);
+    map_remove(&p->names, &n->node);
+    list_remove(&n->link);
+    list_remove(&n->dirty);
+    if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
+        pub_name_mark_dirty(p, head);
+    retire(&p->replaced, &n->retired);
+}
+
+/* ── publishing ── */
+
+/* Returns a mask in which bit i is set if letter i of the name is a capital. */
+static uint64_t upper_case_of(const char *name)
+{
+    uint64_t mask = 0;
+    for (size_t i = 0; name[i] != '\0'; i++)
+        if (isupper((unsigned char)name[i]))
+            mask |= UINT64_C(1) << i;
+    return mask;
+}
+
+/* Copies what workers need to know about the service into the draft of one of its names. That includes the member
+ * states to serve, which depend on protection mode and on_empty. */
+static void set_policy(struct member_list *list, const struct service *s)
+{
+    const struct service_policy *policy = &s->policy;
+    list->upper_case = upper_case_of(s->name);
+    list->ttl_s = policy->ttl_s;
+    memcpy(list->failover, policy->failover, sizeof(list->failover));
+    list->max_answers = policy->max_answers;
+    list->answer = service_answer_mode(s);
+    list->order = policy->order;
+    list->is_hidden = s->is_hidden;
+    list->states = MEMBER_HEALTHY;
+    list->protection_end_ms = 0;
+    if (s->is_protected) {
+        list->states |= MEMBER_FAILED;
+        list->protection_end_ms = service_protection_end_ms(s);
+    }
+    if (member_list_count_served(list) == 0 && policy->on_empty == ON_EMPTY_ALL)
+        list->states = MEMBER_ANY_STATE;
+}
+
+/* Returns the member of the instance whose ID equals the label of a tag, or NULL. */
+static const struct member *owner_of(const struct pub_name *n, const struct service *s)
+{
+    if (n->shared.kind != NAME_LABEL)
+        return NULL;
+    const struct instance *owner = registry_instance(s, n->shared.label);
+    if (owner == NULL)
+        return NULL;
+    return owner->publish;
+}
+
+/* Copies the service's policy into the name's draft, and sets the instance whose ID takes over a tag, and whether an
+ * empty name gets NXDOMAIN. Returns the enum pub_layout flags, which determine the table nodes that the name needs. */
+static unsigned complete_draft(struct pub_name *n, const struct service *s)
+{
+    struct member_list *list = n->draft;
+    set_policy(list, s);
+    list->owner = owner_of(n, s);
+    bool is_denied =
+        list->owner == NULL && member_list_count_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
+    /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
+    bool has_children = !name_is_port(&n->shared) && list->n > 0;
+    list->is_nxdomain = is_denied && !has_children;
+
+    unsigned layout = LAYOUT_KNOWN;
+    if (!s->is_hidden)
+        layout |= LAYOUT_EXISTS;
+    if (list->n > 0)
+        layout |= LAYOUT_MEMBERS;
+    if (list->owner != NULL)
+        layout |= LAYOUT_OWNER;
+    if (is_denied)
+        layout |= LAYOUT_DENIED;
+    if (s->policy.failover[0] != 0)
+        layout |= LAYOUT_FAILOVER;
+    return layout;
+}
+
+/* Returns true if the name has ceased to exist. The name of a service lasts as long as the service, and that of a tag
+ * or port as long as it has members. */
+static bool is_removed(const struct pub_name *n)
+{
+    if (pub_head(n)->service == NULL)
+        return true;
+    if (n == pub_head(n))
+        return false;
+    const struct member_list *list = pub_latest_list(n);
+    return list == NULL || list->n == 0;
+}
+
+/* Swaps in the name's draft, and updates its nodes if its layout has changed. With `is_add_only`, no node is removed,
+ * so the nodes must be installed again later. Returns 0 or ERR_NOMEM. */
+static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
+{
+    int rc = pub_name_open_draft(p, n);
+    if (rc != 0)
+        return rc;
+    rc = pub_regions_plan(p, n);
+    if (rc != 0)
+        return rc;
+    unsigned layout = complete_draft(n, pub_head(n)->service);
+    swap_list(p, n, n->draft);
+    n->draft = NULL;
+    if (layout == n->layout)
+        return 0;
+    n->layout = (uint8_t)layout;
+    if (is_add_only)
+        layout |= LAYOUT_ADD_ONLY;
+    rc = pub_name_install(p, snap, n, layout);
+    answer_db_advance_version(p->db);
+    if (rc != 0 || is_add_only)
+        n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    return rc;
+}
+
+int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n)
+{
+    if (is_removed(n))
+        return 0;
+    return publish_existing(p, next, n, true);
+}
+
+int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
+{
+    p->visits++;
+    bool exists = !is_removed(n);
+    if (exists) {
+        int rc = publish_existing(p, snap, n, false);
+        if (rc != 0)
+            return rc;
+    }
+    list_remove(&n->dirty);
+    n->is_urgent = false;
+    /* A service waits for its other names. Retiring the last of them marks it again. */
+    bool has_other_names = n == pub_head(n) && !list_is_empty(&n->link);
+    if (!exists && !has_other_names) {
+        must(pub_name_install(p, snap, n, 0) == 0);
+        pub_name_retire(p, n);
+    }
+    return 0;
+}

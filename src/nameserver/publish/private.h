@@ -1,0 +1,263 @@
+/* Structures and functions shared by the files of publish/. Control thread only.
+ *
+ *     service->publish ──► pub_name of the service ◄──► pub_names of its tags and named ports
+ *                             └──► member list: published, and a draft while the name is dirty ──► members
+ *                                                                                instance->publish ────┘
+ *
+ * A change to an instance edits the drafts of its names, and a flush publishes them. The name of a service outlives the
+ * service until the flush, and is reused if the service is recreated before then. */
+#ifndef NAMESERVER_PUBLISH_PRIVATE_H
+#define NAMESERVER_PUBLISH_PRIVATE_H
+
+#include "nameserver/answer/db/snapshot.h"
+#include "nameserver/answer/db/spillover.h"
+#include "base/buf.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "base/minmax.h"
+#include "nameserver/publish/publish.h"
+
+/* The properties of a name that determine its table nodes. */
+enum pub_layout {
+    LAYOUT_KNOWN = 1, /* Cleared to have the nodes installed again. */
+    LAYOUT_EXISTS = 2,
+    LAYOUT_MEMBERS = 4,   /* The list is not empty. */
+    LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag. */
+    LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
+    LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
+    LAYOUT_ADD_ONLY = 64, /* Only add nodes, because the previous snapshot is still in use. */
+};
+
+struct pub_regions { /* The state of a name whose members are, or were, in different regions. */
+    struct pub_name *name;
+    struct list replan; /* In publisher->replan while the plan may change without a change to an instance. */
+    uint64_t replan_ms;
+    uint64_t spillover, reported; /* Masks of the regions that spill over: currently, and as last reported. */
+    struct list unreported;       /* In publisher->unreported while a spillover report is pending. */
+    uint64_t report_ms;
+    struct pub_region {
+        uint64_t expected, healthy; /* As in struct spillover_region. */
+        struct spillover_baseline baseline;
+    } by_region[];
+};
+
+#define REGION_UNSET (REGION_MIXED - 1)
+
+struct pub_name {
+    union {
+        struct retired retired;
+        struct service *service; /* For NAME_SERVICE; NULL once the service has left the registry. */
+    };
+    struct map_node node;        /* In publisher->names, keyed by service, kind and label. */
+    struct list link;            /* The name of a service heads the list of its other names. */
+    struct list dirty;           /* In publisher->dirty or ->background until the name is published. */
+    struct member_list *draft;   /* Owned; NULL if there are no unpublished edits. */
+    struct pub_regions *regions; /* Owned; may be NULL. */
+    uint32_t pick;               /* Round-robin counter of the PICK command. */
+    uint8_t layout;              /* The enum pub_layout for which the nodes were installed. */
+    bool needs_sync : 1;         /* For NAME_SERVICE: an allocation failed, so all instances must be updated. */
+    bool is_urgent : 1;          /* `dirty` is in publisher->dirty. */
+    bool has_old_regions : 1;    /* The slots have the regions of an earlier snapshot. */
+    uint8_t region;              /* The region of all members so far, REGION_MIXED or REGION_UNSET. */
+    struct member_name shared;   /* The part that workers read. */
+};
+
+struct publisher {
+    struct answer_db *db;
+    const struct registry *registry;
+    uint64_t key;
+    const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
+    const struct buf *own_addresses;
+    struct map names;
+    struct list dirty;
+    struct list background;       /* Names that only a reload has outdated. Each flush publishes some of them. */
+    struct member *unlinking;     /* Former members that may still be in drafts, linked by `retired`. */
+    struct retire_batch replaced; /* Members and chunks that only the published lists of dirty names refer to. */
+    struct {
+        struct map names;
+        struct list order; /* Oldest first. */
+    } failed;              /* The entries of db->failed_services. */
+    struct {
+        bool is_time; /* The SOA serial is time_ms rather than the registry's revision. */
+        bool is_outdated;
+        uint64_t time_ms;   /* Unix time of the latest change. */
+        uint64_t offset_ms; /* Unix time minus monotonic time. */
+    } serial;
+    struct rng rng;
+    uint64_t zone_version;         /* See publish_zone_version. */
+    struct dns_name own_subdomain; /* From publish_options. */
+    uint64_t visits;               /* See publish_visits. */
+    bool needs_sync;               /* Some service needs to be synchronised, or has no pub_name. */
+    uint64_t now_ms;               /* Time of the latest flush (lease clock). */
+    uint64_t retry_ms;             /* When to retry a failed flush, or 0 if the latest one succeeded. */
+    uint64_t stalled_since_ms;     /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
+    struct buf reload_key;         /* The serialised options from which the current snapshot was built. */
+    struct regions *regions;       /* Region map of the current snapshot, or NULL. */
+    uint32_t n_spillover[SPILLOVER_REGIONS_MAX]; /* Number of services that spill over, by client region. */
+    struct list replan, unreported;              /* Lists of struct pub_regions, earliest first. */
+    publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
+    void *spillover_arg;
+    struct template_source source; /* For static names. */
+};
+
+/* Returns the current snapshot, or NULL before the first publish_configure. */
+static inline struct snapshot *publisher_snapshot(const struct publisher *p)
+{
+    return atomic_load_explicit(&p->db->snapshot, memory_order_relaxed);
+}
+
+/* Returns the name of the service to which a name belongs. */
+static inline struct pub_name *pub_head(const struct pub_name *n)
+{
+    return CONTAINER_OF(n->shared.service, struct pub_name, shared);
+}
+
+/* Returns the latest members of a name, published or not. May be NULL for a name without any. */
+static inline const struct member_list *pub_latest_list(const struct pub_name *n)
+{
+    if (n->draft != NULL)
+        return n->draft;
+    return name_list(&n->shared);
+}
+
+/* names.c: the names of services, tags and named ports. */
+/* Looks up a name by its normalised label. `head` is the name of its service, or NULL for NAME_SERVICE. */
+struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
+                               const char *label);
+/* Returns the name with this normalised label. A missing one is created and queued for the next flush. `head` is the
+ * name of its service, or NULL for NAME_SERVICE. Returns NULL if out of memory. */
+struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
+                                         const char *label);
+/* Returns the name of a service, which it creates and links to the service if necessary, or NULL if out of memory. */
+struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s);
+/* Queues a name for the next flush, unless it is already queued for it. It leaves the background queue if it is
+ * there. */
+void pub_name_mark_dirty(struct publisher *p, struct pub_name *n);
+/* Queues the name of a service, `head`, and those of its tags and named ports for the next flush. */
+void pub_service_mark_dirty(struct publisher *p, struct pub_name *head);
+/* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
+void pub_name_defer(struct publisher *p, struct pub_name *n);
+/* Queues the name for the next flush, and makes sure that it has a draft of its member list with the current regions.
+ * Returns 0 or ERR_NOMEM. */
+int pub_name_open_draft(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Publishes the member list of a queued name and takes it off its queue. A name that has ceased to exist loses its
+ * nodes and is retired instead; that of a service first waits for its tags and ports. On ERR_NOMEM it stays queued. */
+int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n) MUST_CHECK;
+/* Publishes a queued name's member list and adds its nodes to `next`, a snapshot that is not visible yet. It removes no
+ * node, skips a name that has ceased to exist, and leaves the name queued. Returns 0 or ERR_NOMEM. */
+int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n) MUST_CHECK;
+/* Retires a name and its list, but not its nodes or members. A service's other names must be retired first. */
+void pub_name_retire(struct publisher *p, struct pub_name *n);
+
+/* instances.c: the members of those names. */
+/* Makes the published state of an instance match the registry. After ERR_NOMEM, call it again later. */
+int pub_instance_update(struct publisher *p, struct pub_name *head, struct instance *i) MUST_CHECK;
+/* Removes an instance, which need not have a spec any more. If memory runs out, the next flush completes the
+ * removal. */
+void pub_instance_remove(struct publisher *p, struct instance *i);
+/* Publishes the new lease deadline of an instance. If it is earlier than before, queues the instance's names for the
+ * next flush. */
+void pub_instance_renewed(struct publisher *p, const struct instance *i);
+/* Recovers from allocation failures and applies deferred updates, if p->needs_sync is set: removes former members from
+ * the drafts, and updates all instances of the services that need it. Returns 0 or ERR_NOMEM. */
+int pub_sync(struct publisher *p) MUST_CHECK;
+/* Queues a member to be freed with `batch`, which also releases its references. */
+void pub_member_retire(struct retire_batch *batch, struct member *m);
+typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
+/* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
+ * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
+int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
+
+/* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
+ * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */
+int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout) MUST_CHECK;
+
+/* lookup.c: returns the service, tag or named port that a lower-case name in domain `d` refers to, or NULL. */
+struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name);
+/* Copies the normalised name of the service that owns a lower-case name in domain `d`, or would if it were registered.
+ * Returns false if no service can own the name. */
+bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);
+/* Returns true if the lower-case name is in the subdomain that stands for this cluster. */
+bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name);
+
+/* regions.c: answers that depend on the client's region. */
+/* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
+uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
+/* Updates the name's common region and its weights per region for a slot that replaces `old` in its draft. Either may
+ * be 0. */
+void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot);
+/* Returns the slot with the member's current region. `regions` is a struct regions, or NULL. */
+member_slot pub_slot_with_region(const void *regions, member_slot slot);
+/* Gives all slots of the name's draft their current region. Returns 0 or ERR_NOMEM. */
+int pub_regions_assign(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Gives the name's draft a new spillover plan, or none unless its members have been in different regions. Also updates
+ * its baselines and, for a service, the spillover state that is reported. Returns 0 or ERR_NOMEM. */
+int pub_regions_plan(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Fills `regions` with each region's fallback list, and with the expected and healthy weight of the name's members in
+ * it. The weights are multiplied by the number of regions, so that members without a region divide equally. */
+void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions);
+/* Replaces the expected weights in `regions` by the name's baselines, if it has any, and stores the resulting
+ * spillover_plan in `shares`. */
+void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions,
+                       uint8_t *shares);
+/* Lowers the baseline weights when an instance is deregistered, so that a deliberate removal causes no spillover. */
+void pub_regions_deregistered(struct publisher *p, const struct instance *i);
+/* Discards the name's state that is indexed by region number. */
+void pub_regions_reset(struct publisher *p, struct pub_name *n);
+/* Queues the names whose spillover plan is due for a review, to be published again in the background. */
+void pub_regions_queue_reviews(struct publisher *p);
+/* Returns when the next spillover plan is due for a review (lease clock), or UINT64_MAX if none is scheduled. */
+uint64_t pub_regions_next_ms(const struct publisher *p);
+
+/* spillover.c: reports the start and end of spillover. */
+/* Records which regions of a service spill over according to `shares`, and schedules a report of any change. */
+void pub_spillover_update(struct publisher *p, struct pub_regions *r, const struct spillover_region *regions,
+                          const uint8_t *shares);
+/* Clears the spillover state when the name is removed or the regions change. */
+void pub_spillover_reset(struct publisher *p, struct pub_regions *r);
+/* Takes the services whose report is due off the queue, and calls p->on_spillover for each region that has started or
+ * stopped spilling over since their last report. */
+void pub_spillover_report(struct publisher *p);
+/* Returns when the next spillover report is due (lease clock), or UINT64_MAX if none is pending. */
+uint64_t pub_spillover_next_ms(const struct publisher *p);
+
+/* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
+int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
+/* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
+ * its health (BOUND). Stores them in `in`, where it may also clear the client and restore the previous author. Returns
+ * false, with `in` unchanged, for an instance that needs no node. */
+bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
+                    struct spec_input *in);
+/* For a registration that names its node: sets OWN_ADDRESS in `in` if `d` is bound to an address of that node. Returns
+ * true if it has changed `in`. */
+bool pub_infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
+                           struct spec_input *in);
+/* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
+int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
+
+/* failed.c: called when a service leaves the registry. Forgets any earlier failure, and remembers this one for a day if
+ * the last instance expired or was removed and a zone has wildcards. Without memory, nothing is remembered. */
+void pub_failed_update(struct publisher *p, const char *folded, enum change_kind kind);
+/* Forgets the failed services whose time has passed, and the oldest ones while there are too many. */
+void pub_failed_expire(struct publisher *p, uint64_t now_ms);
+
+/* serial.c: publishes the SOA serial, which is the time of the latest change or else the registry's revision. */
+void pub_serial_update(struct publisher *p, uint64_t mono_ms);
+/* Bases the serial on `clock` and publishes it, or bases it on the registry's revision if `clock` is NULL.
+ * `has_changed` says that the reload has changed the zone. */
+void pub_serial_configure(struct publisher *p, const struct loop_time *clock, bool has_changed);
+
+/* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
+ * snapshot. The caller must check out->failed. */
+void pub_reload_key_write(struct buf *out, const struct publish_options *o);
+
+/* Returns the configured minimum TTL, raised to at least one second. */
+static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
+{
+    return MAX(o->ttl_min_s, 1);
+}
+
+/* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */
+int pub_flush_names(struct publisher *p) MUST_CHECK;
+
+#endif

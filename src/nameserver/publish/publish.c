@@ -1,0 +1,271 @@
+/* publish_effect edits the drafts of the member lists that a change affects (instances.c), and publish_flush swaps them
+ * in (names.c). The cost depends on the names of the changed instances, not on the size of their services or on which
+ * names clients query.
+ *
+ * If memory runs out in an effect, a later flush updates the whole service from the registry. In a flush, the name
+ * stays dirty, serves its old data and is retried after RETRY_MS. A worker that stalls in an RCU read section prevents
+ * freeing; above PUBLISH_RETIRED_MAX, publishing stops as if memory had run out. */
+#include "nameserver/publish/private.h"
+
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/hash.h"
+
+#define RETRY_MS          100
+#define BACKGROUND_VISITS 1024 /* Work per flush on the names that a reload has outdated: about a millisecond. */
+
+int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out)
+{
+    struct publisher *p = calloc(1, sizeof(*p));
+    if (p == NULL)
+        return ERR_NOMEM;
+    int rc = map_init(&p->names);
+    if (rc == 0)
+        rc = map_init(&p->failed.names);
+    if (rc != 0) {
+        map_fini(&p->names);
+        free(p);
+        return ERR_NOMEM;
+    }
+    p->db = db;
+    p->registry = r;
+    p->key = hash_mix(db->key, UINT64_C(0x9fb21c651e98df25));
+    p->rng.state = hash_mix(p->key, HASH_C1);
+    list_init(&p->dirty);
+    list_init(&p->background);
+    list_init(&p->replan);
+    list_init(&p->unreported);
+    list_init(&p->failed.order);
+    template_source_init(&p->source);
+    buf_init(&p->reload_key, 0);
+    *out = p;
+    return 0;
+}
+
+/* Detaches a service and its instances from the publisher, and queues their members in p->replaced to be freed. */
+static void retire_members(struct publisher *p, struct service *s)
+{
+    LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
+        if (i->publish != NULL)
+            pub_member_retire(&p->replaced, i->publish);
+        i->publish = NULL;
+    }
+    s->publish = NULL;
+}
+
+void publisher_free(struct publisher *p)
+{
+    if (p == NULL)
+        return;
+    MAP_FOR_EACH_SAFE (struct pub_name, n, &p->names, node)
+        if (n != pub_head(n))
+            pub_name_retire(p, n);
+    MAP_FOR_EACH_SAFE (struct pub_name, head, &p->names, node) {
+        if (head->service != NULL)
+            retire_members(p, head->service);
+        pub_name_retire(p, head);
+        retire_free_all(&p->replaced);
+    }
+    while (p->unlinking != NULL) {
+        struct member *m = p->unlinking;
+        p->unlinking = (struct member *)m->retired.next;
+        pub_member_retire(&p->replaced, m);
+    }
+    retire_free_all(&p->replaced);
+    pub_failed_expire(p, UINT64_MAX);
+    map_fini(&p->names);
+    map_fini(&p->failed.names);
+    template_source_fini(&p->source);
+    buf_fini(&p->reload_key);
+    free(p);
+}
+
+/* ── registry effects ── */
+
+/* Makes the next flush update all instances of the service from the registry. */
+static void request_sync(struct publisher *p, struct pub_name *head)
+{
+    p->needs_sync = true;
+    head->needs_sync = true;
+}
+
+/* Applies a change of one instance to the member lists. A deregistration also lowers its region's baseline weight. If
+ * memory runs out, the next flush catches up. */
+static void effect_instance(struct publisher *p, struct pub_name *head, const struct effect *x)
+{
+    struct instance *i = x->u.change.instance;
+    if (x->u.change.kind == CHANGE_DEREGISTERED)
+        pub_regions_deregistered(p, i);
+    if (x->u.change.is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
+        pub_instance_remove(p, i);
+    else if (pub_instance_update(p, head, i) != 0)
+        request_sync(p, head);
+}
+
+/* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. Queues the
+ * service's names to be published again. */
+static void effect_service(struct publisher *p, struct pub_name *head, const struct effect *x)
+{
+    const struct member_list *list = name_list(&head->shared);
+    bool is_policy = x->u.change.kind == CHANGE_POLICY;
+    bool has_same_visibility = list != NULL && list->is_hidden == head->service->is_hidden;
+    /* A reload may change the policy of every service, so that alone is published in the background. */
+    if (!is_policy || !has_same_visibility)
+        pub_service_mark_dirty(p, head);
+    pub_name_defer(p, head);
+    LIST_FOR_EACH (struct pub_name, n, &head->link, link)
+        pub_name_defer(p, n);
+    if (is_policy && head->service->by_state[STATE_LOST] > 0) /* The expiry of lost instances depends on the policy. */
+        request_sync(p, head);
+}
+
+/* Applies a change of an instance or a service. If the service leaves the registry with it, records whether it failed
+ * and queues its names for removal. If memory runs out, the next flush catches up. */
+static void effect_change(struct publisher *p, const struct effect *x)
+{
+    struct service *service = x->u.change.service;
+    struct pub_name *head = pub_service_ensure_name(p, service);
+    if (head == NULL) { /* Out of memory. No instance of this service has a member, so nothing needs undoing. */
+        p->needs_sync = true;
+        return;
+    }
+    if (x->u.change.instance != NULL)
+        effect_instance(p, head, x);
+    else
+        effect_service(p, head, x);
+    if (x->u.change.is_service_removed) {
+        pub_failed_update(p, head->shared.label, x->u.change.kind);
+        service->publish = NULL;
+        head->service = NULL;
+        pub_service_mark_dirty(p, head);
+    }
+}
+
+void publish_effect(struct publisher *p, const struct effect *x)
+{
+    if (x->type == EFFECT_CHANGE) {
+        p->serial.is_outdated = true;
+        effect_change(p, x);
+    } else if (x->type == EFFECT_LEASE) {
+        const struct instance *i = x->u.lease.instance;
+        if (i->publish != NULL && i->spec != NULL)
+            pub_instance_renewed(p, i);
+    }
+}
+
+/* ── flush ── */
+
+/* Publishes the first name of a queue that is not empty, which takes it off the queue. Returns 0 or ERR_NOMEM. */
+static int publish_first(struct publisher *p, struct list *queue)
+{
+    return pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(queue->next, struct pub_name, dirty));
+}
+
+/* Publishes all dirty names, including those that become dirty meanwhile, and a bounded part of the background. */
+int pub_flush_names(struct publisher *p)
+{
+    int rc = pub_sync(p);
+    if (rc != 0)
+        return rc;
+    uint64_t background_visits = 0; /* Counted separately, so that they advance however many names are dirty. */
+    for (;;) {
+        if (!list_is_empty(&p->dirty)) {
+            rc = publish_first(p, &p->dirty);
+        } else if (!list_is_empty(&p->background) && background_visits < BACKGROUND_VISITS) {
+            uint64_t before = p->visits;
+            rc = publish_first(p, &p->background);
+            background_visits += p->visits - before;
+        } else {
+            break;
+        }
+        if (rc != 0)
+            return rc;
+    }
+    retire_move(&p->db->batch, &p->replaced);
+    return 0;
+}
+
+bool publish_is_catching_up(const struct publisher *p)
+{
+    return !list_is_empty(&p->background);
+}
+
+/* Returns true if a flush has work to do, including that in the background. */
+static bool has_dirty(const struct publisher *p)
+{
+    return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p);
+}
+
+/* Frees the retired memory that no worker can still read. Returns true if work is pending but too much is still waiting
+ * to be freed. Updates stalled_since_ms. */
+static bool check_stall(struct publisher *p, uint64_t mono_ms)
+{
+    struct answer_db *db = p->db;
+    rcu_flush(&db->rcu, &db->batch);
+    bool stalled = has_dirty(p) && db->batch.bytes > PUBLISH_RETIRED_MAX;
+    if (!stalled)
+        p->stalled_since_ms = 0;
+    else if (p->stalled_since_ms == 0)
+        p->stalled_since_ms = mono_ms;
+    return stalled;
+}
+
+uint64_t publish_stalled_since_ms(const struct publisher *p)
+{
+    return p->stalled_since_ms;
+}
+
+int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    struct answer_db *db = p->db;
+    p->now_ms = now_ms;
+    uint64_t lag_ms = 0;
+    if (mono_ms > now_ms)
+        lag_ms = mono_ms - now_ms;
+    atomic_store_explicit(&db->lease_lag_ms, lag_ms, memory_order_relaxed);
+    int rc = 0;
+    if (publisher_snapshot(p) != NULL) {
+        pub_regions_queue_reviews(p);
+        bool is_stalled = check_stall(p, mono_ms);
+        if (is_stalled)
+            rc = ERR_UNAVAILABLE;
+        else
+            rc = pub_flush_names(p);
+        pub_failed_expire(p, now_ms);
+        pub_spillover_report(p);
+    }
+    pub_serial_update(p, mono_ms);
+    p->retry_ms = 0;
+    if (rc != 0)
+        p->retry_ms = now_ms + RETRY_MS;
+    rcu_flush(&db->rcu, &db->batch);
+    return rc;
+}
+
+uint64_t publish_next_ms(const struct publisher *p)
+{
+    if (p->retry_ms != 0)
+        return p->retry_ms;
+    if (has_dirty(p))
+        return 0; /* At once. */
+    return clock_earlier(pub_regions_next_ms(p), pub_spillover_next_ms(p));
+}
+
+uint64_t publish_visits(const struct publisher *p)
+{
+    return p->visits;
+}
+
+uint64_t publish_queried_ms(const struct service *s)
+{
+    const struct pub_name *head = s->publish;
+    if (head == NULL)
+        return 0;
+    return (uint64_t)atomic_load_explicit(&head->shared.queried_s, memory_order_relaxed) * 1000;
+}
+
+uint64_t publish_name_count(const struct publisher *p)
+{
+    return p->names.len;
+}

@@ -1,0 +1,306 @@
+/* Regional answers. A member's slot holds its region, and a name whose members are in several regions has a plan that
+ * says which regions serve the clients of each region (nameserver/answer/db/spillover.h).
+ *
+ * A response contains the instances of a single region, because clients do not reliably use the first record, and a
+ * mixture would always send some of them to a remote region. The worker chooses the region per query, by the plan. An
+ * instance without a region is served in all regions, and its weight is divided equally among them. */
+#include "nameserver/publish/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define REPLAN_MS       60000 /* Interval at which a baseline can decay. */
+#define SLOTS_PER_VISIT 8     /* Assigning regions to so many slots takes about as long as one list edit. */
+
+static const struct member_filter any_member = {.states = MEMBER_ANY_STATE};
+
+/* ── regions of instances ── */
+
+/* An explicit region attribute takes precedence over the region of the instance's address. */
+uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d)
+{
+    if (r == NULL)
+        return 0;
+    const char *name = attribute_text(d, ATTRIBUTE_REGION);
+    if (name != NULL)
+        return regions_find(r, name);
+    uint8_t region = 0;
+    if (d->has_v4)
+        region = regions_at(r, d->v4, sizeof(d->v4));
+    if (region == 0 && d->has_v6)
+        region = regions_at(r, d->more->v6, sizeof(d->more->v6));
+    return region;
+}
+
+/* Returns the region attribute of a registered instance, or NULL if it has none or is unknown. */
+static const char *registered_region(const struct publisher *p, const char *service, const char *id)
+{
+    const struct service *s = registry_service(p->registry, service);
+    if (s == NULL)
+        return NULL;
+    const struct instance *i = registry_instance(s, id);
+    if (i == NULL)
+        return NULL;
+    return attribute_text(i->spec, ATTRIBUTE_REGION);
+}
+
+/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. The
+ * default is the instance's previously registered region, or else this server's. */
+static const char *default_region(const struct publisher *p, const char *service, const struct instance_spec *d)
+{
+    if (p->regions == NULL || p->regions->local == 0)
+        return NULL;
+    if (attribute_text(d, ATTRIBUTE_REGION) != NULL || pub_region_of(p->regions, d) != 0)
+        return NULL;
+    const char *previous = registered_region(p, service, d->id);
+    if (previous != NULL)
+        return previous;
+    return p->regions->list[p->regions->local - 1].name;
+}
+
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
+                     struct err *e)
+{
+    bool needs_node = p->nodes != NULL && in->node == NULL;
+    if (in->node != NULL && in->node[0] == '\0')
+        in->node = NULL;
+    int rc = spec_new(in, &spec_default_limits, out, e);
+    if (rc != 0)
+        return rc;
+
+    /* The defaults depend on the parsed spec, which is immutable, so it is built again if any of them applies. */
+    bool has_changed = false;
+    if (needs_node)
+        has_changed = pub_infer_node(p, service, *out, in);
+    else if (p->nodes != NULL && in->node != NULL)
+        has_changed = pub_infer_own_address(p, service, *out, in);
+    const char *region = default_region(p, service, *out);
+    if (region != NULL) {
+        in->region = region;
+        has_changed = true;
+    }
+    if (!has_changed)
+        return 0;
+    spec_unref(*out);
+    return spec_new(in, &spec_default_limits, out, e);
+}
+
+const char *publish_region_of(const struct publisher *p, const struct instance *i)
+{
+    uint8_t region = pub_region_of(p->regions, i->spec);
+    if (region == 0)
+        return NULL;
+    return p->regions->list[region - 1].name;
+}
+
+/* ── weights ── */
+
+/* Adds `weight` to the region's expected weight, and also to its healthy weight if the member is healthy. A negative
+ * amount is passed modulo 2^64. */
+static void add_to_region(struct pub_region *r, member_slot slot, uint64_t weight)
+{
+    r->expected += weight;
+    if ((slot_flags(slot) & MEMBER_HEALTHY) != 0)
+        r->healthy += weight;
+}
+
+/* Adds a member's weight, or subtracts it if `sign` is -1. Weights are multiplied by the number of regions, so that a
+ * member without a region can be divided equally.
+ *
+ * Failed and drained instances count towards the expected weight, because their clients still send queries.
+ * Overrides are ignored: they shift traffic within a region and do not change its capacity. */
+static void add_weight(struct pub_region *by_region, size_t n, member_slot slot, int sign)
+{
+    size_t region = slot_region(slot);
+    if ((slot_flags(slot) & MEMBER_EXPECTED) == 0 || region > n)
+        return;
+    uint64_t weight = (uint64_t)(sign * slot_member(slot)->spec->weight);
+    if (region != 0) {
+        add_to_region(&by_region[region - 1], slot, weight * n);
+        return;
+    }
+    for (size_t k = 0; k < n; k++)
+        add_to_region(&by_region[k], slot, weight);
+}
+
+/* Adds the weights of all members of a list, which may be NULL, to the totals of the `n` regions. */
+static void add_weights(struct pub_region *by_region, size_t n, const struct member_list *list)
+{
+    if (list == NULL)
+        return;
+    struct member_cursor at = {.list = list};
+    for (member_slot slot = member_next(&at, any_member); slot != 0; slot = member_next(&at, any_member))
+        add_weight(by_region, n, slot, 1);
+}
+
+void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot)
+{
+    if (slot != 0) {
+        if (n->region == REGION_UNSET)
+            n->region = slot_region(slot);
+        else if (n->region != slot_region(slot))
+            n->region = REGION_MIXED;
+    }
+    if (n->regions != NULL) {
+        add_weight(n->regions->by_region, p->regions->n, old, -1);
+        add_weight(n->regions->by_region, p->regions->n, slot, 1);
+    }
+}
+
+member_slot pub_slot_with_region(const void *regions, member_slot slot)
+{
+    const struct member *m = slot_member(slot);
+    uint8_t region = pub_region_of(regions, m->spec);
+    uint8_t flags = slot_flags(slot) & (uint8_t)~MEMBER_REGIONAL;
+    if (region != 0 || spec_extra(m->spec)->n_addresses > 0)
+        flags |= MEMBER_REGIONAL;
+    return member_slot_new(m, flags, region);
+}
+
+int pub_regions_assign(struct publisher *p, struct pub_name *n)
+{
+    if (member_list_map(&n->draft, pub_slot_with_region, p->regions, &p->replaced) != 0)
+        return ERR_NOMEM;
+    for (size_t k = 0; n->regions != NULL && k < p->regions->n; k++) {
+        n->regions->by_region[k].expected = 0;
+        n->regions->by_region[k].healthy = 0;
+    }
+    struct member_cursor at = {.list = n->draft};
+    for (member_slot slot = member_next(&at, any_member); slot != 0; slot = member_next(&at, any_member))
+        pub_regions_count(p, n, 0, slot);
+    n->has_old_regions = false;
+    p->visits += n->draft->n / SLOTS_PER_VISIT;
+    return 0;
+}
+
+void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions)
+{
+    struct pub_region counted[SPILLOVER_REGIONS_MAX];
+    const struct pub_region *by_region = counted;
+    if (n->regions != NULL) {
+        by_region = n->regions->by_region;
+    } else { /* The name has no running totals. */
+        memset(counted, 0, p->regions->n * sizeof(counted[0]));
+        add_weights(counted, p->regions->n, pub_latest_list(n));
+    }
+    for (size_t k = 0; k < p->regions->n; k++)
+        regions[k] = (struct spillover_region){by_region[k].expected, by_region[k].healthy,
+                                               p->regions->list[k].fallback, p->regions->list[k].n_fallback};
+}
+
+/* A callback for pub_member_names that subtracts a deregistered member's weight from the baseline (normal weight) of
+ * its region, if the name has baselines. The slot must have a region. Always returns 0. */
+static int lower_baseline(struct publisher *p, struct pub_name *n, member_slot slot)
+{
+    if (n->regions == NULL)
+        return 0;
+    uint64_t weight = (uint64_t)slot_member(slot)->spec->weight * p->regions->n; /* Scaled as in add_weight. */
+    spillover_remove(&n->regions->by_region[slot_region(slot) - 1].baseline, weight);
+    return 0;
+}
+
+void pub_regions_deregistered(struct publisher *p, const struct instance *i)
+{
+    const struct member *m = i->publish;
+    if (m == NULL)
+        return;
+    uint8_t region = pub_region_of(p->regions, m->spec);
+    if (region != 0)
+        must(pub_member_names(p, member_slot_new(m, 0, region), false, lower_baseline) == 0);
+}
+
+/* ── plans ── */
+
+void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions,
+                       uint8_t *shares)
+{
+    for (size_t k = 0; n->regions != NULL && k < p->regions->n; k++)
+        regions[k].expected = spillover_expected(&n->regions->by_region[k].baseline, &regions[k]);
+    spillover_plan(regions, p->regions->n, p->regions->threshold, shares);
+}
+
+/* Creates n->regions with the weights of the name's draft. */
+static int create_state(const struct publisher *p, struct pub_name *n)
+{
+    n->regions = calloc(1, sizeof(*n->regions) + p->regions->n * sizeof(n->regions->by_region[0]));
+    if (n->regions == NULL)
+        return ERR_NOMEM;
+    n->regions->name = n;
+    list_init(&n->regions->replan);
+    list_init(&n->regions->unreported);
+    add_weights(n->regions->by_region, p->regions->n, n->draft);
+    return 0;
+}
+
+/* Records each region's current weight in its baseline (normal weight). While a region is below its baseline, schedules
+ * a review of the name after REPLAN_MS so that the baseline can decay; otherwise cancels any review. */
+static void update_baselines(struct publisher *p, struct pub_regions *r)
+{
+    bool is_below = false;
+    for (struct pub_region *at = r->by_region; at < r->by_region + p->regions->n; at++) {
+        spillover_observe(&at->baseline, at->expected, p->now_ms);
+        is_below |= at->baseline.present < at->baseline.normal;
+    }
+    list_remove(&r->replan);
+    r->replan_ms = p->now_ms + REPLAN_MS;
+    if (is_below)
+        list_push(&p->replan, &r->replan);
+}
+
+int pub_regions_plan(struct publisher *p, struct pub_name *n)
+{
+    if (p->regions == NULL || n->region != REGION_MIXED) {
+        n->draft->plan = NULL;
+        return 0;
+    }
+    struct spillover_region regions[SPILLOVER_REGIONS_MAX];
+    size_t n_regions = p->regions->n;
+    struct member_plan *plan = malloc(sizeof(*plan) + n_regions * n_regions);
+    if (plan == NULL)
+        return ERR_NOMEM;
+    if (n->regions == NULL) {
+        int rc = create_state(p, n);
+        if (rc != 0) {
+            free(plan);
+            return rc;
+        }
+    }
+    update_baselines(p, n->regions);
+    pub_regions_weigh(p, n, regions);
+    pub_regions_share(p, n, regions, plan->shares);
+    plan->regions = p->regions;
+    plan->regions->refs++;
+    n->draft->plan = plan;
+    if (n->shared.kind == NAME_SERVICE)
+        pub_spillover_update(p, n->regions, regions, plan->shares);
+    return 0;
+}
+
+void pub_regions_reset(struct publisher *p, struct pub_name *n)
+{
+    n->region = REGION_UNSET;
+    if (n->regions == NULL)
+        return;
+    pub_spillover_reset(p, n->regions);
+    list_remove(&n->regions->replan);
+    free(n->regions);
+    n->regions = NULL;
+}
+
+uint64_t pub_regions_next_ms(const struct publisher *p)
+{
+    if (list_is_empty(&p->replan))
+        return UINT64_MAX;
+    return CONTAINER_OF(p->replan.next, struct pub_regions, replan)->replan_ms;
+}
+
+void pub_regions_queue_reviews(struct publisher *p)
+{
+    while (pub_regions_next_ms(p) <= p->now_ms) {
+        struct pub_regions *r = CONTAINER_OF(p->replan.next, struct pub_regions, replan);
+        list_remove(&r->replan);
+        pub_name_defer(p, r->name);
+    }
+}

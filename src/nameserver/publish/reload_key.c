@@ -1,0 +1,84 @@
+/* Builds the key that shows whether a reload needs a new snapshot. The key serialises the domains, their zone file
+ * records, the addresses and TTLs of synthesised records, the minimum TTL, and the region and failover options.
+ * Variable-length fields have a length prefix, so equal keys imply equal inputs. Line numbers are omitted, but record
+ * order is included because responses preserve it.
+ *
+ * The key is not hashed, because a collision would keep outdated records in service. It takes about as much memory as
+ * the zone's records. */
+#include <string.h>
+
+#include "nameserver/publish/private.h"
+
+static void put_u32(struct buf *out, uint32_t n)
+{
+    buf_append(out, &n, sizeof(n));
+}
+
+/* Appends the bytes with a length prefix. */
+static void put_bytes(struct buf *out, const void *bytes, size_t len)
+{
+    put_u32(out, (uint32_t)len);
+    if (len > 0)
+        buf_append(out, bytes, len);
+}
+
+static void put_text(struct buf *out, const char *text)
+{
+    if (text == NULL)
+        text = "";
+    put_bytes(out, text, strlen(text));
+}
+
+static void put_rrset(struct buf *out, const struct zone_rrset *set)
+{
+    put_bytes(out, set->owner.wire, set->owner.len);
+    put_u32(out, set->type);
+    put_u32(out, set->ttl);
+    put_u32(out, (uint32_t)set->n);
+    for (size_t i = 0; i < set->n; i++)
+        put_bytes(out, set->rdata[i].wire, set->rdata[i].len);
+}
+
+static void put_domain(struct buf *out, const struct publish_domain *d)
+{
+    size_t n = d->zone != NULL ? d->zone->n : 0;
+    put_bytes(out, d->apex.wire, d->apex.len);
+    put_u32(out, (uint32_t)n);
+    for (size_t i = 0; i < n; i++)
+        put_rrset(out, &d->zone->rrsets[i]);
+}
+
+static void put_regions(struct buf *out, const struct regions_options *o)
+{
+    put_u32(out, (uint32_t)o->n);
+    put_text(out, o->local);
+    put_u32(out, o->threshold);
+    put_bytes(out, o->resolvers, o->n_resolvers * sizeof(o->resolvers[0]));
+    for (size_t i = 0; i < o->n; i++) {
+        const struct config_region *r = &o->regions[i];
+        put_text(out, r->name);
+        put_bytes(out, r->subnets, r->n_subnets * sizeof(r->subnets[0]));
+        put_bytes(out, r->fallback, r->n_fallback * sizeof(r->fallback[0]));
+    }
+}
+
+void pub_reload_key_write(struct buf *out, const struct publish_options *o)
+{
+    put_u32(out, o->negative_ttl_s);
+    put_u32(out, publish_ttl_floor_s(o));
+    put_u32(out, o->ttl_s);
+    put_bytes(out, o->ns_v4, o->n_ns_v4 * sizeof(o->ns_v4[0]));
+    put_bytes(out, o->ns_v6, o->n_ns_v6 * sizeof(o->ns_v6[0]));
+    put_text(out, o->answer.version);
+    put_text(out, o->answer.server_id);
+    put_bytes(out, o->failover, sizeof(o->failover));
+    put_u32(out, o->has_failover);
+    put_u32(out, (uint32_t)o->n_clusters);
+    for (size_t i = 0; i < o->n_clusters; i++)
+        put_bytes(out, o->clusters[i].wire, o->clusters[i].len);
+    put_bytes(out, o->own_subdomain.wire, o->own_subdomain.len);
+    put_regions(out, &o->regions);
+    put_u32(out, (uint32_t)o->n_domains);
+    for (size_t d = 0; d < o->n_domains; d++)
+        put_domain(out, &o->domains[d]);
+}

@@ -1,0 +1,319 @@
+/* Publishes static names: each domain's zone file, plus the SOA, NS and name server addresses if the file lacks them.
+ * The snapshot is not visible to workers yet, so the first error simply aborts the build.
+ *
+ * A, AAAA and NS RRsets are rotated; other types keep the order of the file. Names below a delegation or DNAME are
+ * published too, because they may be glue; nameserver/answer/match.c hides them from queries. */
+#include "nameserver/publish/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "dns/wire.h"
+
+#define SOA_REFRESH_S 3600
+#define SOA_RETRY_S   600
+#define SOA_EXPIRE_S  86400
+
+struct builder {
+    struct publisher *p;
+    struct snapshot *snap;
+    struct snapshot_domain *domain;
+    const struct publish_options *o;
+    const struct zone *zone; /* NULL if the domain has no zone file. */
+    struct dns_name ns;      /* The name ns.DOMAIN. */
+};
+
+/* ── RRsets ── */
+
+/* Returns the offset of the target name within a record, or 0 if the type has no additional records. */
+static uint8_t target_offset(uint16_t type)
+{
+    switch (type) {
+    case DNS_SRV:
+        return RR_FIXED + 6; /* After priority, weight and port. */
+    case DNS_MX:
+        return RR_FIXED + 2; /* After the preference. */
+    case DNS_NS:
+        return RR_FIXED;
+    default:
+        return 0;
+    }
+}
+
+static bool is_rotated(uint16_t type)
+{
+    return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
+}
+
+/* Adds a record to the RRset that was last started in the publisher's template source. Errors are sticky. */
+static void add_rr(struct builder *b, const void *rdata, size_t len)
+{
+    struct template_rr *rr = template_source_begin_rr(&b->p->source);
+    buf_append(&b->p->source.bytes, rdata, len);
+    template_source_end_rr(&b->p->source, rr);
+}
+
+/* An inner "*" label counts too, because it makes an empty non-terminal wildcard (RFC 4592 section 2.1.3). */
+static bool has_wildcard_label(const struct dns_name *name)
+{
+    for (const uint8_t *label = name->wire; *label != 0; label += 1 + *label)
+        if (label[0] == 1 && label[1] == '*')
+            return true;
+    return false;
+}
+
+/* Adds an RRset of the zone file to the current name, and records whether the domain has cuts or wildcards. */
+static void add_set(struct builder *b, const struct zone_rrset *set)
+{
+    struct template_set_source *source = template_source_begin_set(&b->p->source, set->type, set->ttl);
+    if (source == NULL)
+        return;
+    source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
+    source->target_at = target_offset(set->type);
+    for (size_t i = 0; i < set->n && !b->p->source.failed; i++)
+        add_rr(b, set->rdata[i].wire, set->rdata[i].len);
+    bool is_delegation = set->type == DNS_NS && set->owner.len > b->domain->apex.len;
+    if (is_delegation || set->type == DNS_DNAME) {
+        b->domain->has_cuts = true;
+        b->snap->has_cuts = true;
+    }
+    if (has_wildcard_label(&set->owner)) {
+        b->domain->has_wildcards = true;
+        b->snap->has_wildcards = true;
+    }
+}
+
+/* Publishes the RRsets that were added since the source was reset. */
+static int publish_name(struct builder *b, const struct dns_name *name)
+{
+    struct node_state state = {.role = NODE_PLAIN};
+    int rc = template_new(&b->p->source, &state.tmpl);
+    if (rc != 0)
+        return rc;
+    struct answer_node *node = NULL;
+    rc = snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
+    if (rc != 0)
+        template_free(state.tmpl);
+    return rc;
+}
+
+/* ── zone apex ── */
+
+/* Returns the zone file's RRset of a type at the apex, or NULL. */
+static const struct zone_rrset *find_at_apex(const struct builder *b, uint16_t type)
+{
+    if (b->zone == NULL)
+        return NULL;
+    return zone_find(b->zone, &b->domain->apex, type);
+}
+
+/* Writes the five numbers that end SOA RDATA. The serial is 0, because each response gets the current one. */
+static void write_soa_numbers(struct wire_writer *w, const struct publish_options *o)
+{
+    const uint32_t numbers[] = {0, SOA_REFRESH_S, SOA_RETRY_S, SOA_EXPIRE_S, o->negative_ttl_s};
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+        wire_write_u32(w, numbers[i]);
+}
+
+/* Adds a default SOA record. Its primary server is the first of `ns`, or ns.DOMAIN if that is NULL. Also prepares it as
+ * the domain's SOA for negative responses. */
+static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
+{
+    uint8_t rdata[2 * DNS_NAME_MAX + SOA_NUMBERS_LEN];
+    struct dns_name rname = b->domain->apex;
+    struct zone_rdata primary = {.len = b->ns.len, .wire = b->ns.wire};
+    if (ns != NULL)
+        primary = ns->rdata[0];
+    if (dns_name_prepend(&rname, "hostmaster", strlen("hostmaster")) != 0)
+        return; /* Unreachable, given the length limit on domains. */
+    struct wire_writer w = wire_writer(rdata, sizeof(rdata));
+    wire_write(&w, primary.wire, primary.len);
+    wire_write(&w, rname.wire, rname.len);
+    write_soa_numbers(&w, b->o);
+    size_t len = (size_t)(w.at - rdata);
+    /* The TTL of the SOA record limits negative caching (RFC 2308 section 5), so it must not follow [dns] ttl. */
+    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
+    if (set == NULL)
+        return;
+    add_rr(b, rdata, len);
+    snapshot_soa_set(b->domain, rdata, len, b->o->negative_ttl_s);
+}
+
+/* Prepares negative responses from the zone file's SOA, with the least of its TTL, its MINIMUM and negative_ttl. */
+static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
+{
+    const struct zone_rdata *rdata = &soa->rdata[0];
+    uint32_t minimum = wire_get32(rdata->wire + rdata->len - 4);
+    uint32_t ttl_s = MIN(soa->ttl, minimum);
+    ttl_s = MIN(ttl_s, b->o->negative_ttl_s);
+    snapshot_soa_set(b->domain, rdata->wire, rdata->len, ttl_s);
+}
+
+/* Adds a default NS record, which points to ns.DOMAIN. */
+static void synthesise_ns(struct builder *b)
+{
+    struct template_set_source *set = template_source_begin_set(&b->p->source, DNS_NS, b->o->ttl_s);
+    if (set == NULL)
+        return;
+    set->target_at = target_offset(DNS_NS);
+    add_rr(b, b->ns.wire, b->ns.len);
+}
+
+/* Adds the SOA and NS records that the zone file lacks, and prepares the SOA of negative responses. */
+static void complete_apex(struct builder *b)
+{
+    const struct zone_rrset *soa = find_at_apex(b, DNS_SOA);
+    const struct zone_rrset *ns = find_at_apex(b, DNS_NS);
+    if (soa != NULL)
+        use_zone_soa(b, soa);
+    else
+        synthesise_soa(b, ns);
+    if (ns == NULL)
+        synthesise_ns(b);
+}
+
+/* Adds an RRset of `n` consecutive addresses of `len` bytes each, unless `n` is 0. */
+static void add_addresses(struct builder *b, uint16_t type, const void *addresses, size_t n, size_t len)
+{
+    if (n == 0)
+        return;
+    struct template_set_source *set = template_source_begin_set(&b->p->source, type, b->o->ttl_s);
+    if (set == NULL)
+        return;
+    set->order = ORDER_ROTATE;
+    for (size_t i = 0; i < n; i++)
+        add_rr(b, (const uint8_t *)addresses + i * len, len);
+}
+
+/* Publishes ns.DOMAIN with the server's addresses. Returns 0 or ERR_NOMEM. */
+static int publish_ns_name(struct builder *b)
+{
+    const struct publish_options *o = b->o;
+    template_source_reset(&b->p->source);
+    add_addresses(b, DNS_A, o->ns_v4, o->n_ns_v4, sizeof(o->ns_v4[0]));
+    add_addresses(b, DNS_AAAA, o->ns_v6, o->n_ns_v6, sizeof(o->ns_v6[0]));
+    return publish_name(b, &b->ns);
+}
+
+/* ── domains ── */
+
+static struct dns_name lower_case_owner(const struct zone_rrset *set)
+{
+    struct dns_name owner = set->owner;
+    dns_name_fold_exact(&owner);
+    return owner;
+}
+
+static bool has_owner(const struct zone_rrset *set, const struct dns_name *lower_case)
+{
+    struct dns_name owner = lower_case_owner(set);
+    return dns_name_is_equal(&owner, lower_case);
+}
+
+static int by_owner(const void *a, const void *b)
+{
+    struct dns_name x = lower_case_owner(*(const struct zone_rrset *const *)a);
+    struct dns_name y = lower_case_owner(*(const struct zone_rrset *const *)b);
+    if (x.len != y.len)
+        return x.len - y.len;
+    return memcmp(x.wire, y.wire, x.len);
+}
+
+/* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
+static int publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
+{
+    size_t i = 0;
+    while (i < n) {
+        struct dns_name owner = lower_case_owner(sets[i]);
+        template_source_reset(&b->p->source);
+        for (; i < n && has_owner(sets[i], &owner); i++)
+            add_set(b, sets[i]);
+        if (dns_name_is_equal(&owner, &b->domain->apex))
+            continue;
+        int rc = publish_name(b, &owner);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Publishes all names of the zone file, if any, except the apex. Returns 0 or ERR_NOMEM. */
+static int publish_below_apex(struct builder *b)
+{
+    if (b->zone == NULL || b->zone->n == 0)
+        return 0;
+    const struct zone_rrset **sets = malloc(b->zone->n * sizeof(const struct zone_rrset *));
+    if (sets == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < b->zone->n; i++)
+        sets[i] = &b->zone->rrsets[i];
+    qsort(sets, b->zone->n, sizeof(sets[0]), by_owner);
+    int rc = publish_owners(b, sets, b->zone->n);
+    free(sets);
+    return rc;
+}
+
+/* Publishes the apex with its records from the zone file, and a default SOA and NS if the file lacks them. */
+static int publish_apex(struct builder *b)
+{
+    template_source_reset(&b->p->source);
+    for (size_t i = 0; b->zone != NULL && i < b->zone->n; i++)
+        if (has_owner(&b->zone->rrsets[i], &b->domain->apex))
+            add_set(b, &b->zone->rrsets[i]);
+    complete_apex(b);
+    return publish_name(b, &b->domain->apex);
+}
+
+static bool zone_has_name(const struct zone *z, const struct dns_name *name)
+{
+    for (size_t i = 0; z != NULL && i < z->n; i++)
+        if (has_owner(&z->rrsets[i], name))
+            return true;
+    return false;
+}
+
+/* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor that
+ * name. Returns 0, ERR_NOMEM, or ERR_SPACE if ns.DOMAIN is too long. */
+static int publish_domain(struct builder *b)
+{
+    b->ns = b->domain->apex;
+    if (dns_name_prepend(&b->ns, "ns", 2) != 0)
+        return ERR_SPACE;
+    bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !zone_has_name(b->zone, &b->ns);
+    if (needs_ns_name) {
+        int rc = publish_ns_name(b);
+        if (rc != 0)
+            return rc;
+    }
+    int rc = publish_apex(b);
+    if (rc != 0)
+        return rc;
+    return publish_below_apex(b);
+}
+
+/* Builds the SOA for PTR names as in RFC 6303 section 3, but with shorter timers: instances can appear at any time. */
+static void add_reverse_soa(struct snapshot *snap, const struct publish_options *o)
+{
+    static const uint8_t apex[] = "\4arpa";
+    static const uint8_t mailbox[] = "\6nobody\7invalid";
+    uint8_t rdata[sizeof(apex) + sizeof(mailbox) + SOA_NUMBERS_LEN];
+    struct wire_writer out = wire_writer(rdata, sizeof(rdata));
+    snap->reverse.apex.len = sizeof(apex);
+    memcpy(snap->reverse.apex.wire, apex, sizeof(apex));
+    wire_write(&out, apex, sizeof(apex));
+    wire_write(&out, mailbox, sizeof(mailbox));
+    write_soa_numbers(&out, o);
+    snapshot_soa_set(&snap->reverse, rdata, sizeof(rdata), o->negative_ttl_s);
+}
+
+int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o)
+{
+    add_reverse_soa(snap, o);
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        struct builder b = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
+        int rc = publish_domain(&b);
+        if (rc != 0)
+            return rc;
+    }
+    return pub_nodes_build(p, snap);
+}

@@ -1,0 +1,147 @@
+/* A Unix socket carries the peer's credentials. For TCP, the socket table of sock_diag(7) gives the user of the peer's
+ * socket, but not the groups. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "nameserver/querylog/io/peer.h"
+
+#include <dirent.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static bool is_operator_user(uid_t user)
+{
+    return user == 0 || user == geteuid();
+}
+
+/* ── Unix sockets ── */
+
+static bool has_supplementary_group(int fd, gid_t group)
+{
+    socklen_t len = 0;
+    (void)getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, NULL, &len); /* This fails, and sets the length. */
+    if (len == 0)
+        return false;
+    gid_t *groups = malloc(len);
+    if (groups == NULL)
+        return false;
+    bool is_member = false;
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, groups, &len) == 0)
+        for (size_t i = 0; i < len / sizeof(*groups); i++)
+            is_member |= groups[i] == group;
+    free(groups);
+    return is_member;
+}
+
+static bool unix_peer_is_operator(int fd, gid_t group)
+{
+    struct ucred peer;
+    socklen_t len = sizeof(peer);
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0)
+        return false;
+    if (is_operator_user(peer.uid))
+        return true;
+    if (group == PEER_NO_GROUP)
+        return false;
+    return peer.gid == group || has_supplementary_group(fd, group);
+}
+
+/* ── TCP ── */
+
+/* Copies an IPv4 or IPv6 socket address into the fields of a sock_diag request. */
+static void copy_endpoint(const struct sockaddr_storage *from, void *address, __be16 *port)
+{
+    if (from->ss_family == AF_INET) {
+        const struct sockaddr_in *v4 = (const struct sockaddr_in *)from;
+        memcpy(address, &v4->sin_addr, sizeof(v4->sin_addr));
+        *port = v4->sin_port;
+    } else {
+        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)from;
+        memcpy(address, &v6->sin6_addr, sizeof(v6->sin6_addr));
+        *port = v6->sin6_port;
+    }
+}
+
+/* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns false if there is none. */
+static bool find_socket(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
+                        struct inet_diag_msg *out)
+{
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_req_v2 body;
+    } request = {
+        .header = {.nlmsg_len = sizeof(request), .nlmsg_type = SOCK_DIAG_BY_FAMILY, .nlmsg_flags = NLM_F_REQUEST},
+        .body = {.sdiag_family = (uint8_t)from->ss_family,
+                 .sdiag_protocol = IPPROTO_TCP,
+                 .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}},
+    };
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_msg body;
+    } reply;
+    copy_endpoint(from, request.body.id.idiag_src, &request.body.id.idiag_sport);
+    copy_endpoint(to, request.body.id.idiag_dst, &request.body.id.idiag_dport);
+    int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
+    if (fd < 0)
+        return false;
+    ssize_t len = -1;
+    if (send(fd, &request, sizeof(request), 0) == (ssize_t)sizeof(request))
+        len = recv(fd, &reply, sizeof(reply), 0); /* The kernel has replied when send returns. */
+    close(fd);
+    if (len != (ssize_t)sizeof(reply) || reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY)
+        return false;
+    *out = reply.body;
+    return true;
+}
+
+/* Returns true unless it is certain that this process does not have the socket with this inode open. */
+static bool may_be_own_socket(uint32_t inode)
+{
+    DIR *descriptors = opendir("/proc/self/fd");
+    if (descriptors == NULL)
+        return true;
+    bool is_own = false;
+    for (const struct dirent *entry = readdir(descriptors); entry != NULL; entry = readdir(descriptors)) {
+        struct stat st;
+        if (fstat(atoi(entry->d_name), &st) == 0 && S_ISSOCK(st.st_mode))
+            is_own |= st.st_ino == inode;
+    }
+    closedir(descriptors);
+    return is_own;
+}
+
+static bool tcp_peer_is_operator(int fd, const struct sockaddr_storage *local)
+{
+    struct sockaddr_storage peer = {0};
+    socklen_t len = sizeof(peer);
+    struct inet_diag_msg found;
+    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0)
+        return false;
+    if (!find_socket(&peer, local, &found))
+        return false;
+    /* A socket that its owner has closed appears as root's, and the kernel may return a listener instead of none. */
+    if (found.idiag_inode == 0 || found.idiag_state == TCP_LISTEN)
+        return false;
+    /* Any local user can aim a health check at this server, and read the check's output. */
+    if (found.idiag_uid == geteuid())
+        return !may_be_own_socket(found.idiag_inode);
+    return is_operator_user(found.idiag_uid);
+}
+
+bool peer_is_operator(int fd, gid_t group)
+{
+    struct sockaddr_storage local = {0};
+    socklen_t len = sizeof(local);
+    if (getsockname(fd, (struct sockaddr *)&local, &len) != 0)
+        return false;
+    if (local.ss_family == AF_UNIX)
+        return unix_peer_is_operator(fd, group);
+    return tcp_peer_is_operator(fd, &local);
+}

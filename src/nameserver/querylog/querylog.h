@@ -1,0 +1,45 @@
+/* Distributes logged responses to readers, which poll with QUERIES or /v1/queries. A reader has either a buffer of
+ * entries or rankings. Control thread only. See docs/design/querylog.md. */
+#ifndef NAMESERVER_QUERYLOG_QUERYLOG_H
+#define NAMESERVER_QUERYLOG_QUERYLOG_H
+
+#include "model/access/access.h"
+#include "base/writer.h"
+#include "base/list.h"
+#include "platform/config/config.h"
+#include "nameserver/querylog/ring.h"
+
+#define QUERYLOG_IDLE_MS     30000 /* A reader expires this long after its last poll. */
+#define QUERYLOG_READERS_MAX 32
+#define QUERYLOG_GROUP       "rollcall" /* Its members may read all queries without a token. */
+
+struct querylog {
+    struct dns_name domains[CONFIG_LIST_MAX]; /* the local domains, in lower case */
+    size_t n_domains;
+    struct list readers;      /* least recently polled first */
+    uint64_t seed, n_created; /* a random hash key; readers created so far */
+    uint64_t n_readers, entries;
+    uint64_t worker_dropped, reader_dropped; /* entries that did not fit into the ring of a worker or a reader */
+    /* Returns true if the client is root, the server's user or a member of QUERYLOG_GROUP on this host. */
+    bool (*is_operator)(void *arg, const struct access_client *client);
+    void *arg;
+};
+
+struct querylog_request {
+    const char *name; /* a service, a domain name if it has a dot, or "*" */
+    bool is_top;
+    const char *cursor; /* from the previous reply, or NULL to create a reader */
+    const struct access_client *client;
+    uint64_t now_ms;
+};
+
+/* Writes the object that rollcall-protocol(7) describes for QUERIES, and consumes the entries in it. Without a cursor,
+ * creates a reader, which evicts another at QUERYLOG_READERS_MAX. Returns ERR_BADARG, ERR_NOPERM,
+ * ERR_NOTFOUND if the cursor has expired or belongs to another request, or ERR_NOMEM. */
+int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e) MUST_CHECK;
+/* Counts an entry and passes it to each reader whose filter matches, which queues it or adds it to its rankings. */
+void querylog_add(struct querylog *q, const struct query_entry *entry);
+/* Frees the idle readers. UINT64_MAX frees all. */
+void querylog_expire(struct querylog *q, uint64_t now_ms);
+
+#endif

@@ -1,8 +1,0 @@
-/* The part of net/dial.h that the client uses, which has no event loop. */
-#ifndef NET_DIAL_ERROR_H
-#define NET_DIAL_ERROR_H
-
-/* Returns a static description of an errno value for use inside a message, such as "connection refused". */
-const char *dial_strerror(int os_errno);
-
-#endif

@@ -1,0 +1,230 @@
+#include "platform/config/io/file.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define DROP_IN_SUFFIX ".conf"
+#define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file and a user's file */
+
+/* The files that have been read. Each layer points to the path and the text with the same index. */
+struct files {
+    struct config_layer layers[FILES_MAX];
+    char *paths[FILES_MAX];
+    struct buf texts[FILES_MAX];
+    size_t n;
+};
+
+/* Appends the file to `text`. Returns 0, ERR_IO, or ERR_LIMIT if the buffer cannot hold it. */
+static int file_read(const char *path, struct buf *text, struct err *e)
+{
+    FILE *file = fopen(path, "re");
+    if (file == NULL)
+        return err_set(e, ERR_IO, "cannot open %s: %s", path, strerror(errno));
+    char block[4096];
+    while (!text->failed) {
+        size_t n = fread(block, 1, sizeof(block), file);
+        if (n == 0)
+            break;
+        buf_append(text, block, n);
+    }
+    int rc = 0;
+    if (ferror(file))
+        rc = err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno));
+    fclose(file);
+    if (rc == 0 && text->failed)
+        rc = err_set(e, ERR_LIMIT, "%s is too large: a configuration file is limited to %d bytes", path,
+                     CONFIG_FILE_MAX);
+    return rc;
+}
+
+/* Reads the file `path` as the next layer. */
+static int files_add(struct files *f, const char *path, struct err *e)
+{
+    char *label = strdup(path);
+    if (label == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    f->paths[f->n] = label;
+    struct buf *text = &f->texts[f->n];
+    buf_init(text, CONFIG_FILE_MAX);
+    int rc = file_read(path, text, e);
+    f->layers[f->n++] = (struct config_layer){.label = label, .text = buf_cstr(text), .len = text->len};
+    return rc;
+}
+
+static void files_fini(struct files *f)
+{
+    for (size_t i = 0; i < f->n; i++) {
+        free(f->paths[i]);
+        buf_fini(&f->texts[i]);
+    }
+}
+
+/* Writes the path of the conf.d beside the file `path`. */
+static void drop_in_directory(const char *path, char out[PATH_MAX])
+{
+    const char *slash = strrchr(path, '/');
+    int len = slash != NULL ? (int)(slash + 1 - path) : 0;
+    snprintf(out, PATH_MAX, "%.*sconf.d", len, path);
+}
+
+/* Hidden files are skipped, because editors and atomic writers keep their temporary files under such names. */
+static int is_drop_in(const struct dirent *entry)
+{
+    const char *suffix = strrchr(entry->d_name, '.');
+    return entry->d_name[0] != '.' && suffix != NULL && strcmp(suffix, DROP_IN_SUFFIX) == 0;
+}
+
+/* Unlike alphasort(), this order does not depend on the locale. */
+static int compare_names(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+/* A dangling symbolic link is not missing: someone meant the file to be read. */
+static bool is_missing(const char *path)
+{
+    struct stat st;
+    return lstat(path, &st) != 0 && errno == ENOENT;
+}
+
+/* Opening a FIFO would wait for a writer, and stop a running server at its next reload. */
+static int files_add_drop_in(struct files *f, const char *path, struct err *e)
+{
+    struct stat st;
+    if (stat(path, &st) == 0 && S_ISFIFO(st.st_mode))
+        return err_set(e, ERR_IO, "cannot read %s: it is a FIFO", path);
+    return files_add(f, path, e);
+}
+
+/* Reads the files of a directory such as conf.d. One that exists but cannot be read is an error, because the server
+ * would otherwise start without the access control that it may contain. */
+static int files_add_drop_ins(struct files *f, const char *directory, struct err *e)
+{
+    char path[PATH_MAX + NAME_MAX + 1];
+    struct dirent **entries;
+    if (is_missing(directory))
+        return 0;
+    int n = scandir(directory, &entries, is_drop_in, compare_names);
+    if (n < 0)
+        return err_set(e, ERR_IO, "cannot read %s: %s", directory, strerror(errno));
+    int rc = 0;
+    if (n > CONFIG_DROP_INS_MAX)
+        rc = err_set(e, ERR_LIMIT, "%s has too many files: at most %d", directory, CONFIG_DROP_INS_MAX);
+    for (int i = 0; i < n; i++) {
+        snprintf(path, sizeof(path), "%s/%s", directory, entries[i]->d_name);
+        if (rc == 0)
+            rc = files_add_drop_in(f, path, e);
+        free(entries[i]);
+    }
+    free(entries);
+    return rc;
+}
+
+static int files_read(struct files *f, const struct config_source *src, struct err *e)
+{
+    if (src->path == NULL)
+        return 0;
+    int rc = 0;
+    if (!src->is_optional || !is_missing(src->path))
+        rc = files_add(f, src->path, e);
+    if (rc != 0)
+        return rc;
+    char directory[PATH_MAX];
+    drop_in_directory(src->path, directory);
+    return files_add_drop_ins(f, directory, e);
+}
+
+int config_load(const struct config_source *src, struct config **out, struct err *e)
+{
+    struct files f = {.n = 0};
+    int rc = files_read(&f, src, e);
+    if (rc == 0)
+        rc = config_parse_layers(f.layers, f.n, src, out, e);
+    files_fini(&f);
+    return rc;
+}
+
+bool config_exists(const char *path)
+{
+    char directory[PATH_MAX];
+    struct stat st;
+    drop_in_directory(path, directory);
+    return lstat(path, &st) == 0 || lstat(directory, &st) == 0;
+}
+
+/* ── client.conf ── */
+
+/* Reads the file that $ROLLCALL_CONFIG names. Its label must be absolute, because the paths in it start there. */
+static int files_add_named(struct files *f, const char *name, struct err *e)
+{
+    char directory[PATH_MAX], path[2 * PATH_MAX];
+    if (name[0] == '/')
+        return files_add(f, name, e);
+    if (getcwd(directory, sizeof(directory)) == NULL)
+        return err_set(e, ERR_IO, "cannot open %s: %s", name, strerror(errno));
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
+    return files_add(f, path, e);
+}
+
+/* Reads client.conf and client.conf.d in the directory of the server's default file. */
+static int files_add_system(struct files *f, struct err *e)
+{
+    char path[PATH_MAX];
+    const char *server_file = ROLLCALL_CONFIG;
+    int directory_len = (int)(strrchr(server_file, '/') - server_file);
+    snprintf(path, sizeof(path), "%.*s/client.conf", directory_len, server_file);
+    int rc = 0;
+    if (!is_missing(path))
+        rc = files_add(f, path, e);
+    if (rc != 0)
+        return rc;
+    snprintf(path, sizeof(path), "%.*s/client.conf.d", directory_len, server_file);
+    return files_add_drop_ins(f, path, e);
+}
+
+/* Reads the user's file. Like the XDG Base Directory Specification, this ignores a relative directory. It also ignores
+ * one that it may not search, because a process that changed its user often keeps the previous $HOME. */
+static int files_add_personal(struct files *f, struct err *e)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    const char *config_home = getenv("XDG_CONFIG_HOME");
+    const char *home = getenv("HOME");
+    if (config_home != NULL && config_home[0] == '/')
+        snprintf(path, sizeof(path), "%s/rollcall/client.conf", config_home);
+    else if (home != NULL && home[0] == '/')
+        snprintf(path, sizeof(path), "%s/.config/rollcall/client.conf", home);
+    else
+        return 0;
+    if (lstat(path, &st) != 0)
+        return 0;
+    return files_add(f, path, e);
+}
+
+static int files_read_client(struct files *f, struct err *e)
+{
+    const char *name = getenv("ROLLCALL_CONFIG");
+    if (name != NULL && name[0] != '\0')
+        return files_add_named(f, name, e);
+    int rc = files_add_system(f, e);
+    if (rc != 0)
+        return rc;
+    return files_add_personal(f, e);
+}
+
+int config_load_client(const struct config_schema *schema, struct config **out, struct err *e)
+{
+    const struct config_source src = {.schema = schema};
+    struct files f = {.n = 0};
+    int rc = files_read_client(&f, e);
+    if (rc == 0)
+        rc = config_parse_layers(f.layers, f.n, &src, out, e);
+    files_fini(&f);
+    return rc;
+}

@@ -1,0 +1,237 @@
+/* Converts the strings of a struct ini_file to a struct config.
+ *
+ * Each option is set once, from the file or from its default, and by the same parser, so the defaults are validated
+ * too. Named sections are loaded last, because a service inherits from [dns]. The first error ends the load and frees
+ * the partial configuration. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+#include "platform/config/option.h"
+#include "platform/config/shared.h"
+
+static size_t section_index(const struct config_schema *schema, const struct config_section *section)
+{
+    size_t i = 0;
+    while (i < schema->n_sections && schema->sections[i] != section)
+        i++;
+    must(i < schema->n_sections);
+    return i;
+}
+
+const struct config_values *config_values(const struct config *c, const struct config_section *section)
+{
+    return &c->values[section_index(c->schema, section)];
+}
+
+/* Returns the build switch that makes this setting unavailable, or NULL. */
+static const char *disabled_by(const struct ini_section *s, const char *key, const char *value)
+{
+    const struct config_schema *schema = s->ini->schema;
+    for (size_t i = 0; i < schema->n_requirements; i++) {
+        const struct config_requirement *r = &schema->requirements[i];
+        bool is_missing = (r->part & schema->missing_parts) != 0;
+        if (!is_missing || r->section != s->section)
+            continue;
+        if (r->key == NULL) /* the whole section */
+            return r->build_switch;
+        if (strcmp(r->key, key) == 0 && strcasecmp(r->value, value) == 0)
+            return r->build_switch;
+    }
+    return NULL;
+}
+
+const struct option_type *option_shared_type(const struct option *row)
+{
+    if (row->sharing == OPTION_SHARED_CONTENT)
+        return &option_content;
+    return row->type;
+}
+
+/* Returns the default value of an option, or NULL if it has none. */
+static const char *default_value(const struct option *row, bool is_dev)
+{
+    if (is_dev && row->dev_value != NULL)
+        return row->dev_value;
+    return row->value;
+}
+
+/* Returns the configured value of an option, or NULL. A relative path is made absolute in `buffer` if the schema allows
+ * such paths. If it is truncated there, it is still too long for its option. */
+static const char *configured_value(const struct ini_section *s, const struct option *row, char buffer[CONFIG_LINE_MAX])
+{
+    const char *value = ini_value(s, row->key);
+    if (value == NULL || row->type != &option_path || !s->ini->schema->has_relative_paths)
+        return value;
+    if (value[0] == '\0' || value[0] == '/')
+        return value;
+    const char *file = ini_label(s, row->key);
+    snprintf(buffer, CONFIG_LINE_MAX, "%.*s/%s", (int)(strrchr(file, '/') - file), file, value);
+    return buffer;
+}
+
+/* Sets one option to its configured value or its default. The field stays as it is if there is neither, or if the
+ * default needs a part that this build lacks. */
+static int row_load(const struct ini_section *s, const struct option *row, bool is_dev, struct err *e)
+{
+    char path[CONFIG_LINE_MAX];
+    const char *value = configured_value(s, row, path);
+    bool is_configured = value != NULL;
+    if (!is_configured)
+        value = default_value(row, is_dev);
+    if (value == NULL)
+        return 0;
+    const char *build_switch = disabled_by(s, row->key, value);
+    if (build_switch != NULL && is_configured)
+        return ini_error(s, row->key, e, "not available, because rollcalld was built with %s", build_switch);
+    if (build_switch != NULL)
+        return 0;
+    struct err reason = {.code = 0};
+    const struct option_type *type = row->type;
+    if (ini_setting(s, row->key)->is_shared)
+        type = option_shared_type(row);
+    int rc = type->set(row, value, s->values, &reason);
+    if (rc == 0 || rc == ERR_NOMEM)
+        return rc;
+    return ini_error(s, row->key, e, "%s", reason.text);
+}
+
+/* Gives `s` the next struct in its section's array, and sets all options in it. */
+static int section_load(struct ini_section *s, struct config *c, struct err *e)
+{
+    const struct config_section *section = s->section;
+    struct config_values *v = &c->values[section_index(c->schema, section)];
+    s->values = (char *)v->items + v->n * section->size;
+    v->n++;
+    int rc = 0;
+    if (section->init != NULL)
+        rc = section->init(s, c, e);
+    for (size_t i = 0; rc == 0 && i < section->n_rows; i++)
+        rc = row_load(s, &section->rows[i], c->is_dev, e);
+    return rc;
+}
+
+/* Allocates a zeroed struct for each occurrence of `section` in the file, and at least one. */
+static void *items_new(const struct ini_file *file, const struct config_section *section)
+{
+    size_t n = 0;
+    for (const struct ini_section *s = file->first; s != NULL; s = s->next)
+        if (s->section == section)
+            n++;
+    return calloc(MAX(n, 1), section->size);
+}
+
+/* Allocates the values of all sections, and loads the sections without a name, in the order of the schema. */
+static int load_unnamed_sections(const struct ini_file *file, struct config *c, struct err *e)
+{
+    for (size_t i = 0; i < file->schema->n_sections; i++) {
+        const struct config_section *section = file->schema->sections[i];
+        if (section->size > 0)
+            c->values[i].items = items_new(file, section);
+        else
+            c->values[i].items = c; /* The values are members of struct config. */
+        if (c->values[i].items == NULL)
+            return ERR_NOMEM;
+        struct ini_section *s = ini_find_section(file, section);
+        if (s == NULL)
+            continue;
+        int rc = section_load(s, c, e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Loads the unnamed sections and then the named ones into `c`, and runs the checks of each section and of the schema.
+ * Returns the first error. */
+static int sections_load(const struct ini_file *file, struct config *c, struct err *e)
+{
+    int rc = load_unnamed_sections(file, c, e);
+    for (struct ini_section *s = file->first; rc == 0 && s != NULL; s = s->next)
+        if (s->name != NULL)
+            rc = section_load(s, c, e);
+    for (const struct ini_section *s = file->first; rc == 0 && s != NULL; s = s->next)
+        if (s->section->finish != NULL)
+            rc = s->section->finish(s, c, e);
+    if (rc == 0 && file->schema->verify != NULL)
+        rc = file->schema->verify(file, c, e);
+    return rc;
+}
+
+int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
+                 struct err *e)
+{
+    const struct config_layer layer = {.label = label, .text = text, .len = len};
+    return config_parse_layers(&layer, 1, src, out, e);
+}
+
+int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
+                        struct config **out, struct err *e)
+{
+    struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
+    if (c == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    c->schema = src->schema;
+    c->is_dev = src->is_dev;
+    c->may_lack_regions = src->may_lack_regions;
+    c->ini = malloc(sizeof(*c->ini));
+    int rc = ERR_NOMEM;
+    if (c->ini != NULL)
+        rc = ini_read(c->ini, layers, n_layers, src, e);
+    if (rc == 0 && src->shared != NULL)
+        rc = shared_merge(c->ini, src->shared, e);
+    if (rc == 0)
+        rc = sections_load(c->ini, c, e);
+    if (rc == 0) {
+        *out = c;
+        return 0;
+    }
+    config_free(c);
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "out of memory");
+    return rc;
+}
+
+/* Frees the memory that the options in one of the section's structs own. */
+static void clear_options(const struct config_section *section, void *values)
+{
+    for (size_t i = 0; i < section->n_rows; i++) {
+        const struct option *row = &section->rows[i];
+        if (row->type->clear != NULL)
+            row->type->clear(row, values);
+    }
+}
+
+void config_free(struct config *c)
+{
+    if (c == NULL)
+        return;
+    for (size_t i = 0; i < c->schema->n_sections; i++) {
+        const struct config_section *section = c->schema->sections[i];
+        for (size_t k = 0; k < c->values[i].n; k++)
+            clear_options(section, (char *)c->values[i].items + k * section->size);
+        if (section->size > 0)
+            free(c->values[i].items);
+    }
+    if (c->ini != NULL)
+        ini_fini(c->ini);
+    free(c->ini);
+    free(c);
+}
+
+void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out)
+{
+    const char *sep = "";
+    for (size_t i = 0; i < current->schema->n_sections; i++) {
+        const struct config_section *s = current->schema->sections[i];
+        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
+            if (!row->is_fixed || row->type->is_equal(row, current->values[i].items, next->values[i].items))
+                continue;
+            buf_printf(out, "%s%s.%s", sep, row->section, row->key);
+            sep = ", ";
+        }
+    }
+}

@@ -1,0 +1,383 @@
+/* Checks, merges, compares and prints shared settings. They stay text throughout, so nothing here knows an option. */
+#include "platform/config/shared.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/text/ascii.h"
+#include "platform/config/option.h"
+
+#define PREFIX_LEN (sizeof(SHARED_CONTENT_PREFIX) - 1)
+
+/* ── the contents of secret files ── */
+
+bool shared_is_content(const char *value)
+{
+    return value != NULL && strncmp(value, SHARED_CONTENT_PREFIX, PREFIX_LEN) == 0;
+}
+
+/* Returns true if `hex` encodes what the first line of a secret file can be. */
+static bool is_encoded_line(const char *hex)
+{
+    size_t len = strlen(hex);
+    if (len == 0 || len > 2 * SHARED_CONTENT_MAX)
+        return false;
+    for (size_t i = 0; i < len; i += 2) {
+        int byte = ascii_hex_byte(hex + i);
+        if (byte <= 0 || byte == '\r' || byte == '\n')
+            return false;
+    }
+    return true;
+}
+
+static int content_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    if (value[0] == '\0')
+        return 0;
+    if (!shared_is_content(value) || !is_encoded_line(value + PREFIX_LEN))
+        return err_set(e, ERR_BADARG, "expected " SHARED_CONTENT_PREFIX " and a line of 1 to %d bytes in hexadecimal",
+                       SHARED_CONTENT_MAX);
+    char **field = option_field(row, base);
+    *field = strdup(value);
+    if (*field == NULL)
+        return ERR_NOMEM;
+    return 0;
+}
+
+static bool content_is_portable(const char *value)
+{
+    return value[0] == '\0' || shared_is_content(value) || strcmp(value, SHARED_REDACTED) == 0;
+}
+
+const struct option_type option_content = {"secret", .set = content_set, .is_portable = content_is_portable};
+
+char *shared_content_decode(const char *value)
+{
+    const char *hex = value + PREFIX_LEN;
+    size_t len = strlen(hex) / 2;
+    char *secret = calloc(1, len + 1);
+    for (size_t i = 0; secret != NULL && i < len; i++)
+        secret[i] = (char)ascii_hex_byte(hex + 2 * i);
+    return secret;
+}
+
+/* ── reading ── */
+
+static bool has_shared_option(const struct config_section *section)
+{
+    for (size_t i = 0; i < section->n_rows; i++)
+        if (section->rows[i].sharing != OPTION_LOCAL)
+            return true;
+    return false;
+}
+
+/* Rejects the options that the network may not set. The type has a say of its own, so that a row which is marked by
+ * mistake still cannot receive a path or a command. */
+static int section_check(const struct ini_section *s, struct err *e)
+{
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        const struct option *row = &s->section->rows[i];
+        const struct option_type *type = option_shared_type(row);
+        const char *value = s->settings[i].value;
+        if (value == NULL)
+            continue;
+        if (row->sharing == OPTION_LOCAL)
+            return ini_error(s, row->key, e, "this option cannot be shared; set it in each node's rollcalld.conf");
+        if (type->is_portable == NULL || !type->is_portable(value))
+            return ini_error(s, row->key, e, "a shared value cannot name a file or a program of a node");
+    }
+    if (s->name != NULL && !has_shared_option(s->section))
+        return ini_error(s, NULL, e, "[%s NAME] cannot be shared; put it in each node's rollcalld.conf",
+                         s->section->name);
+    return 0;
+}
+
+int shared_read(const struct config_schema *schema, const struct config_layer *layer, struct ini_file **out,
+                struct err *e)
+{
+    struct ini_file *shared = malloc(sizeof(*shared));
+    if (shared == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    int rc = ini_read(shared, layer, 1, &(struct config_source){.schema = schema}, e);
+    for (const struct ini_section *s = shared->first; rc == 0 && s != NULL; s = s->next)
+        rc = section_check(s, e);
+    if (rc == 0) {
+        *out = shared;
+        return 0;
+    }
+    shared_free(shared);
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "out of memory");
+    return rc;
+}
+
+void shared_free(struct ini_file *shared)
+{
+    if (shared != NULL)
+        ini_fini(shared);
+    free(shared);
+}
+
+/* ── secrets ── */
+
+/* Returns the value of option `i` in `s`, which may be NULL, or NULL if it is not set. */
+static const char *value_at(const struct ini_section *s, size_t i)
+{
+    if (s == NULL)
+        return NULL;
+    return s->settings[i].value;
+}
+
+/* Returns the section of `file`, which may be NULL, that has the same heading as `s`, or NULL. */
+static const struct ini_section *counterpart(const struct ini_file *file, const struct ini_section *s)
+{
+    if (file == NULL)
+        return NULL;
+    return ini_find_named(file, s->section, s->name);
+}
+
+static bool is_secret(const struct option *row)
+{
+    return row->sharing == OPTION_SHARED_SECRET || row->sharing == OPTION_SHARED_CONTENT;
+}
+
+/* Returns `value`, which may be NULL, as it may be shown. The result may point to `scratch`. */
+static const char *redact(const struct option *row, const char *value, char scratch[OPTION_REDACTED_MAX])
+{
+    if (value == NULL || value[0] == '\0')
+        return value;
+    if (is_secret(row))
+        return SHARED_REDACTED;
+    if (row->type->redact != NULL)
+        return row->type->redact(value, scratch);
+    return value;
+}
+
+static int section_keep_secrets(struct ini_section *s, const struct ini_section *published, struct err *e)
+{
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        char scratch[OPTION_REDACTED_MAX];
+        const struct option *row = &s->section->rows[i];
+        char **value = &s->settings[i].value;
+        if (*value == NULL)
+            continue;
+        const char *secret = value_at(published, i);
+        if (secret != NULL && strcmp(*value, redact(row, secret, scratch)) == 0) {
+            char *copy = strdup(secret);
+            if (copy == NULL)
+                return err_set(e, ERR_NOMEM, "out of memory");
+            free(*value);
+            *value = copy;
+        } else if (strcmp(*value, SHARED_REDACTED) == 0) {
+            return ini_error(s, row->key, e, "there is no published secret for " SHARED_REDACTED " to keep");
+        }
+    }
+    return 0;
+}
+
+int shared_keep_secrets(struct ini_file *shared, const struct ini_file *published, struct err *e)
+{
+    for (struct ini_section *s = shared->first; s != NULL; s = s->next) {
+        int rc = section_keep_secrets(s, counterpart(published, s), e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* ── merging ── */
+
+/* Sets option `i` of `to` to the shared value, or unsets it if that is NULL. Keeps a local value that differs. */
+static int setting_replace(struct ini_section *to, size_t i, const struct setting *shared)
+{
+    struct setting *at = &to->settings[i];
+    struct setting next = {.origin = {.label = to->ini->shared_label, .line = shared->origin.line}};
+    if (shared->value != NULL) {
+        next.value = strdup(shared->value);
+        if (next.value == NULL)
+            return ERR_NOMEM;
+    }
+    next.is_shared = true;
+    bool is_same = at->value != NULL && next.value != NULL && strcmp(at->value, next.value) == 0;
+    if (is_same) {
+        free(at->value);
+    } else {
+        next.local_value = at->value;
+        next.local_origin = at->origin;
+    }
+    *at = next;
+    return 0;
+}
+
+/* Records a local value that a shared section has replaced or removed, without showing either. */
+static void note_overridden(struct ini_file *file, const struct ini_section *s, size_t i)
+{
+    char heading[ERR_TEXT_MAX], origin[ERR_TEXT_MAX];
+    const struct setting *at = &s->settings[i];
+    if (at->local_value != NULL)
+        buf_printf(&file->overridden, "%s: [%s] %s is overridden by the " SHARED_LABEL "\n",
+                   ini_origin_text(at->local_origin, origin), ini_heading_text(s, heading), s->section->rows[i].key);
+}
+
+static int section_merge(struct ini_file *file, const struct ini_section *from, struct err *e)
+{
+    struct ini_section *to;
+    const struct ini_origin origin = {.label = file->shared_label, .line = from->origin.line};
+    bool is_named = from->name != NULL;
+    if (ini_section_get(file, from->section, is_named ? from->name : "", origin, &to) != 0)
+        return ERR_NOMEM;
+    if (file->index.len > CONFIG_SECTIONS_MAX)
+        return ini_error(from, NULL, e, "too many sections with the local ones: at most %d", CONFIG_SECTIONS_MAX);
+    if (is_named)
+        to->origin = origin;
+    for (size_t i = 0; i < from->section->n_rows; i++) {
+        if (from->settings[i].value == NULL && !is_named)
+            continue;
+        int rc = setting_replace(to, i, &from->settings[i]);
+        if (rc != 0)
+            return rc;
+        note_overridden(file, to, i);
+    }
+    return 0;
+}
+
+int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e)
+{
+    file->shared_label = strdup(shared->labels[0]);
+    if (file->shared_label == NULL)
+        return ERR_NOMEM;
+    for (const struct ini_section *s = shared->first; s != NULL; s = s->next) {
+        bool is_in_text = s->origin.label != NULL;
+        if (!is_in_text)
+            continue;
+        int rc = section_merge(file, s, e);
+        if (rc != 0)
+            return rc;
+    }
+    if (file->overridden.failed)
+        return ERR_NOMEM;
+    return 0;
+}
+
+bool shared_decides(const struct config *c, const struct config_section *section, const char *key)
+{
+    return ini_setting(ini_find_section(c->ini, section), key)->is_shared;
+}
+
+/* ── output ── */
+
+/* Returns true if the section has an effect. A named one does even without options. */
+static bool is_significant(const struct ini_section *s)
+{
+    for (size_t i = 0; i < s->section->n_rows; i++)
+        if (s->settings[i].value != NULL)
+            return true;
+    return s->name != NULL;
+}
+
+bool shared_is_empty(const struct ini_file *shared)
+{
+    for (const struct ini_section *s = shared->first; s != NULL; s = s->next)
+        if (is_significant(s))
+            return false;
+    return true;
+}
+
+static void section_write(const struct ini_section *s, bool has_secrets, struct buf *out)
+{
+    char heading[ERR_TEXT_MAX], scratch[OPTION_REDACTED_MAX];
+    buf_printf(out, "\n[%s]\n", ini_heading_text(s, heading));
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        const struct option *row = &s->section->rows[i];
+        const char *value = s->settings[i].value;
+        if (value == NULL)
+            continue;
+        if (!has_secrets)
+            value = redact(row, value, scratch);
+        /* After a space, these characters would start a comment. */
+        bool needs_space = value[0] != '\0' && value[0] != '#' && value[0] != ';';
+        buf_printf(out, "%s =%s%s\n", row->key, needs_space ? " " : "", value);
+    }
+}
+
+void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *out)
+{
+    for (const struct ini_section *s = shared->first; s != NULL; s = s->next)
+        if (is_significant(s))
+            section_write(s, has_secrets, out);
+}
+
+static void write_change(struct writer *w, const char *heading, const char *key, const char *old, const char *next)
+{
+    writer_open_map(w, NULL);
+    writer_text(w, "section", heading);
+    writer_text(w, "key", key);
+    writer_text(w, "old", old);
+    writer_text(w, "new", next);
+    writer_close_map(w);
+}
+
+static bool is_same_value(const char *a, const char *b)
+{
+    if (a == NULL || b == NULL)
+        return a == b;
+    return strcmp(a, b) == 0;
+}
+
+/* Writes the changes between two states of a section, of which one may be NULL. */
+static void write_section_changes(struct writer *w, const struct ini_section *old, const struct ini_section *next)
+{
+    char heading[ERR_TEXT_MAX], old_scratch[OPTION_REDACTED_MAX], new_scratch[OPTION_REDACTED_MAX];
+    const struct ini_section *s = next != NULL ? next : old;
+    ini_heading_text(s, heading);
+    if (s->name != NULL && old == NULL)
+        write_change(w, heading, NULL, NULL, "");
+    if (s->name != NULL && next == NULL)
+        write_change(w, heading, NULL, "", NULL);
+    for (size_t i = 0; i < s->section->n_rows; i++) {
+        const struct option *row = &s->section->rows[i];
+        if (!is_same_value(value_at(old, i), value_at(next, i)))
+            write_change(w, heading, row->key, redact(row, value_at(old, i), old_scratch),
+                         redact(row, value_at(next, i), new_scratch));
+    }
+}
+
+void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next)
+{
+    writer_open_array(w, "changes");
+    for (const struct ini_section *s = next->first; s != NULL; s = s->next)
+        write_section_changes(w, counterpart(old, s), s);
+    if (old != NULL)
+        for (const struct ini_section *s = old->first; s != NULL; s = s->next)
+            if (counterpart(next, s) == NULL)
+                write_section_changes(w, s, NULL);
+    writer_close_array(w);
+}
+
+static void write_source(struct writer *w, const struct ini_section *s, size_t i)
+{
+    char text[ERR_TEXT_MAX], scratch[OPTION_REDACTED_MAX];
+    const struct option *row = &s->section->rows[i];
+    const struct setting *at = &s->settings[i];
+    writer_open_map(w, NULL);
+    writer_text(w, "section", ini_heading_text(s, text));
+    writer_text(w, "key", row->key);
+    writer_text(w, "value", redact(row, at->value, scratch));
+    writer_text(w, "source", at->is_shared ? "shared" : ini_origin_text(at->origin, text));
+    writer_text(w, "overrides", at->local_value != NULL ? ini_origin_text(at->local_origin, text) : NULL);
+    writer_close_map(w);
+}
+
+void shared_write_sources(struct writer *w, const struct config *c)
+{
+    writer_open_array(w, "options");
+    for (const struct ini_section *s = c->ini->first; s != NULL; s = s->next) {
+        for (size_t i = 0; i < s->section->n_rows; i++) {
+            bool is_set = s->settings[i].value != NULL || s->settings[i].local_value != NULL;
+            if (is_set && s->section->rows[i].sharing != OPTION_LOCAL)
+                write_source(w, s, i);
+        }
+    }
+    writer_close_array(w);
+}

@@ -1,0 +1,52 @@
+/* The shared settings: an INI text that an administrator publishes in the store, and that every node merges over its
+ * local configuration. See docs/design/config.md.
+ *
+ * - A shared value replaces the local one, whether that is from a file, the environment or the command line.
+ * - A shared [section NAME] replaces the local section of that name as a whole, so it never inherits a local secret.
+ * - The text comes from the network. It may set only the options whose row and whose type both allow that.
+ *
+ * An OPTION_SHARED_CONTENT value is SHARED_CONTENT_PREFIX and the secret in hexadecimal, which survives INI syntax. */
+#ifndef PLATFORM_CONFIG_SHARED_H
+#define PLATFORM_CONFIG_SHARED_H
+
+#include "base/writer.h"
+#include "platform/config/ini.h"
+
+#define SHARED_LABEL          "shared settings" /* the name of the published text in messages */
+#define SHARED_REDACTED       "<redacted>"
+#define SHARED_CONTENT_PREFIX "hex:"
+#define SHARED_CONTENT_MAX    512 /* bytes of a secret */
+
+struct option_type;
+/* Parses the shared value of an OPTION_SHARED_CONTENT row, and stores it as it is written. */
+extern const struct option_type option_content;
+/* Returns true if the field of an OPTION_SHARED_CONTENT row holds the secret, and not a path. Accepts NULL. */
+bool shared_is_content(const char *value);
+/* Returns the secret in such a field as a string that the caller frees, or NULL if out of memory. */
+char *shared_content_decode(const char *value);
+
+/* Reads shared settings, and checks that the network may set them. Their values are validated only when they are
+ * loaded as config_source.shared. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "LABEL:LINE:". */
+int shared_read(const struct config_schema *schema, const struct config_layer *layer, struct ini_file **out,
+                struct err *e) MUST_CHECK;
+void shared_free(struct ini_file *shared); /* accepts NULL */
+
+/* Replaces each redacted value with the secret that `published`, which may be NULL, has for that option. Returns 0,
+ * ERR_NOMEM, or ERR_BADARG if it has none. */
+int shared_keep_secrets(struct ini_file *shared, const struct ini_file *published, struct err *e) MUST_CHECK;
+bool shared_is_empty(const struct ini_file *shared); /* Returns true if the settings have no effect. */
+/* Puts shared settings over the local ones in `file`. Returns 0, ERR_NOMEM, or ERR_BADARG for too many sections. */
+int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e) MUST_CHECK;
+/* Returns true if the shared settings decide an option of an unnamed section. */
+bool shared_decides(const struct config *c, const struct config_section *section, const char *key);
+
+/* Appends the settings as INI text, without comments and with each section's keys in the order of its table. */
+void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *out);
+/* Writes an array "changes" of {section, key, old, new}, with secrets redacted. A value that is not set is null. A
+ * section that appears or disappears has an entry whose key is null. `old` may be NULL. */
+void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next);
+/* Writes an array "options" of {section, key, value, source, overrides}, with secrets redacted: each shareable option
+ * that `c` sets, the place that sets it, and the place of a local value that a shared one has replaced, or null. */
+void shared_write_sources(struct writer *w, const struct config *c);
+
+#endif

@@ -1,0 +1,443 @@
+/* Converts plain structs to and from protobuf.
+ *
+ * A request is built as a tree of protobuf-c structs in the arena and packed there. A response is unpacked into the
+ * arena, and its arrays are converted to the structs of platform/etcd/etcd.h, which point to the unpacked bytes.
+ *
+ * Every protobuf field is optional, so the decoders check each pointer. An unpacked message can be much larger than its
+ * encoding; unpacked_max limits its size. */
+#include "platform/etcd/io/message.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "proto/etcd.pb-c.h"
+
+#define REQUEST_MAX (64 << 20)
+
+enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd's enum CompareTarget. */
+enum { EVENT_DELETE = 1 };
+
+/* ── memory ── */
+
+static void *pb_alloc(void *arena, size_t n)
+{
+    return arena_alloc(arena, n);
+}
+
+static void pb_free(void *arena, void *p)
+{
+    /* Nothing to do: the arena is freed as a whole. */
+}
+
+static void *alloc_message(struct arena *arena, const ProtobufCMessageDescriptor *type)
+{
+    void *m = arena_alloc(arena, type->sizeof_message);
+    if (m != NULL)
+        protobuf_c_message_init(type, m);
+    return m;
+}
+
+/* Allocates at least one element, so that NULL always means out of memory. */
+static void *alloc_array(struct arena *arena, size_t n, size_t size)
+{
+    return arena_alloc(arena, MAX(n, 1) * size);
+}
+
+/* Serialises the message into the arena. Returns 0 or ERR_NOMEM. */
+static int pack(struct arena *arena, const ProtobufCMessage *m, struct etcd_bytes *out)
+{
+    size_t len = protobuf_c_message_get_packed_size(m);
+    uint8_t *data = alloc_array(arena, len, 1);
+    if (data == NULL)
+        return ERR_NOMEM;
+    *out = (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
+    return 0;
+}
+
+/* Returns the memory limit for unpacking a message of `len` bytes: 64 times its size plus 16 KiB, but at most 4 times
+ * its size plus 64 MiB. The first limit allows for responses to puts, which are small but expand greatly. The second
+ * applies above about 1 MiB, and keeps a large response from exhausting memory. */
+static size_t unpacked_max(size_t len)
+{
+    size_t small_limit = 16384 + 64 * len;
+    size_t large_limit = (64 << 20) + 4 * len;
+    return MIN(small_limit, large_limit);
+}
+
+/* Resets the arena and parses a message into it. Returns NULL if the message is malformed or needs too much memory. */
+static void *unpack(struct arena *arena, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
+{
+    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = arena};
+    arena_reset(arena, unpacked_max(in.len));
+    return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
+}
+
+static ProtobufCBinaryData bytes_of(const char *data, size_t len)
+{
+    return (ProtobufCBinaryData){.len = len, .data = (uint8_t *)(uintptr_t)data};
+}
+
+/* ── requests ── */
+
+static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
+{
+    m->key = bytes_of(r->key, r->key_len);
+    if (r->end != NULL)
+        m->range_end = bytes_of(r->end, r->end_len);
+    m->revision = r->revision;
+    m->limit = r->limit;
+    m->min_mod_revision = r->min_mod_revision;
+    m->serializable = r->is_serializable;
+    m->keys_only = r->keys_only;
+    m->count_only = r->count_only;
+}
+
+int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct etcd_bytes *out)
+{
+    Pb__RangeRequest m = PB__RANGE_REQUEST__INIT;
+    arena_reset(arena, REQUEST_MAX);
+    fill_range(&m, r);
+    return pack(arena, &m.base, out);
+}
+
+static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
+{
+    m->key = bytes_of(c->key, c->key_len);
+    switch (c->target) {
+    case ETCD_MOD:
+        m->target = COMPARE_MOD;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_MOD_REVISION;
+        m->mod_revision = c->expected;
+        break;
+    case ETCD_CREATE:
+        m->target = COMPARE_CREATE;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_CREATE_REVISION;
+        m->create_revision = c->expected;
+        break;
+    case ETCD_LEASE:
+        m->target = COMPARE_LEASE;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_LEASE;
+        m->lease = c->expected;
+        break;
+    }
+}
+
+static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
+
+/* Builds the protobuf message of one operation in the arena. `depth` is 0 in the outer transaction, and only that one
+ * may contain others. Returns 0, ERR_NOMEM, or ERR_BADARG for deeper nesting. */
+static int make_op(struct arena *arena, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
+{
+    Pb__RequestOp *m = alloc_message(arena, &pb__request_op__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    *out = m;
+    switch (op->type) {
+    case ETCD_PUT:
+        m->request_case = PB__REQUEST_OP__REQUEST_PUT;
+        m->put = alloc_message(arena, &pb__put_request__descriptor);
+        if (m->put == NULL)
+            return ERR_NOMEM;
+        m->put->key = bytes_of(op->key, op->key_len);
+        m->put->value = bytes_of(op->value, op->value_len);
+        m->put->lease = op->lease;
+        return 0;
+    case ETCD_DELETE:
+        m->request_case = PB__REQUEST_OP__REQUEST_DELETE_RANGE;
+        m->delete_range = alloc_message(arena, &pb__delete_request__descriptor);
+        if (m->delete_range == NULL)
+            return ERR_NOMEM;
+        m->delete_range->key = bytes_of(op->key, op->key_len);
+        return 0;
+    case ETCD_GET:
+        m->request_case = PB__REQUEST_OP__REQUEST_RANGE;
+        m->range = alloc_message(arena, &pb__range_request__descriptor);
+        if (m->range == NULL)
+            return ERR_NOMEM;
+        fill_range(m->range, &(struct etcd_range){.key = op->key, .key_len = op->key_len});
+        return 0;
+    case ETCD_TXN:
+        break;
+    }
+    if (depth > 0)
+        return ERR_BADARG;
+    m->request_case = PB__REQUEST_OP__REQUEST_TXN;
+    return make_txn(arena, op->txn, depth + 1, &m->txn);
+}
+
+static int make_ops(struct arena *arena, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
+{
+    *out = alloc_array(arena, n, sizeof(**out));
+    if (*out == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < n; i++) {
+        int rc = make_op(arena, &ops[i], depth, &(*out)[i]);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
+{
+    Pb__TxnRequest *m = alloc_message(arena, &pb__txn_request__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    *out = m;
+    m->compare = alloc_array(arena, t->n_compares, sizeof(*m->compare));
+    if (m->compare == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < t->n_compares; i++) {
+        m->compare[i] = alloc_message(arena, &pb__compare__descriptor);
+        if (m->compare[i] == NULL)
+            return ERR_NOMEM;
+        fill_compare(m->compare[i], &t->compares[i]);
+    }
+    m->n_compare = t->n_compares;
+    m->n_success = t->n_then;
+    m->n_failure = t->n_otherwise;
+    int rc = make_ops(arena, t->then, t->n_then, depth, &m->success);
+    if (rc != 0)
+        return rc;
+    return make_ops(arena, t->otherwise, t->n_otherwise, depth, &m->failure);
+}
+
+int etcd_encode_txn(struct arena *arena, const struct etcd_txn *t, struct etcd_bytes *out)
+{
+    Pb__TxnRequest *m;
+    arena_reset(arena, REQUEST_MAX);
+    int rc = make_txn(arena, t, 0, &m);
+    if (rc != 0)
+        return rc;
+    return pack(arena, &m->base, out);
+}
+
+int etcd_encode_compact(struct arena *arena, int64_t revision, struct etcd_bytes *out)
+{
+    Pb__CompactionRequest m = PB__COMPACTION_REQUEST__INIT;
+    arena_reset(arena, REQUEST_MAX);
+    m.revision = revision;
+    return pack(arena, &m.base, out);
+}
+
+int etcd_encode_watch(struct arena *arena, const struct etcd_watch *w, struct etcd_bytes *out)
+{
+    Pb__WatchCreateRequest create = PB__WATCH_CREATE_REQUEST__INIT;
+    Pb__WatchRequest m = PB__WATCH_REQUEST__INIT;
+    arena_reset(arena, REQUEST_MAX);
+    create.key = bytes_of(w->key, w->key_len);
+    if (w->end != NULL)
+        create.range_end = bytes_of(w->end, w->end_len);
+    create.start_revision = w->from;
+    m.create_request = &create;
+    return pack(arena, &m.base, out);
+}
+
+int etcd_encode_grant(struct arena *arena, int64_t ttl_s, struct etcd_bytes *out)
+{
+    Pb__LeaseGrantRequest m = PB__LEASE_GRANT_REQUEST__INIT;
+    arena_reset(arena, REQUEST_MAX);
+    m.ttl = ttl_s;
+    return pack(arena, &m.base, out);
+}
+
+int etcd_encode_lease(struct arena *arena, int64_t lease, struct etcd_bytes *out)
+{
+    Pb__LeaseRequest m = PB__LEASE_REQUEST__INIT;
+    arena_reset(arena, REQUEST_MAX);
+    m.id = lease;
+    return pack(arena, &m.base, out);
+}
+
+int etcd_encode_login(struct arena *arena, const char *user, const char *password, struct etcd_bytes *out)
+{
+    arena_reset(arena, REQUEST_MAX);
+    Pb__AuthenticateRequest *m = alloc_message(arena, &pb__authenticate_request__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->name = (char *)(uintptr_t)user;
+    m->password = (char *)(uintptr_t)password;
+    return pack(arena, &m->base, out);
+}
+
+/* ── responses ──
+ *
+ * A failed allocation counts as ERR_FORMAT, because the usual cause is a message that exceeds unpacked_max. */
+
+static struct etcd_header header_of(const Pb__Header *h)
+{
+    if (h == NULL)
+        return (struct etcd_header){0};
+    return (struct etcd_header){.cluster = h->cluster_id, .member = h->member_id, .revision = h->revision};
+}
+
+/* Returns the field's bytes, which are not NUL-terminated, or "" if it is empty. protobuf-c represents an empty field
+ * as NULL, which memcpy and memchr do not accept even with a length of 0. */
+static const char *text_of(ProtobufCBinaryData bytes)
+{
+    if (bytes.data == NULL)
+        return "";
+    return (const char *)bytes.data;
+}
+
+static struct etcd_kv kv_of(const Pb__KeyValue *kv)
+{
+    return (struct etcd_kv){.key = text_of(kv->key),
+                            .key_len = kv->key.len,
+                            .value = text_of(kv->value),
+                            .value_len = kv->value.len,
+                            .create_revision = kv->create_revision,
+                            .mod_revision = kv->mod_revision,
+                            .lease = kv->lease};
+}
+
+int etcd_decode_range(struct arena *arena, struct etcd_bytes in, struct etcd_range_result *out)
+{
+    const Pb__RangeResponse *m = unpack(arena, &pb__range_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_kv *kvs = alloc_array(arena, m->n_kvs, sizeof(*kvs));
+    if (kvs == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_kvs; i++)
+        kvs[i] = kv_of(m->kvs[i]);
+    *out = (struct etcd_range_result){
+        .header = header_of(m->header), .kvs = kvs, .n = m->n_kvs, .count = m->count, .more = m->more};
+    return 0;
+}
+
+/* Converts the result of an ETCD_GET operation, which has at most one key. Returns 0, or ERR_FORMAT if the arena is
+ * exhausted. */
+static int fill_get_result(struct arena *arena, const Pb__RangeResponse *m, struct etcd_op_result *out)
+{
+    *out = (struct etcd_op_result){.type = ETCD_GET};
+    if (m->n_kvs == 0)
+        return 0;
+    struct etcd_kv *kv = arena_alloc(arena, sizeof(*kv));
+    if (kv == NULL)
+        return ERR_FORMAT;
+    *kv = kv_of(m->kvs[0]);
+    out->kv = kv;
+    return 0;
+}
+
+/* Converts the result of an operation that is not a transaction. `range` is NULL unless it is an ETCD_GET. */
+static int fill_plain(struct arena *arena, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
+{
+    if (range != NULL)
+        return fill_get_result(arena, range, out);
+    *out = (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
+    return 0;
+}
+
+/* Converts the result of a nested transaction. Returns 0, or ERR_FORMAT if the arena is exhausted. */
+static int fill_inner(struct arena *arena, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
+{
+    struct etcd_txn_result *txn = arena_alloc(arena, sizeof(*txn));
+    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
+    if (txn == NULL || ops == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_responses; i++) {
+        int rc = fill_plain(arena, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
+        if (rc != 0)
+            return rc;
+    }
+    *txn = (struct etcd_txn_result){
+        .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    *out = (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
+    return 0;
+}
+
+static int fill_result(struct arena *arena, const Pb__ResponseOp *op, struct etcd_op_result *out)
+{
+    if (op->txn != NULL)
+        return fill_inner(arena, op->txn, out);
+    return fill_plain(arena, op->range, op->delete_range != NULL, out);
+}
+
+int etcd_decode_txn(struct arena *arena, struct etcd_bytes in, struct etcd_txn_result *out)
+{
+    const Pb__TxnResponse *m = unpack(arena, &pb__txn_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_op_result *ops = alloc_array(arena, m->n_responses, sizeof(*ops));
+    if (ops == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_responses; i++) {
+        int rc = fill_result(arena, m->responses[i], &ops[i]);
+        if (rc != 0)
+            return rc;
+    }
+    *out = (struct etcd_txn_result){
+        .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    return 0;
+}
+
+int etcd_decode_watch(struct arena *arena, struct etcd_bytes in, struct etcd_watch_response *out)
+{
+    const Pb__WatchResponse *m = unpack(arena, &pb__watch_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    struct etcd_event *events = alloc_array(arena, m->n_events, sizeof(*events));
+    if (events == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_events; i++) {
+        if (m->events[i]->kv == NULL)
+            return ERR_FORMAT;
+        events[i] = (struct etcd_event){.is_delete = m->events[i]->type == EVENT_DELETE, .kv = kv_of(m->events[i]->kv)};
+    }
+    *out = (struct etcd_watch_response){.header = header_of(m->header),
+                                        .is_cancelled = m->canceled,
+                                        .compacted = m->compact_revision,
+                                        .reason = m->cancel_reason,
+                                        .events = events,
+                                        .n = m->n_events};
+    return 0;
+}
+
+int etcd_decode_lease(struct arena *arena, struct etcd_bytes in, struct etcd_lease *out)
+{
+    const Pb__LeaseResponse *m = unpack(arena, &pb__lease_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *out = (struct etcd_lease){.id = m->id, .ttl_s = m->ttl};
+    return 0;
+}
+
+int etcd_decode_status(struct arena *arena, struct etcd_bytes in, struct etcd_status *out)
+{
+    const Pb__StatusResponse *m = unpack(arena, &pb__status_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *out = (struct etcd_status){.header = header_of(m->header),
+                                .version = m->version,
+                                .db_bytes = m->db_size,
+                                .db_in_use_bytes = m->db_size_in_use,
+                                .leader = m->leader,
+                                .raft_term = m->raft_term};
+    for (size_t i = 0; i < m->n_errors; i++)
+        out->has_no_space |= strstr(m->errors[i], "NOSPACE") != NULL;
+    return 0;
+}
+
+int etcd_decode_alarms(struct arena *arena, struct etcd_bytes in, bool *has_no_space)
+{
+    enum { ALARM_NOSPACE = 1 };
+    const Pb__AlarmResponse *m = unpack(arena, &pb__alarm_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *has_no_space = false;
+    for (size_t i = 0; i < m->n_alarms; i++)
+        if (m->alarms[i]->type == ALARM_NOSPACE)
+            *has_no_space = true;
+    return 0;
+}
+
+int etcd_decode_login(struct arena *arena, struct etcd_bytes in, const char **token)
+{
+    const Pb__AuthenticateResponse *m = unpack(arena, &pb__authenticate_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *token = m->token;
+    return 0;
+}

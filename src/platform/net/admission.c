@@ -1,0 +1,226 @@
+/* An owner exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
+#include "platform/net/admission.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "platform/sys/random.h"
+#include "platform/sys/slices.h"
+
+#define ADDRESS_QUEUES 64 /* the first slice queues, for clients without a token */
+#define TOKEN_QUEUES   (SLICE_QUEUES - ADDRESS_QUEUES)
+#define TOKEN_SPREAD   4 /* queues per token, so that one busy host does not delay all hosts with the same token */
+
+struct admission_owner {
+    struct map_node node;
+    struct list link;    /* in admission.by_size */
+    struct list entries; /* least recently used first */
+    enum admission_rank rank;
+    uint32_t n;
+    size_t bytes;
+    struct list holding; /* in admission.holders while `bytes` is not 0 */
+    struct list charged; /* its connections with bytes, in the order in which they got them */
+};
+
+static uint64_t token_id(const struct admission *a, const char *token)
+{
+    return hash_bytes(token, strlen(token), a->key + 1);
+}
+
+/* Returns the record of the connections that owner `id`, a hashed address or token, has in `rank`, or NULL. */
+static struct admission_owner *find(const struct admission *a, enum admission_rank rank, uint64_t id)
+{
+    return map_entry(map_first(&a->owners, id + rank), offsetof(struct admission_owner, node));
+}
+
+/* Returns the owner with the most connections in `rank`, to within a factor of two, or NULL if there is none. */
+static struct admission_owner *largest(const struct admission *a, enum admission_rank rank)
+{
+    for (int i = ADMISSION_SIZES - 1; i >= 0; i--)
+        if (!list_is_empty(&a->by_size[rank][i]))
+            return CONTAINER_OF(a->by_size[rank][i].next, struct admission_owner, link);
+    return NULL;
+}
+
+/* Sets an owner's number of connections, and updates its rank's total and its size class. Frees the owner if `n` is
+ * 0. */
+static void set_count(struct admission *a, struct admission_owner *o, uint32_t n)
+{
+    a->n[o->rank] = a->n[o->rank] - o->n + n;
+    o->n = n;
+    list_remove(&o->link);
+    if (n > 0) {
+        list_push(&a->by_size[o->rank][ADMISSION_SIZES - 1 - __builtin_clz(n)], &o->link);
+    } else {
+        map_remove(&a->owners, &o->node);
+        free(o);
+    }
+}
+
+void admission_charge(struct admission *a, struct admission_entry *entry, size_t bytes)
+{
+    struct admission_owner *o = entry->owner;
+    if (o == NULL || bytes == entry->bytes)
+        return;
+    if (entry->bytes == 0) {
+        list_init(&entry->charged);
+        list_push(&o->charged, &entry->charged);
+        a->n_charged++;
+    } else if (bytes == 0) {
+        list_remove(&entry->charged);
+        a->n_charged--;
+    }
+    a->bytes = a->bytes - entry->bytes + bytes;
+    o->bytes = o->bytes - entry->bytes + bytes;
+    entry->bytes = bytes;
+    list_remove(&o->holding);
+    if (o->bytes > 0)
+        list_push(&a->holders, &o->holding);
+}
+
+struct admission_entry *admission_take_excess(struct admission *a)
+{
+    if (a->bytes <= ADMISSION_BYTES_MAX || a->n_charged == 1)
+        return NULL;
+    struct admission_owner *heaviest = CONTAINER_OF(a->holders.next, struct admission_owner, holding);
+    LIST_FOR_EACH (struct admission_owner, o, &a->holders, holding)
+        if (o->bytes > heaviest->bytes)
+            heaviest = o;
+    struct admission_entry *victim = CONTAINER_OF(heaviest->charged.next, struct admission_entry, charged);
+    admission_remove(a, victim);
+    return victim;
+}
+
+void admission_remove(struct admission *a, struct admission_entry *entry)
+{
+    if (entry->owner == NULL)
+        return;
+    admission_charge(a, entry, 0);
+    list_remove(&entry->link);
+    set_count(a, entry->owner, entry->owner->n - 1);
+    entry->owner = NULL;
+}
+
+/* Removes and closes the owner's least recently used connection. Frees the owner if that was its last. */
+static void evict_from(struct admission *a, struct admission_owner *o)
+{
+    struct admission_entry *victim = CONTAINER_OF(o->entries.next, struct admission_entry, link);
+    admission_remove(a, victim);
+    a->evict(victim);
+}
+
+/* Moves a connection from its current owner, if any, to owner `id` in `rank`, which is created if necessary. Returns 0,
+ * or ERR_NOMEM with nothing changed. */
+static int assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
+{
+    struct admission_owner *o = find(a, rank, id);
+    if (o == NULL) {
+        o = calloc(1, sizeof(*o));
+        if (o == NULL)
+            return ERR_NOMEM;
+        o->rank = rank;
+        list_init(&o->link);
+        list_init(&o->entries);
+        list_init(&o->holding);
+        list_init(&o->charged);
+        map_insert(&a->owners, &o->node, id + rank);
+    }
+    size_t bytes = entry->bytes;
+    admission_remove(a, entry);
+    entry->owner = o;
+    list_push(&o->entries, &entry->link);
+    set_count(a, o, o->n + 1);
+    admission_charge(a, entry, bytes);
+    return 0;
+}
+
+int admission_add(struct admission *a, struct admission_entry *entry, const char *address)
+{
+    entry->source = hash_bytes(address, strlen(address), a->key);
+    struct admission_owner *own = find(a, RANK_NEW, entry->source);
+    bool is_full = a->n[RANK_NEW] + a->n[RANK_READER] + a->n[RANK_TRUSTED] >= a->limit;
+    if (own != NULL && own->n >= a->source_limit)
+        evict_from(a, own);
+    else if (is_full && a->n[RANK_NEW] >= ADMISSION_RESERVE(a->limit))
+        evict_from(a, largest(a, RANK_NEW));
+    return assign(a, entry, RANK_NEW, entry->source);
+}
+
+/* Returns true if a new connection can be promoted to `rank`, where its owner has `n_own` connections. At the limit,
+ * this evicts a connection of a lower rank, or of an owner in the same rank that has at least two more. */
+static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_own)
+{
+    if (a->n[RANK_READER] + a->n[RANK_TRUSTED] < a->limit)
+        return true;
+    enum admission_rank victim_rank = rank;
+    if (a->n[RANK_READER] > 0)
+        victim_rank = RANK_READER;
+    struct admission_owner *o = largest(a, victim_rank);
+    if (o == NULL)
+        return false;
+    bool is_larger = o->n > n_own + 1;
+    if (o->rank == rank && !is_larger)
+        return false;
+    evict_from(a, o);
+    return true;
+}
+
+void admission_use(struct admission *a, struct admission_entry *entry, enum admission_rank rank, const char *token)
+{
+    if (entry->owner == NULL)
+        return;
+    list_remove(&entry->link);
+    list_push(&entry->owner->entries, &entry->link);
+    if (rank <= entry->owner->rank)
+        return;
+    uint64_t id = entry->source;
+    if (token != NULL)
+        id = token_id(a, token);
+    const struct admission_owner *own = find(a, rank, id);
+    uint32_t n_own = 0;
+    if (own != NULL)
+        n_own = own->n;
+    if (token == NULL && n_own >= a->source_limit)
+        return;
+    bool needs_place = entry->owner->rank == RANK_NEW;
+    if (needs_place) {
+        if (!make_room(a, rank, n_own))
+            return;
+    }
+    (void)assign(a, entry, rank, id); /* Without memory, the connection keeps its rank. */
+}
+
+void admission_demote(struct admission *a, struct admission_entry *entry)
+{
+    if (entry->owner != NULL && entry->owner->rank != RANK_NEW)
+        (void)assign(a, entry, RANK_NEW, entry->source);
+}
+
+uint64_t admission_queue(const struct admission *a, const struct admission_entry *entry, const char *token)
+{
+    if (token == NULL)
+        return entry->source % ADDRESS_QUEUES;
+    uint64_t spread = entry->source % TOKEN_SPREAD;
+    return ADDRESS_QUEUES + (token_id(a, token) + spread) % TOKEN_QUEUES;
+}
+
+uint64_t admission_login_queue(const struct admission_entry *entry)
+{
+    return (entry->source + 1) % ADDRESS_QUEUES;
+}
+
+int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry))
+{
+    *a = (struct admission){.evict = evict, .source_limit = UINT32_MAX, .key = random_u64()};
+    for (int rank = 0; rank < N_RANKS; rank++)
+        for (int i = 0; i < ADMISSION_SIZES; i++)
+            list_init(&a->by_size[rank][i]);
+    list_init(&a->holders);
+    return map_init(&a->owners);
+}
+
+void admission_fini(struct admission *a)
+{
+    map_fini(&a->owners);
+}

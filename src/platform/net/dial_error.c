@@ -1,0 +1,23 @@
+#include "platform/net/dial_error.h"
+
+#include <errno.h>
+#include <string.h>
+
+const char *dial_strerror(int os_errno)
+{
+    switch (os_errno) { /* Common errors have their own lower-case messages. */
+    case ECONNREFUSED:
+        return "connection refused";
+    case ETIMEDOUT:
+        return "request timed out";
+    case ECONNRESET:
+        return "connection reset by peer";
+    case EHOSTUNREACH:
+        return "no route to host";
+    case ENETUNREACH:
+        return "network is unreachable";
+    case EMFILE:
+        return "too many open files";
+    }
+    return strerror(os_errno);
+}

@@ -1,0 +1,230 @@
+/* Each step of the rule offers addresses with a cost to a contest, in which the lowest cost wins. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/hostnet/choice.h"
+
+/* What counts against an address when it is compared with the others on its interface. */
+enum {
+    FLAW_SECONDARY = 1 << 0,
+    FLAW_UNIQUE_LOCAL = 1 << 1, /* fc00::/7 (RFC 4193) */
+    FLAW_OFF_GATEWAY = 1 << 2,  /* The gateway is not in its network. */
+    FLAW_DEPRECATED = 1 << 3,
+    FLAW_IPV6 = 1 << 4, /* Many clients ask only for A records. */
+};
+
+/* What counts against an interface or its route. The low 32 bits of a cost are the route's metric. */
+#define COST_IPV6       (UINT64_C(1) << 32)
+#define COST_NO_CARRIER (UINT64_C(1) << 33)
+
+struct address_contest {
+    const struct hostnet *h;
+    const struct hostnet_ip *previous;
+    const struct hostnet_address *best, *rival; /* NULL if there is none */
+    uint64_t cost;                              /* of both */
+};
+
+static bool is_usable(const struct hostnet_address *a)
+{
+    return a != NULL && !a->is_tentative && hostnet_ip_is_routable(&a->ip);
+}
+
+/* ── contests ── */
+
+/* Decides between two addresses of equal cost. Without a previous choice, an interface with a router is more likely to
+ * be the uplink: a VPN that replaces the default route leaves a route to its own server there. */
+static bool wins_tie(const struct address_contest *c, const struct hostnet_address *a)
+{
+    if (hostnet_ip_equal(&c->best->ip, c->previous))
+        return false;
+    if (hostnet_ip_equal(&a->ip, c->previous))
+        return true;
+    return hostnet_find_link(c->h, a->link)->has_gateway && !hostnet_find_link(c->h, c->best->link)->has_gateway;
+}
+
+static void offer(struct address_contest *c, const struct hostnet_address *a, uint64_t cost)
+{
+    if (c->best == NULL || cost < c->cost) {
+        c->best = a;
+        c->rival = NULL;
+        c->cost = cost;
+        return;
+    }
+    if (cost > c->cost || hostnet_ip_equal(&a->ip, &c->best->ip))
+        return;
+    if (wins_tie(c, a)) {
+        c->rival = c->best;
+        c->best = a;
+    } else {
+        c->rival = a;
+    }
+}
+
+/* ── the address of an interface or a route ── */
+
+static unsigned flaws_of(const struct hostnet_address *a, const struct hostnet_ip *gateway)
+{
+    static const struct hostnet_ip unique_local = {16, {0xfc}};
+    unsigned flaws = 0;
+    if (a->is_secondary)
+        flaws |= FLAW_SECONDARY;
+    if (hostnet_ip_shares_prefix(&a->ip, &unique_local, 7))
+        flaws |= FLAW_UNIQUE_LOCAL;
+    if (!hostnet_ip_shares_prefix(&a->ip, gateway, a->prefix_len))
+        flaws |= FLAW_OFF_GATEWAY;
+    if (a->is_deprecated)
+        flaws |= FLAW_DEPRECATED;
+    if (hostnet_ip_is_v6(&a->ip))
+        flaws |= FLAW_IPV6;
+    return flaws;
+}
+
+/* Returns the best usable address on the route's interface, or NULL. */
+static const struct hostnet_address *address_of_link(const struct address_contest *c, const struct hostnet_route *r)
+{
+    struct address_contest on_link = {.h = c->h, .previous = c->previous};
+    for (size_t i = 0; i < c->h->n_addresses; i++) {
+        const struct hostnet_address *a = &c->h->addresses[i];
+        if (a->link == r->link && is_usable(a))
+            offer(&on_link, a, flaws_of(a, &r->gateway));
+    }
+    return on_link.best;
+}
+
+/* Returns the source address that the route names, or NULL if it names none, or one that will not last. */
+static const struct hostnet_address *lasting_source(const struct hostnet *h, const struct hostnet_route *r)
+{
+    const struct hostnet_address *a = hostnet_find_address(h, &r->source);
+    if (!is_usable(a))
+        return NULL;
+    bool is_temporary = hostnet_ip_is_v6(&a->ip) && a->is_secondary;
+    if (is_temporary)
+        return NULL;
+    return a;
+}
+
+/* Returns the address that a default route stands for, or NULL. An IPv6 route yields its interface's IPv4 address if
+ * there is one, so that the result stays the same when a VPN replaces only the IPv4 route. */
+static const struct hostnet_address *address_of_route(const struct address_contest *c, const struct hostnet_route *r)
+{
+    const struct hostnet_address *source = lasting_source(c->h, r);
+    const struct hostnet_address *on_link = address_of_link(c, r);
+    bool has_ipv4_instead = r->is_v6 && on_link != NULL && !hostnet_ip_is_v6(&on_link->ip);
+    if (source == NULL || has_ipv4_instead)
+        return on_link;
+    return source;
+}
+
+static uint64_t cost_of(const struct hostnet_link *link, bool is_v6)
+{
+    uint64_t cost = 0;
+    if (is_v6)
+        cost |= COST_IPV6;
+    if ((link->flags & IFF_RUNNING) == 0)
+        cost |= COST_NO_CARRIER;
+    return cost;
+}
+
+/* ── the steps ── */
+
+/* Returns true if packets to the peer enter a tunnel only because that has taken over the default route. */
+static bool is_peer_captured(const struct hostnet *h, const struct hostnet_address *source)
+{
+    const struct hostnet_route *internet = &h->internet_v4;
+    if (h->to_peer.is_v6)
+        internet = &h->internet_v6;
+    if (h->to_peer.link != internet->link || !hostnet_is_tunnel(h, internet->link))
+        return false;
+    return !hostnet_ip_shares_prefix(&source->ip, &h->peer, source->prefix_len);
+}
+
+static void offer_peer_source(struct address_contest *c)
+{
+    const struct hostnet_address *source = lasting_source(c->h, &c->h->to_peer);
+    if (source == NULL)
+        source = address_of_link(c, &c->h->to_peer);
+    if (source != NULL && !is_peer_captured(c->h, source))
+        offer(c, source, 0);
+}
+
+static void offer_route(struct address_contest *c, const struct hostnet_route *r, uint32_t metric)
+{
+    const struct hostnet_link *link = hostnet_find_link(c->h, r->link);
+    const struct hostnet_address *a = address_of_route(c, r);
+    if (link != NULL && a != NULL && !hostnet_is_tunnel(c->h, r->link))
+        offer(c, a, cost_of(link, r->is_v6) | metric);
+}
+
+/* The kernel's own selection comes last. It matters if the default route is in another table than the main one, or if
+ * the routes cannot be listed. */
+static void offer_default_routes(struct address_contest *c)
+{
+    for (size_t i = 0; i < c->h->n_defaults; i++)
+        offer_route(c, &c->h->defaults[i], c->h->defaults[i].metric);
+    offer_route(c, &c->h->internet_v4, UINT32_MAX);
+    offer_route(c, &c->h->internet_v6, UINT32_MAX);
+}
+
+/* Offers the best address of each interface with this role. Returns false if there is no such interface at all. */
+static bool offer_links(struct address_contest *c, enum hostnet_role role)
+{
+    bool has_role = false;
+    for (size_t i = 0; i < c->h->n_links; i++) {
+        const struct hostnet_link *link = &c->h->links[i];
+        if (hostnet_role(c->h, link) != role)
+            continue;
+        has_role = true;
+        const struct hostnet_address *a = address_of_link(c, &(struct hostnet_route){.link = link->index});
+        if (a != NULL)
+            offer(c, a, cost_of(link, hostnet_ip_is_v6(&a->ip)));
+    }
+    return has_role;
+}
+
+/* Runs the steps until one has a winner, and returns that step. */
+static enum hostnet_basis run_steps(struct address_contest *c)
+{
+    offer_peer_source(c);
+    if (c->best != NULL)
+        return HOSTNET_BY_PEER;
+    offer_default_routes(c);
+    if (c->best != NULL)
+        return HOSTNET_BY_ROUTE;
+    bool has_uplink = offer_links(c, HOSTNET_UPLINK);
+    if (c->best != NULL)
+        return HOSTNET_BY_UPLINK;
+    (void)offer_links(c, HOSTNET_LOOPBACK);
+    if (c->best == NULL && !has_uplink) /* as in a system container that has bridged its veth device */
+        (void)offer_links(c, HOSTNET_BRIDGE);
+    if (c->best == NULL && !has_uplink) /* as in a rootless container, whose only interface is a TAP device */
+        (void)offer_links(c, HOSTNET_TUNNEL);
+    if (c->best != NULL)
+        return HOSTNET_BY_FALLBACK;
+    if (c->previous->len != 0)
+        return HOSTNET_BY_MEMORY;
+    return HOSTNET_BY_NOTHING;
+}
+
+/* Returns the address of a bridge that may or may not lead to other hosts, or NULL. */
+static const struct hostnet_address *doubtful_address(const struct address_contest *c)
+{
+    struct address_contest bridges = {.h = c->h, .previous = c->previous};
+    (void)offer_links(&bridges, HOSTNET_BRIDGE);
+    return bridges.best;
+}
+
+struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostnet_ip *previous)
+{
+    struct address_contest c = {.h = h, .previous = previous};
+    struct hostnet_choice choice = {.basis = run_steps(&c), .ip = {4, {127, 0, 0, 1}}};
+    if (c.best != NULL) {
+        choice.ip = c.best->ip;
+        choice.link = c.best->link;
+    }
+    if (choice.basis == HOSTNET_BY_MEMORY)
+        choice.ip = *previous;
+    if (choice.basis == HOSTNET_BY_NOTHING)
+        c.rival = doubtful_address(&c);
+    if (c.rival != NULL)
+        choice.rival = c.rival->ip;
+    return choice;
+}

@@ -1,0 +1,28 @@
+/* The rule that chooses the host's default address, at which other hosts reach the programs on this one. A tunnel that
+ * takes over the default route does not change the result. docs/design/net.md gives the reasons. */
+#ifndef PLATFORM_NET_HOSTNET_CHOICE_H
+#define PLATFORM_NET_HOSTNET_CHOICE_H
+
+#include "platform/net/hostnet/hostnet.h"
+
+/* The steps of the rule, in order. A configured address precedes them all; the module applies that. */
+enum hostnet_basis {
+    HOSTNET_BY_PEER,     /* the source of packets to hostnet.peer */
+    HOSTNET_BY_ROUTE,    /* the source of the best default route that is not a tunnel's */
+    HOSTNET_BY_UPLINK,   /* the address of the only uplink */
+    HOSTNET_BY_FALLBACK, /* a routable address on the loopback interface; without an uplink, on a bridge or tunnel */
+    HOSTNET_BY_MEMORY,   /* the previous choice, because an address is usually missing only for a moment */
+    HOSTNET_BY_NOTHING,  /* 127.0.0.1 */
+};
+
+struct hostnet_choice {
+    enum hostnet_basis basis;
+    struct hostnet_ip ip;
+    unsigned link;           /* index of the interface that has the address; 0 if none was chosen */
+    struct hostnet_ip rival; /* If present, the choice is ambiguous: this address is just as good. */
+};
+
+/* Applies the rule. Among equally good addresses it keeps `previous`, which may be absent. */
+struct hostnet_choice hostnet_choose(const struct hostnet *h, const struct hostnet_ip *previous);
+
+#endif

@@ -1,0 +1,91 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/hostnet/default_address.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "platform/net/hostnet/choice.h"
+
+static const char *const basis_texts[] = {
+    [HOSTNET_BY_PEER] = "reaches etcd",
+    [HOSTNET_BY_ROUTE] = "source of the default route",
+    [HOSTNET_BY_UPLINK] = "address of the uplink",
+    [HOSTNET_BY_FALLBACK] = "no uplink has an address",
+    [HOSTNET_BY_MEMORY] = "last known address; no uplink has one now",
+    [HOSTNET_BY_NOTHING] = "no uplink has an address",
+};
+
+static void explain(struct default_address *a, const struct hostnet *h, const struct hostnet_choice *choice)
+{
+    const char *basis = basis_texts[choice->basis];
+    const struct hostnet_link *link = hostnet_find_link(h, choice->link);
+    char where[IF_NAMESIZE + sizeof(" ()")] = "";
+    char rival[ADDRESS_TEXT_MAX];
+    if (link != NULL)
+        snprintf(where, sizeof(where), " (%s)", link->name);
+    if (!a->is_ambiguous) {
+        snprintf(a->reason, sizeof(a->reason), "%s%s", basis, where);
+        return;
+    }
+    snprintf(a->reason, sizeof(a->reason), "%s%s, but ambiguous: %.45s is as likely; set [registry] services_address",
+             basis, where, hostnet_ip_text(&choice->rival, rival));
+}
+
+static void choose(struct default_address *a, const struct hostnet *h)
+{
+    struct hostnet_choice choice = hostnet_choose(h, &a->last_chosen);
+    if (choice.basis != HOSTNET_BY_NOTHING)
+        a->last_chosen = choice.ip;
+    hostnet_ip_text(&choice.ip, a->text);
+    a->is_ambiguous = choice.rival.len != 0;
+    explain(a, h, &choice);
+}
+
+bool default_address_update(struct default_address *a, const struct hostnet *h, const struct default_address_options *o)
+{
+    const struct default_address before = *a;
+    a->is_configured = o->services_address != NULL || o->node.len != 0;
+    a->is_ambiguous = false;
+    if (o->services_address != NULL) {
+        snprintf(a->text, sizeof(a->text), "%s", o->services_address);
+        strcpy(a->reason, "set by [registry] services_address");
+    } else if (o->node.len != 0) {
+        hostnet_ip_text(&o->node, a->text);
+        strcpy(a->reason, "address of this cluster node");
+    } else {
+        choose(a, h);
+    }
+    strcpy(a->for_local_clients, a->text);
+    a->for_local_clients[strcspn(a->text, ",")] = '\0';
+    if (o->is_loopback_only && !a->is_configured)
+        strcpy(a->for_local_clients, "127.0.0.1");
+
+    if (strcmp(a->text, before.text) != 0 || strcmp(a->for_local_clients, before.for_local_clients) != 0)
+        return true;
+    return a->is_ambiguous != before.is_ambiguous;
+}
+
+/* ── metrics ── */
+
+struct default_address_values {
+    const char *text, *reason, *for_local_clients;
+    bool is_configured;
+};
+
+#define AT(member) METRIC_MEMBER(struct default_address_values, member)
+static const struct metric rows[] = {
+    {"default_address", NULL, "This host's default address, for instances that have no address of their own.",
+     AT(text)},
+    {"default_address_reason", NULL, "Why that address was chosen, and whether the choice is ambiguous.", AT(reason)},
+    {"default_address_configured", NULL, "1 if the configuration sets that address, otherwise 0.", AT(is_configured)},
+    {"local_client_address", NULL, "Default for local clients, which is 127.0.0.1 if all listeners are local.",
+     AT(for_local_clients)},
+};
+const struct metric_table default_address_metrics = METRIC_TABLE(INFO_SERVER, rows);
+
+void default_address_collect(const struct default_address *a, struct metric_sink *sink)
+{
+    const struct default_address_values values = {a->text, a->reason, a->for_local_clients, a->is_configured};
+    metrics_emit(sink, &default_address_metrics, &values);
+}

@@ -1,0 +1,224 @@
+/* The first event of a burst starts a timer, and the network is read once when it expires.
+ *
+ * - If a read fails, the previous state stays in use and the read is repeated.
+ * - If the kernel sends no events (gVisor), the network is read periodically.
+ * - If netlink is refused altogether, it is read periodically through ioctl(2). */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/hostnet/module.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "platform/net/hostnet/kernel.h"
+
+#define SETTLE_S      0.1  /* from the first event of a burst to the read */
+#define POLL_S        2.0  /* between reads without events, and after a failure */
+#define LOG_QUIET_S   10.0 /* between log messages about changed addresses */
+#define READ_ATTEMPTS 3
+
+/* Replaces `next`, which is zero or holds a failed attempt, with what `read` finds. */
+static int read_with(const struct hostnet_monitor *m, int (*read)(struct hostnet *h), struct hostnet *next)
+{
+    hostnet_fini(next);
+    next->peer = m->deps.peer;
+    return read(next);
+}
+
+static int read_network(struct hostnet_monitor *m, struct hostnet *next)
+{
+    int rc = ERR_MORE;
+    for (unsigned i = 0; rc == ERR_MORE && i < READ_ATTEMPTS; i++)
+        rc = read_with(m, hostnet_read_netlink, next);
+    bool is_netlink_refused = rc == ERR_IO && !ev_is_active(&m->events);
+    if (is_netlink_refused)
+        return read_with(m, hostnet_read_ioctl, next);
+    return rc;
+}
+
+/* Makes the next read happen in `delay_s` seconds, unless one is due earlier. */
+static void schedule_read(struct hostnet_monitor *m, double delay_s)
+{
+    if (ev_is_active(&m->timer) && ev_timer_remaining(m->deps.loop, &m->timer) <= delay_s)
+        return;
+    ev_timer_stop(m->deps.loop, &m->timer);
+    ev_timer_set(&m->timer, delay_s, 0.);
+    ev_timer_start(m->deps.loop, &m->timer);
+}
+
+static void handle_failure(struct hostnet_monitor *m, int rc)
+{
+    if (rc == ERR_MORE) { /* The network is still changing. */
+        schedule_read(m, SETTLE_S);
+        return;
+    }
+    const char *reason = err_string(rc);
+    if (rc == ERR_IO)
+        reason = strerror(errno);
+    if (!m->is_failing)
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", reason, "impact",
+                  "the last known addresses and routes of this host stay in use until they can be read", NULL);
+    m->is_failing = true;
+    schedule_read(m, POLL_S);
+}
+
+/* Replaces m->current with the present state, or leaves it unchanged and schedules another attempt. */
+static void refresh(struct hostnet_monitor *m)
+{
+    struct hostnet next = {.links = NULL};
+    int rc = read_network(m, &next);
+    if (rc != 0) {
+        handle_failure(m, rc);
+        hostnet_fini(&next);
+        return;
+    }
+    hostnet_fini(&m->current);
+    m->current = next;
+    m->is_failing = false;
+    if (!ev_is_active(&m->events))
+        schedule_read(m, POLL_S);
+}
+
+static bool are_all_local(const struct config_listen *listeners, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        if (!config_listen_is_local(&listeners[i]))
+            return false;
+    return true;
+}
+
+static bool is_loopback_only(const struct hostnet_monitor *m)
+{
+    const struct sockets *s = m->deps.sockets;
+    if (!are_all_local(s->dns, s->n_dns) || !are_all_local(s->registry.at, s->registry.n))
+        return false;
+    return are_all_local(s->http.at, s->http.n) && are_all_local(s->http_tls.at, s->http_tls.n);
+}
+
+/* Chooses the default address again. Logs a change, and returns true for it. */
+static bool update_address(struct hostnet_monitor *m)
+{
+    const struct default_address_options options = {
+        .services_address = m->config->registry.services_address,
+        .node = m->deps.node,
+        .is_loopback_only = is_loopback_only(m),
+    };
+    if (!default_address_update(&m->address, &m->current, &options))
+        return false;
+    enum log_level level = m->address.is_ambiguous ? LOG_LEVEL_WARN : LOG_LEVEL_INFO;
+    log_event(level, "default_address", "address", m->address.text, "reason", m->address.reason, NULL);
+    return true;
+}
+
+static void follow_address(struct hostnet_monitor *m)
+{
+    if (update_address(m))
+        m->deps.daemon.emit(m->deps.daemon.arg, MODULE_DEFAULT_ADDRESS_CHANGED);
+}
+
+static void announce_addresses(struct hostnet_monitor *m)
+{
+    if (ev_now(m->deps.loop) >= m->quiet_until) {
+        log_event(LOG_LEVEL_INFO, "networks_changed", "impact",
+                  "access lists that use the keyword local now match this host's current networks", NULL);
+        m->quiet_until = ev_now(m->deps.loop) + LOG_QUIET_S;
+    }
+    m->deps.daemon.emit(m->deps.daemon.arg, MODULE_ADDRESSES_CHANGED);
+}
+
+static void announce_route(struct hostnet_monitor *m)
+{
+    const struct hostnet_link *link = hostnet_find_link(&m->current, m->current.internet_v4.link);
+    if (link == NULL)
+        link = hostnet_find_link(&m->current, m->current.internet_v6.link);
+    const char *name = "none";
+    if (link != NULL)
+        name = link->name;
+    log_event(LOG_LEVEL_INFO, "default_route_changed", "interface", name, NULL);
+    m->deps.daemon.emit(m->deps.daemon.arg, MODULE_DEFAULT_ROUTE_CHANGED);
+}
+
+/* Reads the network, and tells the modules what has changed. */
+static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    struct hostnet_monitor *m = timer->data;
+    uint64_t addresses = hostnet_addresses_digest(&m->current);
+    uint64_t route = hostnet_route_digest(&m->current);
+    refresh(m);
+    if (hostnet_addresses_digest(&m->current) != addresses)
+        announce_addresses(m);
+    if (hostnet_route_digest(&m->current) != route)
+        announce_route(m);
+    follow_address(m);
+}
+
+static void on_events(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct hostnet_monitor *m = io->data;
+    if (hostnet_events_drain(io->fd, &m->deps.peer))
+        schedule_read(m, SETTLE_S);
+}
+
+static void subscribe(struct hostnet_monitor *m)
+{
+    int fd = hostnet_events_open();
+    if (fd < 0) {
+        log_event(LOG_LEVEL_WARN, "netlink_refused", "reason", strerror(errno), "impact",
+                  "changes of this host's network are noticed up to 2 s late", "remedy",
+                  "allow the address family AF_NETLINK", NULL);
+        return;
+    }
+    ev_io_init(&m->events, on_events, fd, EV_READ);
+    m->events.data = m;
+    ev_io_start(m->deps.loop, &m->events);
+}
+
+int hostnet_module_start(struct hostnet_monitor *m, const struct hostnet_module_deps *deps,
+                         const struct module_settings *settings, struct err *e)
+{
+    m->deps = *deps;
+    m->config = settings->config;
+    ev_init(&m->timer, on_timer);
+    m->timer.data = m;
+    subscribe(m); /* before the first read, so that no change is missed */
+    refresh(m);
+    (void)update_address(m);
+    return 0;
+}
+
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    struct hostnet_monitor *m = self;
+    m->config = settings->config;
+    follow_address(m);
+}
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    default_address_collect(&((const struct hostnet_monitor *)self)->address, sink);
+}
+
+static void stop(void *self)
+{
+    struct hostnet_monitor *m = self;
+    ev_timer_stop(m->deps.loop, &m->timer);
+    if (ev_is_active(&m->events)) {
+        ev_io_stop(m->deps.loop, &m->events);
+        close(m->events.fd);
+    }
+}
+
+static void fini(void *self)
+{
+    hostnet_fini(&((struct hostnet_monitor *)self)->current);
+}
+
+const struct module hostnet_module = {
+    .size = sizeof(struct hostnet_monitor),
+    .reloaded = reloaded,
+    .collect = collect,
+    .stop = stop,
+    .fini = fini,
+};

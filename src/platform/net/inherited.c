@@ -1,0 +1,140 @@
+/* Implements sd_listen_fds(3) without libsystemd: the descriptors start at 3, and the environment holds their count.
+ * $LISTEN_FDNAMES is ignored, because sockets are identified by address. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/inherited.h"
+
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "platform/net/listen.h"
+
+#define FIRST_FD 3
+
+int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
+{
+    struct inherited_socket *grown = reallocarray(set->sockets, set->n + 1, sizeof(*grown));
+    if (grown == NULL) {
+        close(fd);
+        return ERR_NOMEM;
+    }
+    set->sockets = grown;
+    set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .owner = owner};
+    return 0;
+}
+
+/* Returns the number of descriptors that systemd has passed to this process. */
+static int count_passed(void)
+{
+    const char *pid = getenv("LISTEN_PID");
+    const char *count = getenv("LISTEN_FDS");
+    if (pid == NULL || count == NULL)
+        return 0;
+    bool is_for_us = atoi(pid) == getpid();
+    bool is_for_our_init = atoi(pid) == 1 && getppid() == 1; /* see daemonize.h */
+    if (!is_for_us && !is_for_our_init)
+        return 0;
+    return atoi(count);
+}
+
+int inherited_from_systemd(struct inherited *set)
+{
+    int end_fd = FIRST_FD + count_passed();
+    unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */
+    unsetenv("LISTEN_FDS");
+    unsetenv("LISTEN_FDNAMES");
+    for (int fd = FIRST_FD; fd < end_fd; fd++) {
+        if (fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
+            break;
+        int rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Gets the address that `fd` is bound to. Returns false unless it is an IPv4, IPv6 or Unix socket. */
+static bool bound_address(int fd, struct config_listen *out)
+{
+    struct sockaddr_storage addr;
+    socklen_t len = sizeof(addr);
+    memset(&addr, 0, sizeof(addr));
+    *out = (struct config_listen){.port = 0};
+    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
+        return false;
+    if (addr.ss_family == AF_INET) {
+        const struct sockaddr_in *v4 = (const struct sockaddr_in *)&addr;
+        out->port = ntohs(v4->sin_port);
+        memcpy(out->address, &v4->sin_addr, 4);
+    } else if (addr.ss_family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&addr;
+        out->is_v6 = true;
+        out->port = ntohs(v6->sin6_port);
+        memcpy(out->address, &v6->sin6_addr, 16);
+    } else if (addr.ss_family == AF_UNIX) {
+        out->is_unix = true;
+        memcpy(out->path, ((const struct sockaddr_un *)&addr)->sun_path, sizeof(out->path) - 1);
+    }
+    return addr.ss_family == AF_INET || addr.ss_family == AF_INET6 || addr.ss_family == AF_UNIX;
+}
+
+/* Returns the socket's type, such as SOCK_DGRAM, or 0 on an error. */
+static int type_of(int fd)
+{
+    int type = 0;
+    socklen_t len = sizeof(type);
+    if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) != 0)
+        return 0;
+    return type;
+}
+
+static bool is_same(const struct config_listen *a, const struct config_listen *b)
+{
+    if (a->is_unix != b->is_unix || a->is_v6 != b->is_v6)
+        return false;
+    if (a->is_unix)
+        return strcmp(a->path, b->path) == 0;
+    size_t address_len = a->is_v6 ? 16 : 4;
+    return a->port == b->port && memcmp(a->address, b->address, address_len) == 0;
+}
+
+int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner)
+{
+    for (size_t i = 0; i < set->n; i++) {
+        int fd = set->sockets[i].fd;
+        if (fd < 0 || type_of(fd) != socktype)
+            continue;
+        struct config_listen bound;
+        if (!bound_address(fd, &bound) || !is_same(&bound, at))
+            continue;
+        set->sockets[i].fd = -1;
+        if (owner != NULL)
+            *owner = set->sockets[i].owner;
+        return fd;
+    }
+    return -1;
+}
+
+void inherited_close(struct inherited *set)
+{
+    for (size_t i = 0; i < set->n; i++) {
+        struct config_listen bound;
+        char text[LISTEN_TEXT_MAX];
+        int fd = set->sockets[i].fd;
+        if (fd < 0)
+            continue;
+        bool is_known = bound_address(fd, &bound);
+        log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&bound, text) : "unknown",
+                  "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "reason",
+                  "closing an inherited socket that matches no listen address in the configuration", NULL);
+        close(fd);
+    }
+    free(set->sockets);
+    *set = (struct inherited){.n = 0};
+}

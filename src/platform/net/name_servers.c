@@ -1,0 +1,257 @@
+/* Other programs write these files at any time, so a reader must expect them to be missing or incomplete, and read them
+ * again after a change. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/name_servers.h"
+
+#include <arpa/inet.h>
+#include <fnmatch.h>
+#include <glob.h>
+#include <limits.h>
+#include <net/if.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "dns/resolv_conf.h"
+
+#define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
+#define SEPARATORS    " \t\r\n,;"
+
+/* Returns the interface index in an address such as "fe80::1%eth0", or 0. */
+static uint32_t scope_of(const char *text)
+{
+    const char *percent = strchr(text, '%');
+    if (percent == NULL)
+        return 0;
+    uint32_t index = if_nametoindex(percent + 1);
+    if (index == 0) /* systemd-resolved writes the index instead of the name. */
+        index = (uint32_t)strtoul(percent + 1, NULL, 10);
+    return index;
+}
+
+void name_servers_add(struct server_list *list, const char *text)
+{
+    struct forward_server server;
+    if (!resolv_conf_parse_server(text, &server))
+        return;
+    server.scope = scope_of(text);
+    server_list_add(list, &server);
+}
+
+void name_servers_print(FILE *f, const char *keyword, const struct server_list *list)
+{
+    for (const struct forward_server *s = list->servers; s < list->servers + list->n; s++) {
+        char address[INET6_ADDRSTRLEN], interface[IF_NAMESIZE];
+        inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, address, sizeof(address));
+        if (s->scope != 0 && if_indextoname(s->scope, interface) != NULL)
+            fprintf(f, "%s %s%%%s\n", keyword, address, interface);
+        else
+            fprintf(f, "%s %s\n", keyword, address);
+    }
+}
+
+/* Passes each line of a file to `each`. Returns 0 or ERR_IO. */
+static int read_lines(const char *path, void (*each)(char *line, void *arg), void *arg)
+{
+    char *line = NULL;
+    size_t cap = 0;
+    FILE *f = fopen(path, "re");
+    if (f == NULL)
+        return ERR_IO;
+    while (getline(&line, &cap, f) >= 0)
+        each(line, arg);
+    bool is_read = feof(f) && !ferror(f);
+    free(line);
+    fclose(f);
+    return is_read ? 0 : ERR_IO;
+}
+
+/* ── resolv.conf ── */
+
+static void on_resolv_conf_line(char *line, void *conf)
+{
+    resolv_conf_read_line(line, conf);
+}
+
+/* Returns 0, or ERR_IO without changing `out`. The default server of glibc, 127.0.0.1, is not applied, because it is
+ * usually this server. */
+static int read_resolv_conf(const char *path, struct server_list *out)
+{
+    struct resolv_conf conf = {.n_servers = 0};
+    if (read_lines(path, on_resolv_conf_line, &conf) != 0)
+        return ERR_IO;
+    out->n = 0;
+    for (size_t i = 0; i < conf.n_servers; i++)
+        name_servers_add(out, conf.servers[i]);
+    return 0;
+}
+
+/* Returns true for 127.0.0.53, the stub listener of systemd-resolved. */
+static bool is_systemd_resolved(const struct forward_server *s)
+{
+    return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
+}
+
+/* systemd-resolved is bypassed because it sends us queries for many names besides our domains. Using it as an upstream
+ * would create a forwarding loop. */
+int name_servers_read(const char *path, struct server_list *out)
+{
+    memset(out, 0, sizeof(*out));
+    if (read_resolv_conf(path, out) != 0)
+        return ERR_IO;
+    if (out->n == 1 && is_systemd_resolved(&out->servers[0]))
+        (void)read_resolv_conf(RESOLVED_FILE, out);
+    return 0;
+}
+
+void name_servers_read_search(const char *path, struct search_list *out)
+{
+    struct resolv_conf conf = {.n_servers = 0};
+    memset(out, 0, sizeof(*out));
+    if (read_lines(path, on_resolv_conf_line, &conf) != 0)
+        return;
+    char *rest = NULL;
+    const char *word = strtok_r(conf.search, " ", &rest);
+    while (word != NULL && out->n < SEARCH_DOMAINS_MAX) {
+        struct dns_name domain;
+        if (dns_name_parse(word, &domain, NULL) == 0 && domain.len > 1) {
+            dns_name_fold_exact(&domain);
+            struct dns_name *slot = &out->domains[out->n++]; /* Its unused bytes stay zero. */
+            slot->len = domain.len;
+            memcpy(slot->wire, domain.wire, domain.len);
+        }
+        word = strtok_r(NULL, " ", &rest);
+    }
+}
+
+/* ── the records of other programs ── */
+
+/* Appends the addresses that follow `prefix`, if the line begins with it after any indentation. */
+static void add_addresses_after(const char *prefix, char *line, struct server_list *out)
+{
+    line += strspn(line, " \t");
+    if (strncmp(line, prefix, strlen(prefix)) != 0)
+        return;
+    char *rest = NULL;
+    const char *word = strtok_r(line + strlen(prefix), SEPARATORS, &rest);
+    while (word != NULL) {
+        name_servers_add(out, word);
+        word = strtok_r(NULL, SEPARATORS, &rest);
+    }
+}
+
+static void on_networkd_line(char *line, void *list)
+{
+    add_addresses_after("DNS=", line, list);
+}
+
+struct lease_reader {
+    const struct name_servers_host *host;
+    struct server_list address, servers; /* Of the lease that is being read. */
+    struct server_list *out;
+};
+
+/* dhclient appends to its file and keeps it across reboots. The current lease is therefore the last one whose address
+ * the host has (dhclient.leases(5)). */
+static void on_lease_line(char *line, void *arg)
+{
+    struct lease_reader *reader = arg;
+    if (line[0] != '}') {
+        add_addresses_after("fixed-address ", line, &reader->address);
+        add_addresses_after("option domain-name-servers ", line, &reader->servers);
+        return;
+    }
+    if (reader->address.n == 1 && reader->host->has_address(reader->host->arg, &reader->address.servers[0]))
+        *reader->out = reader->servers;
+    reader->address.n = 0;
+    reader->servers.n = 0;
+}
+
+enum record_format { FORMAT_RESOLV_CONF, FORMAT_NETWORKD, FORMAT_DHCLIENT };
+
+/* Programs that collect the name servers of several others come first. systemd-resolved is an exception, because it
+ * also repeats the servers of resolv.conf, even some time after they have been removed. */
+static const struct record_source {
+    const char *pattern;
+    enum record_format format;
+} record_sources[] = {
+    {"/run/NetworkManager/no-stub-resolv.conf", FORMAT_RESOLV_CONF},
+    {"/run/NetworkManager/resolv.conf", FORMAT_RESOLV_CONF},
+    {"/run/resolvconf/interface/*", FORMAT_RESOLV_CONF},
+    {"/run/resolvconf/interfaces/*", FORMAT_RESOLV_CONF}, /* openresolv */
+    {"/run/resolvconf/keys/*", FORMAT_RESOLV_CONF},       /* newer versions of openresolv */
+    {"/run/dhcpcd/hook-state/resolv.conf/*", FORMAT_RESOLV_CONF},
+    {"/run/systemd/netif/state", FORMAT_NETWORKD},
+    {RESOLVED_FILE, FORMAT_RESOLV_CONF},
+    {"/var/lib/dhcp/dhclient*.leases", FORMAT_DHCLIENT},
+    {"/var/lib/dhclient/dhclient*.lease*", FORMAT_DHCLIENT},
+};
+#define RECORD_SOURCES (sizeof(record_sources) / sizeof(record_sources[0]))
+
+/* Returns true if the file is named after an interface that resolvconf ranks above the uplinks (interface-order(5)). */
+static bool is_vpn_record(const char *path)
+{
+    static const char *const patterns[] = {"lo", "lo.*", "tun*", "tap*", "vpn*", "wg*", "tailscale*"};
+    const char *name = strrchr(path, '/') + 1;
+    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++)
+        if (fnmatch(patterns[i], name, 0) == 0)
+            return true;
+    return false;
+}
+
+/* Appends the servers in one file, except this server, to the record. */
+static void read_record(const struct name_servers_host *host, const char *path, enum record_format format,
+                        struct name_servers_record *out)
+{
+    struct server_list list = {.n = 0};
+    int rc;
+    if (format == FORMAT_RESOLV_CONF)
+        rc = name_servers_read(path, &list);
+    else if (format == FORMAT_NETWORKD)
+        rc = read_lines(path, on_networkd_line, &list);
+    else
+        rc = read_lines(path, on_lease_line, &(struct lease_reader){.host = host, .out = &list});
+    if (rc != 0)
+        return;
+    for (size_t i = 0; i < list.n; i++) {
+        if (host->is_this_server(host->arg, &list.servers[i]))
+            continue;
+        if (out->list.n == 0)
+            snprintf(out->path, sizeof(out->path), "%s", path);
+        server_list_add(&out->list, &list.servers[i]);
+    }
+}
+
+/* Reads the files of one source into those of the two records that are still empty. */
+static void read_source(const struct name_servers_host *host, const struct record_source *source,
+                        struct name_servers_records *out)
+{
+    bool needs_vpn = out->vpn.list.n == 0;
+    bool needs_uplink = out->uplink.list.n == 0;
+    char pattern[PATH_MAX];
+    glob_t files = {.gl_pathc = 0};
+    snprintf(pattern, sizeof(pattern), "%s%s", host->root, source->pattern);
+    (void)glob(pattern, 0, NULL, &files);
+    for (size_t i = 0; i < files.gl_pathc; i++) {
+        const char *path = files.gl_pathv[i];
+        bool is_vpn = is_vpn_record(path);
+        if (is_vpn && needs_vpn)
+            read_record(host, path, source->format, &out->vpn);
+        if (!is_vpn && needs_uplink)
+            read_record(host, path, source->format, &out->uplink);
+    }
+    globfree(&files);
+}
+
+void name_servers_read_records(const struct name_servers_host *host, struct name_servers_records *out)
+{
+    memset(out, 0, sizeof(*out));
+    for (size_t i = 0; i < RECORD_SOURCES; i++)
+        read_source(host, &record_sources[i], out);
+}
+
+void name_servers_each_record_path(void (*each)(void *arg, const char *path), void *arg)
+{
+    for (size_t i = 0; i < RECORD_SOURCES; i++)
+        each(arg, record_sources[i].pattern);
+}

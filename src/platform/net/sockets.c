@@ -1,0 +1,186 @@
+/* Opens the configured listeners in order. The first failure closes those that are already open. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/net/sockets.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "platform/sys/mkdir.h"
+
+/* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
+static int add_pair(struct sockets *s, size_t i)
+{
+    struct listen_pair *grown = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*grown));
+    if (grown == NULL)
+        return ERR_NOMEM;
+    s->pairs[i] = grown;
+    grown[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
+    return 0;
+}
+
+/* Allocates at least one pair per worker for DNS address `i`, and claims all inherited sockets bound to it. */
+static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct inherited *inherited)
+{
+    for (unsigned k = 0;; k++) {
+        struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, NULL),
+                                   .tcp = inherited_take(inherited, &s->dns[i], SOCK_STREAM, NULL)};
+        if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
+            return 0;
+        if (add_pair(s, i) != 0) {
+            listen_close_pairs(&pair, 1);
+            return ERR_NOMEM;
+        }
+        s->pairs[i][k] = pair;
+    }
+}
+
+/* Opens or inherits the workers' sockets for each address in [dns] listen. After an error, the caller closes them. */
+static int open_dns(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *s,
+                    struct err *e)
+{
+    for (size_t i = 0; i < c->dns.n_listen; i++) {
+        s->dns[i] = c->dns.listen[i];
+        s->n_dns++;
+        int rc = make_pairs(s, i, n_workers, inherited);
+        if (rc != 0)
+            return err_set(e, rc, "%s", err_string(rc));
+        rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+int sockets_fill(struct sockets *s, struct err *e)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < s->n_dns; i++)
+        rc = listen_fill_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
+    return rc;
+}
+
+/* Takes listener `i` from the inherited sockets, or else opens it. A missing directory of a Unix socket is created for
+ * `user`. */
+static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
+{
+    s->fds[i] = inherited_take(inherited, &s->at[i], SOCK_STREAM, &s->owner[i]);
+    if (s->fds[i] >= 0)
+        return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
+    if (s->at[i].is_unix)
+        s->has_created_dir[i] = parent_dir_create(s->at[i].path, user);
+    return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
+}
+
+int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,
+                      struct socket_list *s, struct err *e)
+{
+    for (size_t i = 0; i < n; i++) {
+        s->at[i] = at[i];
+        s->n++;
+        int rc = open_one(s, i, user, inherited, e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Closes the listeners, and removes the Unix socket files that this process owns and the directories that it has
+ * created. */
+static void close_list(struct socket_list *s)
+{
+    for (size_t i = 0; i < s->n; i++)
+        if (s->owner[i] == SOCKET_IS_OURS)
+            listen_close(&s->at[i], s->fds[i]);
+        else if (s->fds[i] >= 0)
+            close(s->fds[i]);
+    for (size_t i = 0; i < s->n; i++) /* Remove directories last, because several sockets may share one. */
+        if (s->has_created_dir[i])
+            parent_dir_remove(s->at[i].path);
+}
+
+int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
+                 struct err *e)
+{
+    memset(out, 0, sizeof(*out));
+    int rc = open_dns(c, n_workers, inherited, out, e);
+    if (rc == 0)
+        rc = sockets_open_list(c->registry.listen, c->registry.n_listen, c->server.user, inherited, &out->registry, e);
+    if (rc != 0)
+        sockets_close(out);
+    return rc;
+}
+
+/* Passes the protocol and HTTP listeners that `from` owns to `to`. Unless `to` is this process, also forgets which
+ * directories it has created, so that they are not removed at shutdown. */
+static void change_owner(struct sockets *s, enum socket_owner from, enum socket_owner to)
+{
+    struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+        for (size_t k = 0; k < lists[i]->n; k++) {
+            if (lists[i]->owner[k] == from)
+                lists[i]->owner[k] = to;
+            if (to != SOCKET_IS_OURS)
+                lists[i]->has_created_dir[k] = false;
+        }
+    }
+}
+
+void sockets_own(struct sockets *s)
+{
+    change_owner(s, SOCKET_IS_INHERITED, SOCKET_IS_OURS);
+}
+
+void sockets_disown(struct sockets *s)
+{
+    change_owner(s, SOCKET_IS_OURS, SOCKET_IS_INHERITED);
+}
+
+int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_owner owner), void *arg)
+{
+    const struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
+    int rc = 0;
+    for (size_t i = 0; i < s->n_dns; i++) {
+        for (unsigned k = 0; rc == 0 && k < s->n_pairs[i]; k++) {
+            rc = each(arg, s->pairs[i][k].udp, SOCKET_IS_OURS);
+            if (rc == 0)
+                rc = each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS);
+        }
+    }
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
+        for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
+            rc = each(arg, lists[i]->fds[k], lists[i]->owner[k]);
+    return rc;
+}
+
+void sockets_close(struct sockets *s)
+{
+    for (size_t i = 0; i < s->n_dns; i++) {
+        listen_close_pairs(s->pairs[i], s->n_pairs[i]);
+        free(s->pairs[i]);
+    }
+    close_list(&s->http_tls);
+    close_list(&s->http);
+    close_list(&s->registry);
+    memset(s, 0, sizeof(*s));
+}
+
+void sockets_text(const struct config_listen *list, size_t n, struct buf *out)
+{
+    char text[LISTEN_TEXT_MAX];
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0)
+            buf_putc(out, ',');
+        buf_puts(out, listen_text(&list[i], text));
+    }
+}
+
+void sockets_json(struct json *j, const char *key, const struct config_listen *list, size_t n)
+{
+    char text[LISTEN_TEXT_MAX];
+    json_open(j, key, '[');
+    for (size_t i = 0; i < n; i++)
+        json_text(j, NULL, listen_text(&list[i], text));
+    json_close(j, ']');
+}

@@ -1,0 +1,14 @@
+/* Socket options and ancillary data. */
+#ifndef PLATFORM_NET_SOCKOPT_H
+#define PLATFORM_NET_SOCKOPT_H
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+/* Size in bytes of the ancillary data that holds a datagram's local address. Requires _GNU_SOURCE. */
+#define PKTINFO_CONTROL_MAX CMSG_SPACE(sizeof(struct in6_pktinfo))
+
+/* Enables TCP_NODELAY, and keepalives that detect a dead peer within two minutes. Harmless on a Unix socket. */
+void tune_connection(int fd);
+
+#endif

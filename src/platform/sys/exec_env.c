@@ -1,0 +1,57 @@
+/* The environment is built before the fork, because the child of a threaded process must not allocate memory. */
+#include "platform/sys/exec_env.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+void exec_env_put(struct exec_env *e, const char *name, const char *suffix, const char *value)
+{
+    buf_puts(&e->text, name);
+    for (const char *c = suffix; *c != '\0'; c++)
+        buf_putc(&e->text, *c == '-' ? '_' : (char)toupper((unsigned char)*c));
+    buf_printf(&e->text, "=%s", value);
+    buf_putc(&e->text, '\0');
+    e->n++;
+}
+
+void exec_env_put_number(struct exec_env *e, const char *name, const char *suffix, uint64_t number)
+{
+    char text[24];
+    snprintf(text, sizeof(text), "%" PRIu64, number);
+    exec_env_put(e, name, suffix, text);
+}
+
+/* Returns a NULL-terminated array of the variables, in one allocation with their texts, or NULL if out of memory. */
+static char **build_array(const struct exec_env *e)
+{
+    char **out = malloc((e->n + 1) * sizeof(*out) + e->text.len);
+    if (out == NULL)
+        return NULL;
+    char *at = memcpy(out + e->n + 1, e->text.data, e->text.len);
+    for (size_t i = 0; i < e->n; i++) {
+        out[i] = at;
+        at += strlen(at) + 1;
+    }
+    out[e->n] = NULL;
+    return out;
+}
+
+void exec_env_init(struct exec_env *e)
+{
+    *e = (struct exec_env){.n = 0};
+    buf_init(&e->text, 0);
+    exec_env_put(e, "PATH", "", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+    exec_env_put(e, "LANG", "", "C.UTF-8");
+}
+
+char **exec_env_finish(struct exec_env *e)
+{
+    char **out = NULL;
+    if (!e->text.failed)
+        out = build_array(e);
+    buf_fini(&e->text);
+    return out;
+}

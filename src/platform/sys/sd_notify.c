@@ -1,0 +1,52 @@
+/* Each notification is one datagram to $NOTIFY_SOCKET, which is a path or, with a leading '@', an abstract name. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/sys/sd_notify.h"
+
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <time.h>
+#include <unistd.h>
+
+void sd_notify_send(const char *state)
+{
+    const char *path = getenv("NOTIFY_SOCKET");
+    struct sockaddr_un un = {.sun_family = AF_UNIX};
+    if (path == NULL || strlen(path) >= sizeof(un.sun_path))
+        return;
+    if (path[0] != '/' && path[0] != '@')
+        return;
+    memcpy(un.sun_path, path, strlen(path));
+    if (path[0] == '@')
+        un.sun_path[0] = '\0';
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return;
+    socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
+    (void)sendto(fd, state, strlen(state), MSG_NOSIGNAL, (const struct sockaddr *)&un, len);
+    close(fd);
+}
+
+const char *sd_notify_socket(void)
+{
+    return getenv("NOTIFY_SOCKET");
+}
+
+void sd_notify_set_socket(const char *name)
+{
+    (void)setenv("NOTIFY_SOCKET", name, 1);
+}
+
+void sd_notify_reloading(void)
+{
+    struct timespec now;
+    char state[64];
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    snprintf(state, sizeof(state), "RELOADING=1\nMONOTONIC_USEC=%lld",
+             (long long)now.tv_sec * 1000000 + now.tv_nsec / 1000);
+    sd_notify_send(state);
+}

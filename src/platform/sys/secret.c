@@ -1,0 +1,114 @@
+/* Permissions are checked before a file is read, because a world-readable file cannot protect a secret. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "platform/sys/secret.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define KEY_FILE_MAX      (1024 * 1024)
+#define PASSWORD_MAX      512
+#define PASSWORD_FILE_MAX 4096
+
+/* Reads until end of file or `cap` bytes. Returns the byte count, or -1 with errno set. */
+static ssize_t read_up_to(int fd, char *out, size_t cap)
+{
+    size_t len = 0;
+    while (len < cap) {
+        ssize_t n = read(fd, out + len, cap - len);
+        if (n == 0)
+            break;
+        if (n > 0)
+            len += (size_t)n;
+        else if (errno != EINTR)
+            return -1;
+    }
+    return (ssize_t)len;
+}
+
+/* Describes the error in errno for the file that `option` names, and returns ERR_IO. */
+static int fail(const char *path, const char *option, struct err *e)
+{
+    return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
+}
+
+/* Reads an open file of at most `max` bytes into an allocated, NUL-terminated string. With `is_private`, rejects a file
+ * that is world-accessible or group-writable. `path` and `option` appear only in error messages. */
+static int load_fd(int fd, const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
+                   struct err *e)
+{
+    struct stat st;
+    if (fstat(fd, &st) != 0)
+        return fail(path, option, e);
+    if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
+        return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
+    char *text = malloc(max + 2); /* one byte to detect a larger file, and one for the NUL */
+    if (text == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    ssize_t n = read_up_to(fd, text, max + 1);
+    if (n < 0) {
+        int rc = fail(path, option, e);
+        explicit_bzero(text, max + 1);
+        free(text);
+        return rc;
+    }
+    text[n] = '\0';
+    if ((size_t)n > max) {
+        secret_free(text);
+        return err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
+    }
+    *out = text;
+    *len = (size_t)n;
+    return 0;
+}
+
+int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
+                struct err *e)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    if (fd < 0)
+        return fail(path, option, e);
+    int rc = load_fd(fd, path, option, max, is_private, out, len, e);
+    close(fd);
+    return rc;
+}
+
+int secret_check(const char *path, const char *option, struct err *e)
+{
+    char *text = NULL;
+    int rc = secret_load(path, option, KEY_FILE_MAX, true, &text, &(size_t){0}, e);
+    secret_free(text);
+    return rc;
+}
+
+void secret_free(void *text)
+{
+    if (text != NULL) {
+        explicit_bzero(text, strlen(text));
+        free(text);
+    }
+}
+
+int password_load(const char *path, const char *option, char **out, struct err *e)
+{
+    char *text;
+    size_t len;
+    if (path == NULL)
+        return 0;
+    int rc = secret_load(path, option, PASSWORD_FILE_MAX, true, &text, &len, e);
+    if (rc != 0)
+        return rc;
+    len = strcspn(text, "\r\n");
+    if (len == 0 || len > PASSWORD_MAX) {
+        secret_free(text);
+        return err_set(e, ERR_BADARG, "%s %s: its first line must be the password, 1 to %d bytes", option, path,
+                       PASSWORD_MAX);
+    }
+    explicit_bzero(text + len, strlen(text + len));
+    *out = text;
+    return 0;
+}

@@ -1,8 +1,0 @@
-/* The version of the rollcall protocol: its commands, replies and frames. HELLO reports it to clients. It
- * changes when a client would misread a message; a new command or field does not change it. */
-#ifndef PROTOCOL_VERSION_H
-#define PROTOCOL_VERSION_H
-
-#define PROTOCOL_VERSION 1
-
-#endif

@@ -1,0 +1,4 @@
+unit_tests += \
+	tests/unit/client/test_reply
+
+tests_unit_client_test_reply_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)

@@ -1,0 +1,19 @@
+unit_tests += \
+	tests/unit/model/registry/test_check \
+	tests/unit/model/registry/test_override \
+	tests/unit/model/registry/test_protection \
+	tests/unit/model/registry/test_quota \
+	tests/unit/model/registry/test_reload \
+	tests/unit/model/registry/test_scale
+
+tests_unit_model_registry_test_check_SOURCES = tests/unit/model/registry/test_check.c $(heap)
+tests_unit_model_registry_test_check_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_override_SOURCES = tests/unit/model/registry/test_override.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_override_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_protection_SOURCES = tests/unit/model/registry/test_protection.c $(dns_fixture)
+tests_unit_model_registry_test_quota_SOURCES = tests/unit/model/registry/test_quota.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_quota_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_reload_SOURCES = tests/unit/model/registry/test_reload.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_reload_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_scale_SOURCES = tests/unit/model/registry/test_scale.c $(heap)
+tests_unit_model_registry_test_scale_LDFLAGS = $(WRAP_HEAP)

@@ -1,0 +1,148 @@
+/* Tests the state machine of a health check (rise and fall), and the sanitizing of check output. */
+#include "model/registry/check.h"
+
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "tests/lib/c/heap.h"
+
+#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
+
+/* In `results`, p, w and c are passing, warning and critical probe results. Upper case marks a client's report, which
+ * applies immediately. `statuses` has the expected status after each result. */
+static void test_rise_and_fall(void **state)
+{
+    static const struct {
+        struct check_spec spec;
+        const char *results, *statuses;
+    } rows[] = {
+        {{.rise = 2, .fall = 3}, "pccpcccpcpp", "ppppppccccp"},
+        {{.rise = 2, .fall = 3}, "cpcpp", "ccccp"},
+        {{.rise = 1, .fall = 1}, "pcpcw", "pcpcw"},
+        {{.rise = 2, .fall = 3}, "pwpw", "pwpw"}, /* Changes between passing and warning are immediate. */
+        {{.rise = 2, .fall = 3}, "cpw", "ccw"},   /* Passing and warning both count for `rise`; the last one wins. */
+        {{.rise = 2, .fall = 3}, "wccw", "wwww"}, /* Two failures are fewer than `fall`. */
+        {{.rise = 2, .fall = 3},
+         "pCp",
+         "pcc"}, /* The report applies immediately; the next probe is subject to `rise`. */
+        {{.rise = 3, .fall = 3}, "cPcc", "cppp"},
+        {{.rise = 2, .fall = 2}, "pcpcpc", "pppppp"}, /* Failures must be consecutive. */
+        {{.rise = 100, .fall = 100}, "cp", "cc"},
+        {{.rise = 2, .fall = 4, .warn_after = 2}, "pccccpcc", "ppwwcccc"},
+        {{.rise = 2, .fall = 3, .warn_after = 1, .is_consul = true}, "pcpp", "pwwp"},
+    };
+    static const char letters[] = "?pwc";
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct check_state c = {0};
+        struct check_spec spec = rows[i].spec;
+        for (size_t n = 0; rows[i].results[n] != '\0'; n++) {
+            char r = rows[i].results[n];
+            enum check_status before = c.status;
+            enum check_status result = (enum check_status)(strchr(letters, r | 0x20) - letters);
+            bool has_changed =
+                check_step(&c, &spec, &(struct check_result){.status = result, .is_immediate = r < 'a'}, n);
+            if (letters[c.status] != rows[i].statuses[n])
+                fail_msg("row %zu, result %zu: %c, expected %c", i, n, letters[c.status], rows[i].statuses[n]);
+            assert_int_equal(has_changed, c.status != before);
+            if (has_changed)
+                assert_int_equal(c.since_ms, n);
+        }
+    }
+}
+
+static void test_counter_saturates(void **state)
+{
+    struct check_state c = {0};
+    struct check_spec spec = {.rise = 1, .fall = 1};
+    for (int i = 0; i < 70000; i++)
+        (void)check_step(&c, &spec, &(struct check_result){.status = CHECK_PASSING}, 0);
+    assert_int_equal(c.rise, UINT16_MAX);
+    assert_string_equal(check_status_name(c.status), "passing");
+}
+
+static void test_only_a_connection_shows_reachability(void **state)
+{
+    assert_true(check_is_reachable_again("timeout while connecting", "timeout after 2s"));
+    assert_false(check_is_reachable_again("timeout while connecting", "no route to host"));
+    assert_false(check_is_reachable_again("timeout while connecting", "timeout while connecting"));
+    assert_false(check_is_reachable_again("timeout after 2s", "timeout after 2s"));
+    assert_false(check_is_reachable_again(NULL, "timeout after 2s"));
+}
+
+static void expect_output(const char *in, const char *expected)
+{
+    char *out;
+    assert_int_equal(check_output_copy(in, &out), 0);
+    if (expected == NULL)
+        assert_null(out);
+    else
+        assert_string_equal(out, expected);
+    free(out);
+}
+
+static void test_output_is_sanitized(void **state)
+{
+    expect_output(NULL, NULL);
+    expect_output("", NULL);
+    expect_output(" \n\n", NULL);
+    expect_output("HTTP 200\n", "HTTP 200");
+    expect_output("two\nlines\tand a tab", "two\nlines\tand a tab");
+    expect_output("gr\xc3\xbc\xc3\x9f"
+                  "e",
+                  "gr\xc3\xbc\xc3\x9f"
+                  "e");
+    expect_output("bad\xff\x01\x7f\x1b[0m", "bad????[0m");
+    expect_output("cut\xc3", "cut?");
+}
+
+/* Truncation must not split a two-byte UTF-8 character that straddles the limit. */
+static void test_output_is_truncated(void **state)
+{
+    char in[CHECK_OUTPUT_MAX + 64], *out;
+    memset(in, 'x', sizeof(in) - 1);
+    in[sizeof(in) - 1] = '\0';
+    assert_int_equal(check_output_copy(in, &out), 0);
+    assert_int_equal(strlen(out), CHECK_OUTPUT_MAX - 1);
+    free(out);
+    memcpy(in + CHECK_OUTPUT_MAX - 2, "\xc3\xbc", 2);
+    assert_int_equal(check_output_copy(in, &out), 0);
+    assert_int_equal(strlen(out), CHECK_OUTPUT_MAX - 2);
+    free(out);
+}
+
+static void test_allocation_failure(void **state)
+{
+    char *out = NULL;
+    heap_fail_at(0);
+    assert_int_equal(check_output_copy("x", &out), ERR_NOMEM);
+    assert_true(heap_reset());
+    assert_null(out);
+}
+
+static void test_silent_consul_ttl_is_critical_since_registration(void **state)
+{
+    for (int is_consul = 0; is_consul < 2; is_consul++) {
+        struct check_spec spec = {.type = CHECK_TTL, .is_consul = is_consul != 0};
+        struct check_state c = {.since_ms = 1};
+        assert_true(check_step(&c, &spec, &(struct check_result){.status = CHECK_CRITICAL, .is_immediate = true}, 9));
+        assert_int_equal(c.since_ms, is_consul ? 1 : 9);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_rise_and_fall),
+        cmocka_unit_test(test_counter_saturates),
+        cmocka_unit_test(test_only_a_connection_shows_reachability),
+        cmocka_unit_test(test_output_is_sanitized),
+        cmocka_unit_test(test_output_is_truncated),
+        cmocka_unit_test(test_allocation_failure),
+        cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

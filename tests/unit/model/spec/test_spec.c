@@ -1,0 +1,478 @@
+/* Tests instance specs and service names. Each field is accepted up to its limit and rejected beyond it, with an error
+ * that names the field. Also covers equality and allocation failure. */
+#include "model/spec/spec.h"
+
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "model/spec/address.h"
+#include "model/spec/attribute.h"
+#include "tests/lib/c/heap.h"
+
+#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
+
+static const struct spec_limits limits = {.tags = 3, .meta = 3, .ports = 3, .checks = 2, .meta_bytes = 600};
+
+static struct spec_input minimal_input(void)
+{
+    return (struct spec_input){.address = "10.0.0.5", .port = "8080", .lease_ms = 30000};
+}
+
+static struct instance_spec *make(const struct spec_input *in)
+{
+    struct instance_spec *d;
+    struct err e = {.text = ""};
+    if (spec_new(in, &limits, &d, &e) != 0)
+        fail_msg("%s", e.text);
+    return d;
+}
+
+/* Asserts that the input is rejected with `code` and an error message that contains `word`. */
+static void assert_rejected(const struct spec_input *in, int code, const char *word)
+{
+    struct instance_spec *d;
+    struct err e = {.text = ""};
+    int rc = spec_new(in, &limits, &d, &e);
+    if (rc != code || e.code != code || strstr(e.text, word) == NULL)
+        fail_msg("code %d, text \"%s\", expected %d with \"%s\"", rc, e.text, code, word);
+    assert_int_equal(spec_new(in, &limits, &d, NULL), code);
+}
+
+static void test_defaults(void **state)
+{
+    struct spec_input in = minimal_input();
+    struct instance_spec *d = make(&in);
+    char address[ADDRESS_TEXT_MAX];
+    assert_string_equal(d->id, "10-0-0-5-8080");
+    assert_string_equal(spec_address(d, address), "10.0.0.5");
+    assert_int_equal(d->port, 8080);
+    assert_int_equal(d->weight, 1);
+    assert_int_equal(d->priority, 0);
+    assert_int_equal(d->lease_ms, 30000);
+    assert_true(d->has_v4 && !d->has_v6);
+    assert_int_equal(d->n_tags + d->n_meta + d->n_ports + d->n_checks, 0);
+    assert_ptr_equal(spec_ref(d), d);
+    spec_unref(d);
+    spec_unref(d);
+    spec_unref(NULL);
+}
+
+static void test_addresses(void **state)
+{
+    static const struct {
+        const char *in, *out, *id;
+    } good[] = {
+        {"127.0.0.1", "127.0.0.1", "127-0-0-1-8080"},
+        {"223.255.255.255", "223.255.255.255", "223-255-255-255-8080"},
+        {"::1", "::1", "0-0-0-0-0-0-0-1-8080"},
+        {"2001:DB8:0:0::1", "2001:db8::1", "2001-db8-0-0-0-0-0-1-8080"},
+        {"10.0.0.5,fe80::1", "10.0.0.5,fe80::1", "10-0-0-5-8080"},
+        {"fe80::1,10.0.0.5", "10.0.0.5,fe80::1", "10-0-0-5-8080"},
+        {"ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", NULL, NULL},
+        {"fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
+         "fdff-ffff-ffff-ffff-ffff-ffff-ffff-ffff-8080"},
+        {"223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
+         "223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "223-255-255-255-8080"},
+        {"100.20.3.0", "100.20.3.0", "100-20-3-0-8080"},
+        {"localhost", "localhost", "localhost-8080"},
+        {"DB_1.example.com", "DB_1.example.com", "DB-1-example-com-8080"},
+        {"db.example.", "db.example", "db-example-8080"},
+        {"1.2.3.4.example", "1.2.3.4.example", "1-2-3-4-example-8080"},
+        {"a-name-that-is-much-longer-than-a-label-may-be-in-dns.example.com",
+         "a-name-that-is-much-longer-than-a-label-may-be-in-dns.example.com",
+         "a-name-that-is-much-longer-than-a-label-may-be--8498d113-8080"},
+    };
+    static const char *const bad[] = {"",
+                                      "db..example",
+                                      "db.example..",
+                                      ".",
+                                      "10.0.0.1.",
+                                      "-db.example",
+                                      "db_.example",
+                                      "db.example.7",
+                                      "db.example,10.0.0.5",
+                                      "db.example:80",
+                                      "10.0.0",
+                                      "10.0.0.256",
+                                      "10.0.0.5,",
+                                      ",10.0.0.5",
+                                      "10.0.0.5,10.0.0.6",
+                                      "::1,::2",
+                                      "10.0.0.5,::1,10.0.0.6",
+                                      "10.0.0.5 ",
+                                      "0.0.0.0",
+                                      "0.1.2.3",
+                                      "255.255.255.255",
+                                      "224.0.0.1",
+                                      "::",
+                                      "ff02::1",
+                                      "::ffff:10.0.0.5",
+                                      "10.0.0.5/8",
+                                      "010.0.0.5",
+                                      "1111111111111111111111111111111111111111111111111111111111111"};
+    for (size_t i = 0; i < COUNT(good); i++) {
+        char address[ADDRESS_TEXT_MAX];
+        struct spec_input in = minimal_input();
+        in.address = good[i].in;
+        if (good[i].out == NULL) {
+            assert_rejected(&in, ERR_BADARG, "address");
+            continue;
+        }
+        struct instance_spec *d = make(&in);
+        assert_string_equal(spec_address(d, address), good[i].out);
+        assert_string_equal(d->id, good[i].id);
+        spec_unref(d);
+    }
+    for (size_t i = 0; i < COUNT(bad); i++) {
+        struct spec_input in = minimal_input();
+        in.address = bad[i];
+        assert_rejected(&in, ERR_BADARG, "address");
+    }
+}
+
+static void test_ip_addresses_are_told_from_names(void **state)
+{
+    assert_true(address_is_ip("10.0.0.1"));
+    assert_true(address_is_ip("10.0.0.1,2001:db8::1"));
+    assert_false(address_is_ip("db.example.com"));
+    assert_false(address_is_ip(""));
+}
+
+static void test_source_origin(void **state)
+{
+    assert_string_equal(attribute_source_origin(SOURCE_STOPPING "container a on b"), "container a on b");
+    assert_string_equal(attribute_source_origin("container a on b"), "container a on b");
+}
+
+static void test_numbers(void **state)
+{
+    static const char *const bad_ports[] = {"", "65536", "99999999999", "-1", "80 ", " 80", "http", "8o", "+80"};
+    struct spec_input in = minimal_input();
+    in.port = "65535";
+    in.weight = "65535";
+    in.priority = "65535";
+    struct instance_spec *d = make(&in);
+    assert_int_equal(d->port, 65535);
+    assert_int_equal(d->weight, 65535);
+    assert_int_equal(d->priority, 65535);
+    spec_unref(d);
+    for (size_t i = 0; i < COUNT(bad_ports); i++) {
+        in = minimal_input();
+        in.port = bad_ports[i];
+        assert_rejected(&in, ERR_BADARG, "port");
+    }
+    in = minimal_input();
+    in.weight = "0";
+    assert_rejected(&in, ERR_BADARG, "WEIGHT");
+    in = minimal_input();
+    in.priority = "65536";
+    assert_rejected(&in, ERR_BADARG, "PRIORITY");
+}
+
+static void test_ids(void **state)
+{
+    char longest[INSTANCE_ID_MAX + 2];
+    struct spec_input in = minimal_input();
+    in.id = "Web_1-a";
+    struct instance_spec *d = make(&in);
+    assert_string_equal(d->id, "Web-1-a"); /* '_' is normalized to '-'. */
+    spec_unref(d);
+
+    memset(longest, 'x', sizeof(longest) - 1);
+    longest[INSTANCE_ID_MAX] = '\0';
+    in.id = longest;
+    spec_unref(make(&in));
+    longest[INSTANCE_ID_MAX] = 'x';
+    longest[INSTANCE_ID_MAX + 1] = '\0';
+    assert_rejected(&in, ERR_BADARG, "id");
+    static const char *const bad[] = {"", "-a", "a-", "_a", "a.b", "a b", "\xc3\xa4"};
+    for (size_t i = 0; i < COUNT(bad); i++) {
+        in.id = bad[i];
+        assert_rejected(&in, ERR_BADARG, "id");
+    }
+}
+
+static void test_service_names(void **state)
+{
+    char name[SERVICE_NAME_MAX + 2];
+    struct err e;
+    assert_int_equal(service_name_check("user_service", NULL), 0);
+    assert_int_equal(service_name_check("1", NULL), 0);
+    memset(name, 'x', sizeof(name) - 1);
+    name[SERVICE_NAME_MAX] = '\0';
+    assert_int_equal(service_name_check(name, NULL), 0);
+    name[SERVICE_NAME_MAX] = 'x';
+    name[SERVICE_NAME_MAX + 1] = '\0';
+    assert_int_equal(service_name_check(name, &e), ERR_BADARG);
+    static const char *const bad[] = {"", "_http", "web_", "-web", "we b", "web.", ".web", "web/1"};
+    for (size_t i = 0; i < COUNT(bad); i++)
+        assert_int_equal(service_name_check(bad[i], &e), ERR_BADARG);
+    assert_string_equal(label_fold("User_Service-9", name), "user-service-9");
+}
+
+static void test_tags(void **state)
+{
+    static const char *const good[] = {"Blue", "v1_2", "version=1.2/b"};
+    struct spec_input in = minimal_input();
+    in.tags = good;
+    in.n_tags = COUNT(good);
+    struct instance_spec *d = make(&in);
+    assert_int_equal(d->n_tags, 3);
+    assert_string_equal(d->more->tags[2], "version=1.2/b");
+    assert_true(tag_is_label(d->more->tags[0]) && tag_is_label(d->more->tags[1]) && !tag_is_label(d->more->tags[2]));
+    spec_unref(d);
+
+    char longest[TAG_MAX + 2];
+    memset(longest, 'x', sizeof(longest) - 1);
+    longest[TAG_MAX + 1] = '\0';
+    const char *one[2] = {longest, NULL};
+    in.tags = one;
+    in.n_tags = 1;
+    assert_rejected(&in, ERR_BADARG, "tag");
+    one[0] = "a\nb";
+    assert_rejected(&in, ERR_BADARG, "printable");
+    one[0] = one[1] = in.id = "udp";
+    in.n_tags = 2;
+    spec_unref(make(&in));
+    static const char *const many[] = {"a", "b", "c", "d"};
+    in.tags = many;
+    in.n_tags = COUNT(many);
+    assert_rejected(&in, ERR_LIMIT, "exceed the limit of 3");
+}
+
+static void test_meta(void **state)
+{
+    char value[META_PAIR_MAX + 1];
+    memset(value, 'v', sizeof(value) - 1);
+    value[META_PAIR_MAX - 2] = '\0'; /* Together with "k=", exactly META_PAIR_MAX bytes. */
+    struct meta meta[4] = {{"k", value}, {"path", "/a=b"}, {"Empty", ""}, {"more", "x"}};
+    struct spec_input in = minimal_input();
+    in.meta = meta;
+    in.n_meta = 3;
+    struct instance_spec *d = make(&in);
+    assert_int_equal(d->n_meta, 3);
+    assert_string_equal(d->more->meta[0].value, value);
+    assert_string_equal(d->more->meta[1].key, "path");
+    assert_string_equal(d->more->meta[2].value, "");
+    spec_unref(d);
+
+    in.n_meta = 4;
+    assert_rejected(&in, ERR_LIMIT, "metadata");
+    in.n_meta = 2;
+    meta[1].key = "k";
+    assert_rejected(&in, ERR_BADARG, "twice");
+    static const char *const bad[] = {"", "a=b", "a\tb", "\xc3\xa4"};
+    for (size_t i = 0; i < COUNT(bad); i++) {
+        meta[1].key = bad[i];
+        assert_rejected(&in, ERR_BADARG, "key");
+    }
+    char key[META_KEY_MAX + 2] = "";
+    meta[1].key = memset(key, 'k', META_KEY_MAX + 1);
+    assert_rejected(&in, ERR_LIMIT, "255");
+    meta[1].key = "kk";
+    meta[1].value = value;
+    in.n_meta = 3; /* Each pair is within its limit, but the total is too large. */
+    value[250] = '\0';
+    meta[2] = (struct meta){"z", value};
+    assert_rejected(&in, ERR_LIMIT, "bytes of metadata");
+}
+
+static void test_ports(void **state)
+{
+    struct port_input ports[4] = {{"HTTP", "8080"}, {"http", "8080/udp"}, {"x-9", "1/tcp"}, {"more", "2"}};
+    struct spec_input in = minimal_input();
+    in.ports = ports;
+    in.n_ports = 3;
+    struct instance_spec *d = make(&in);
+    assert_string_equal(d->more->ports[0].name, "http");
+    assert_false(d->more->ports[0].is_udp);
+    assert_true(d->more->ports[1].is_udp);
+    assert_int_equal(d->more->ports[2].number, 1);
+    spec_unref(d);
+
+    in.n_ports = 4;
+    assert_rejected(&in, ERR_LIMIT, "named ports");
+    in.n_ports = 2;
+    ports[1].number = "99";
+    assert_rejected(&in, ERR_BADARG, "twice");
+    static const char *const names[] = {"", "-a", "a-", "a--b", "123", "a_b", "sixteen-letters-"};
+    for (size_t i = 0; i < COUNT(names); i++) {
+        ports[1] = (struct port_input){names[i], "80"};
+        assert_rejected(&in, ERR_BADARG, "port name");
+    }
+    static const char *const numbers[] = {"", "65536", "80/", "80/sctp", "/udp", "80/udp/", "123456789/udp"};
+    for (size_t i = 0; i < COUNT(numbers); i++) {
+        ports[1] = (struct port_input){"web", numbers[i]};
+        assert_rejected(&in, ERR_BADARG, "port");
+    }
+}
+
+static void test_checks(void **state)
+{
+    const char *checks[3] = {"tcp://:8080", "ttl 15s", "tcp://:1"};
+    struct spec_input in = minimal_input();
+    in.checks = checks;
+    in.n_checks = 2;
+    struct instance_spec *d = make(&in);
+    assert_int_equal(d->n_checks, 2);
+    assert_int_equal(d->more->checks[1].type, CHECK_TTL);
+    spec_unref(d);
+    in.n_checks = 3;
+    assert_rejected(&in, ERR_LIMIT, "checks");
+    in.n_checks = 2;
+    checks[1] = "  tcp://:8080 ";
+    assert_rejected(&in, ERR_BADARG, "twice");
+    checks[1] = "ping";
+    assert_rejected(&in, ERR_BADARG, "ping");
+}
+
+static void test_regions(void **state)
+{
+    static const struct region_input good[] = {{"Office_2", "203.0.113.7"}, {"eu-west-1a", "2001:db8::7,203.0.113.8"}};
+    struct spec_input in = minimal_input();
+    char text[ADDRESS_TEXT_MAX];
+    in.region = "EU_West.1";
+    in.region_addresses = good;
+    in.n_region_addresses = 2;
+    struct instance_spec *d = make(&in);
+    const struct spec_extra *r = spec_extra(d);
+    assert_string_equal(attribute_text(d, ATTRIBUTE_REGION), "eu-west.1");
+    assert_int_equal(r->n_addresses, 2);
+    assert_string_equal(r->addresses[0].region, "office-2");
+    assert_string_equal(region_address_text(&r->addresses[0], text), "203.0.113.7");
+    assert_string_equal(region_address_text(&r->addresses[1], text), "203.0.113.8,2001:db8::7");
+    spec_unref(d);
+
+    in = minimal_input();
+    d = make(&in);
+    assert_null(d->more); /* A spec without optional fields uses no memory for them. */
+    assert_true(attribute_text(d, ATTRIBUTE_REGION) == NULL && spec_extra(d)->n_addresses == 0);
+    spec_unref(d);
+}
+
+static void test_invalid_regions(void **state)
+{
+    static const char *const bad_names[] = {
+        "",    "-a",  "a.",       "eu west",
+        "a/b", "a=b", "\xc3\xa9", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"};
+    static const struct {
+        struct region_input address;
+        const char *word;
+    } bad[] = {{{"a_b", "203.0.113.7"}, "twice"},
+               {{"c", "db.example.com"}, "expected an IP address, not a host name"},
+               {{"c", "0.0.0.0"}, "region \"c\""},
+               {{"c d", "203.0.113.7"}, "region \"c d\""},
+               {{"c", "203.0.113.7,"}, "region \"c\""}};
+    struct region_input many[REGION_ADDRESSES_MAX + 1] = {{"a-b", "203.0.113.7"}};
+    struct spec_input in = minimal_input();
+    for (size_t i = 0; i < COUNT(bad_names); i++) {
+        in.region = bad_names[i];
+        assert_rejected(&in, ERR_BADARG, "region");
+    }
+    in = minimal_input();
+    in.region_addresses = many;
+    in.n_region_addresses = 2;
+    for (size_t i = 0; i < COUNT(bad); i++) {
+        many[1] = bad[i].address;
+        assert_rejected(&in, ERR_BADARG, bad[i].word);
+    }
+    in.n_region_addresses = REGION_ADDRESSES_MAX + 1;
+    assert_rejected(&in, ERR_LIMIT, "17 regional addresses exceed the limit of 16");
+}
+
+/* Two specs that differ in any single field are not equal. */
+static void test_equality(void **state)
+{
+    static const char *const tags[] = {"a", "b"}, *const tags_swapped[] = {"b", "a"}, *const checks[] = {"tcp://:1"};
+    static const struct meta meta[] = {{"k", "v"}}, meta_other[] = {{"k", "w"}};
+    static const struct port_input ports[] = {{"p", "1"}}, ports_other[] = {{"p", "1/udp"}},
+                                   ports_renamed[] = {{"q", "1"}};
+    struct spec_input in = {.id = "x",
+                            .address = "10.0.0.1,::1",
+                            .port = "1",
+                            .lease_ms = 1000,
+                            .tags = tags,
+                            .n_tags = 2,
+                            .meta = meta,
+                            .n_meta = 1,
+                            .ports = ports,
+                            .n_ports = 1,
+                            .checks = checks,
+                            .n_checks = 1};
+    static const struct region_input addresses[] = {{"r", "10.0.0.2"}}, addresses_other[] = {{"r", "10.0.0.3"}},
+                                     addresses_moved[] = {{"s", "10.0.0.2"}}, addresses_v6[] = {{"r", "10.0.0.2,::1"}};
+    in.region = "r";
+    in.region_addresses = addresses;
+    in.n_region_addresses = 1;
+    struct spec_input others[19];
+    for (size_t i = 0; i < COUNT(others); i++)
+        others[i] = in;
+    others[0].id = "X";
+    others[1].address = "10.0.0.1";
+    others[2].address = "10.0.0.1,::2";
+    others[3].port = "2";
+    others[4].lease_ms = 2000;
+    others[5].tags = tags_swapped;
+    others[6].n_tags = 1;
+    others[7].meta = meta_other;
+    others[8].ports = ports_other;
+    others[9].n_checks = 0;
+    others[10].weight = "2";
+    others[11].priority = "2";
+    others[12].ports = ports_renamed;
+    others[13].region = NULL;
+    others[14].region = "s";
+    others[15].region_addresses = addresses_other;
+    others[16].region_addresses = addresses_moved;
+    others[17].region_addresses = addresses_v6;
+    others[18].n_region_addresses = 0;
+    struct instance_spec *d = make(&in), *twin = make(&in);
+    assert_true(spec_equal(d, twin) && spec_equal(d, d));
+    for (size_t i = 0; i < COUNT(others); i++) {
+        struct instance_spec *other = make(&others[i]);
+        if (spec_equal(d, other))
+            fail_msg("difference %zu was not detected", i);
+        spec_unref(other);
+    }
+    spec_unref(d);
+    spec_unref(twin);
+}
+
+static void test_allocation_failure(void **state)
+{
+    struct spec_input in = minimal_input();
+    struct instance_spec *d = NULL;
+    long live = heap_live();
+    heap_fail_at(0);
+    assert_int_equal(spec_new(&in, &limits, &d, NULL), ERR_NOMEM);
+    assert_true(heap_reset());
+    in.port = "65536";
+    assert_int_equal(spec_new(&in, &limits, &d, NULL), ERR_BADARG);
+    assert_int_equal(heap_live(), live);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_defaults),
+        cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_ip_addresses_are_told_from_names),
+        cmocka_unit_test(test_source_origin),
+        cmocka_unit_test(test_numbers),
+        cmocka_unit_test(test_ids),
+        cmocka_unit_test(test_service_names),
+        cmocka_unit_test(test_tags),
+        cmocka_unit_test(test_meta),
+        cmocka_unit_test(test_ports),
+        cmocka_unit_test(test_checks),
+        cmocka_unit_test(test_equality),
+        cmocka_unit_test(test_allocation_failure),
+        cmocka_unit_test(test_regions),
+        cmocka_unit_test(test_invalid_regions),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

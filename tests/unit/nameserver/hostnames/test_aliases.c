@@ -1,0 +1,332 @@
+/* Tests instances whose host name is in a local domain, with the real registry and publisher, on virtual time. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "dns/wire.h"
+#include "nameserver/publish/resolve.h"
+#include "nameserver/hostnames/instances.h"
+#include "tests/lib/c/dns_fixture.h"
+#include "tests/lib/c/heap.h"
+
+#define ROUNDS_MAX 100 /* More rounds than this mean that the addresses oscillate. */
+
+static const struct service_policy plain = {.ttl_s = 5};
+static struct dns_fixture f;
+static struct host_cache *cache;
+static struct host_instances *hosts;
+
+static void on_change(void *arg, const struct effect *x)
+{
+    assert_int_equal(host_instances_effect(hosts, x), 0);
+}
+
+/* Starts with the domain "t". */
+static void start(const char *zone, struct service_policy policy)
+{
+    dns_fixture_init(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {zone}, .policy = policy});
+    assert_int_equal(host_cache_new(1, f.now_ms, &cache), 0);
+    assert_int_equal(host_instances_new(cache, f.publisher, 1, &hosts), 0);
+    f.change = on_change;
+}
+
+static int stop(void **state)
+{
+    host_instances_free(hosts);
+    host_cache_free(cache);
+    dns_fixture_fini(&f);
+    return 0;
+}
+
+/* Does what the core does in one iteration, but without its limit on events. */
+static void run_round(void)
+{
+    struct event ev;
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    assert_int_equal(host_instances_resolve(hosts, f.now_ms), 0);
+    while (host_instances_peek(hosts, &ev)) {
+        dns_fixture_event(&f, &ev);
+        host_instances_pop(hosts);
+    }
+    assert_int_equal(dns_fixture_flush(&f), 0);
+}
+
+static void settle(void)
+{
+    for (int n = 0; host_instances_has_work(hosts); n++) {
+        assert_in_range(n, 0, ROUNDS_MAX);
+        run_round();
+    }
+}
+
+static void add(const char *service, const char *id, const char *address)
+{
+    dns_fixture_add(&f, service, &(struct test_instance){.id = id, .address = address});
+}
+
+/* Registers an instance that is not healthy yet. */
+static void add_starting(const char *service, const char *id, const char *address)
+{
+    dns_fixture_add(&f, service, &(struct test_instance){.id = id, .address = address, .check = "ttl 1h"});
+}
+
+/* Registers `n` instances, with consecutive addresses or else all with `host`. */
+static void add_many(const char *service, unsigned n, const char *host)
+{
+    for (unsigned k = 0; k < n; k++) {
+        char id[16], address[32];
+        snprintf(id, sizeof(id), "i%u", k);
+        snprintf(address, sizeof(address), "10.0.%u.%u", k / 256, k % 256);
+        add(service, id, host != NULL ? host : address);
+    }
+}
+
+/* Returns the addresses of an alias, separated by spaces, or else the reason why it has none. */
+static const char *describe(const char *service, const char *id)
+{
+    static char text[512];
+    const struct instance *i = registry_instance(registry_service(f.registry, service), id);
+    const struct address_set *set = registry_addresses(f.registry, i);
+    if (set == NULL)
+        return host_instances_error(hosts, i);
+    char address[IP_ADDRESS_TEXT_MAX];
+    char *at = text;
+    for (unsigned k = 0; address_set_text(set, k, address) != NULL; k++)
+        at += sprintf(at, "%s%s", k > 0 ? " " : "", address);
+    return text;
+}
+
+/* Points the alias app/a at `host`, and describes it. */
+static const char *resolve(const char *host)
+{
+    add("app", "a", host);
+    settle();
+    return describe("app", "a");
+}
+
+static unsigned count_answers(const char *name, uint16_t type)
+{
+    dns_fixture_query(&f, &(struct test_query){.name = name, .type = type, .is_tcp = true});
+    return test_header_parse(f.packet).an;
+}
+
+/* Returns the TTL of the first answer for app.t. */
+static uint32_t ttl_of(uint16_t type)
+{
+    assert_int_not_equal(count_answers("app.t", type), 0);
+    return wire_get32(f.packet + DNS_HEADER_LEN + sizeof("\3app\1t") + 4 + 6);
+}
+
+static void registered_names_select_as_in_dns(void **state)
+{
+    start(NULL, plain);
+    dns_fixture_add(&f, "db", &(struct test_instance){.id = "one", .address = "10.0.0.1,fd00::1", .tags = {"v1.2"}});
+    dns_fixture_add(&f, "db", &(struct test_instance){.id = "two", .address = "10.0.0.2", .tags = {"spare"}});
+    dns_fixture_add(&f, "db", &(struct test_instance){.id = "spare", .address = "10.0.0.3", .priority = 1});
+    add("db", "same", "10.0.0.2");
+    add_starting("db", "new", "10.0.0.4");
+    assert_string_equal(resolve("DB.t"), "10.0.0.1 10.0.0.2 fd00::1");
+    assert_string_equal(resolve("v1.2.db.t"), "10.0.0.1 fd00::1");
+    assert_string_equal(resolve("spare.db.t"), "10.0.0.3"); /* An ID takes precedence over a tag. */
+    assert_string_equal(resolve("new.db.t"), "10.0.0.4");
+    assert_string_equal(resolve("all.db.t"), "10.0.0.1 10.0.0.2 10.0.0.3 fd00::1");
+    assert_string_equal(resolve("peers.db.t"), "10.0.0.1 10.0.0.2 10.0.0.3 10.0.0.4 fd00::1");
+    assert_string_equal(resolve("2.db.t"), "the name has no address records");
+    assert_string_equal(resolve("late.db.t"), "no service or static record has the name");
+    add("db", "late", "10.0.0.5");
+    run_round();
+    assert_string_equal(describe("app", "a"), "10.0.0.5");
+}
+
+static void static_names_are_followed(void **state)
+{
+    start("www A 192.0.2.1\nwww A 192.0.2.2\nwww AAAA 2001:db8::1\nsql CNAME DB\nold DNAME t.\n*.any CNAME www\n"
+          "text TXT x\nsub NS ns.example.\nping CNAME pong\npong CNAME ping\nout CNAME cdn.example.\n",
+          plain);
+    add("db", "one", "10.0.0.1");
+    assert_string_equal(resolve("www.t"), "192.0.2.1 192.0.2.2 2001:db8::1");
+    assert_string_equal(resolve("x.any.t"), "192.0.2.1 192.0.2.2 2001:db8::1");
+    assert_string_equal(resolve("sql.t"), "10.0.0.1");
+    assert_string_equal(resolve("one.db.old.t"), "10.0.0.1");
+    assert_string_equal(resolve("text.t"), "the name has no address records");
+    assert_non_null(strstr(resolve("x.sub.t"), "delegated"));
+    assert_non_null(strstr(resolve("ping.t"), "loop"));
+
+    assert_null(resolve("out.t"));
+    struct host *due[2];
+    assert_int_equal(host_cache_due(cache, f.now_ms, due, 2), 1);
+    assert_string_equal(host_cache_name(due[0]), "cdn.example");
+    host_cache_done(cache, due[0], &(struct host_answer){.addresses = {.n_v4 = 1, .v4 = {{192, 0, 2, 7}}}}, f.now_ms);
+    settle();
+    assert_string_equal(describe("app", "a"), "192.0.2.7");
+}
+
+/* Completes the only lookup that is due after an hour. */
+static void answer_lookup(const struct host_answer *a)
+{
+    struct host *due[2];
+    f.now_ms += HOST_CACHE_TTL_MAX_MS;
+    assert_int_equal(host_cache_due(cache, f.now_ms, due, 2), 1);
+    host_cache_done(cache, due[0], a, f.now_ms);
+    settle();
+}
+
+static void external_name_may_lead_back(void **state)
+{
+    start(NULL, plain);
+    add("db", "one", "10.0.0.1");
+    add("app", "real", "10.0.0.2");
+    assert_null(resolve("cdn.example"));
+    answer_lookup(&(struct host_answer){.local_name = {.len = 6, .wire = "\2db\1t"}});
+    assert_string_equal(describe("app", "a"), "10.0.0.1");
+    answer_lookup(&(struct host_answer){.is_v4_unknown = true, .is_v6_unknown = true, .reason = "timeout"});
+    assert_string_equal(describe("app", "a"), "10.0.0.1");
+
+    answer_lookup(&(struct host_answer){.local_name = {.len = 7, .wire = "\3app\1t"}});
+    assert_string_equal(describe("app", "a"), "10.0.0.2");
+    dns_fixture_remove(&f, "app", "real");
+    settle();
+    assert_non_null(strstr(describe("app", "a"), "loop"));
+
+    answer_lookup(&(struct host_answer){.addresses = {.n_v4 = 1, .v4 = {{192, 0, 2, 7}}}});
+    assert_string_equal(describe("app", "a"), "192.0.2.7");
+}
+
+static void chain_changes_in_one_round_and_is_limited(void **state)
+{
+    start(NULL, plain);
+    for (int n = 1; n <= RESOLVE_LINKS_MAX + 1; n++) {
+        char service[16], host[16];
+        snprintf(service, sizeof(service), "s%d", n);
+        snprintf(host, sizeof(host), "s%d.t", n - 1);
+        add(service, "a", host);
+    }
+    settle();
+    add("s0", "a", "10.0.0.1");
+    run_round();
+    assert_string_equal(describe("s8", "a"), "10.0.0.1");
+    assert_non_null(strstr(describe("s9", "a"), "more than 8 aliases"));
+    dns_fixture_remove(&f, "s0", "a");
+    run_round();
+    assert_int_equal(count_answers("s8.t", DNS_A), 0);
+}
+
+/* If the search trusted the health of aliases, these would gain and lose their addresses for ever. */
+static void cycles_are_stable(void **state)
+{
+    start(NULL, (struct service_policy){.ttl_s = 5, .on_empty = ON_EMPTY_ALL});
+    add("a", "alias", "b.t");
+    add("b", "alias", "a.t");
+    dns_fixture_add(&f, "a", &(struct test_instance){.id = "spare", .address = "10.0.0.1", .priority = 1});
+    add("c", "alias", "c.t");
+    add_starting("c", "new", "10.0.0.2");
+    settle();
+    assert_string_equal(describe("b", "alias"), "10.0.0.1");
+    assert_string_equal(describe("c", "alias"), "10.0.0.2");
+    dns_fixture_remove(&f, "a", "spare");
+    run_round();
+    assert_int_equal(count_answers("a.t", DNS_A) + count_answers("b.t", DNS_A), 0);
+}
+
+static void name_that_is_reached_twice_still_hides_standbys(void **state)
+{
+    start(NULL, plain);
+    add("db", "one", "10.0.0.1");
+    add("left", "alias", "db.t");
+    dns_fixture_add(&f, "left", &(struct test_instance){.id = "spare", .address = "10.0.0.2", .priority = 1});
+    add("top", "first", "db.t");
+    add("top", "second", "left.t");
+    assert_string_equal(resolve("top.t"), "10.0.0.1");
+}
+
+static void ttl_is_no_longer_than_that_of_the_target(void **state)
+{
+    const struct service_policy defaults = {.ttl_s = 60};
+    const struct service_section db = {.name = "db", .policy = {.ttl_s = 7}};
+    start(NULL, defaults);
+    dns_fixture_policy(&f, &defaults, &db, 1);
+    add("db", "one", "10.0.0.1");
+    (void)resolve("db.t");
+    assert_int_equal(ttl_of(DNS_A), 7);
+    assert_int_equal(ttl_of(DNS_SRV), 7);
+    dns_fixture_add(&f, "db", &(struct test_instance){.id = "one", .address = "10.0.0.1", .lease_ms = 3000});
+    settle();
+    assert_int_equal(ttl_of(DNS_A), 1);
+}
+
+static void large_target_is_limited_and_shared(void **state)
+{
+    start(NULL, plain);
+    add_many("db", RESOLVE_ADDRESSES_MAX + 100, NULL);
+    add("app", "a", "db.t");
+    add_many("many", 600, "db.t");
+    settle();
+    assert_int_equal(count_answers("app.t", DNS_A), RESOLVE_ADDRESSES_MAX);
+    assert_int_equal(count_answers("many.t", DNS_A), RESOLVE_ADDRESSES_MAX);
+    assert_int_equal(count_answers("app.t", DNS_SRV), 1);
+    assert_int_equal(test_header_parse(f.packet).ar, 64);
+    const struct service *many = registry_service(f.registry, "many");
+    assert_non_null(strstr(host_instances_limit(hosts, registry_instance(many, "i0")), "1024 addresses"));
+    assert_ptr_equal(registry_addresses(f.registry, registry_instance(many, "i0")),
+                     registry_addresses(f.registry, registry_instance(many, "i599")));
+}
+
+static void many_names_are_resolved_in_batches(void **state)
+{
+    enum { N = 2000 };
+    start(NULL, plain);
+    add_many("db", N, NULL);
+    for (unsigned k = 0; k < N; k++) {
+        char id[16], host[32];
+        snprintf(id, sizeof(id), "i%u", k);
+        snprintf(host, sizeof(host), "i%u.db.t", k);
+        add("many", id, host);
+    }
+    run_round();
+    assert_in_range(registry_service(f.registry, "many")->n_served, 1, N - 1);
+    settle();
+    assert_int_equal(registry_service(f.registry, "many")->n_served, N);
+    add("app", "a", "many.t");
+    settle();
+    assert_int_equal(count_answers("app.t", DNS_A), RESOLVE_NAMES_MAX - 1);
+}
+
+static void failed_allocation_is_retried(void **state)
+{
+    start("sql CNAME db\n", plain);
+    (void)resolve("sql.t");
+    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
+        char address[32];
+        snprintf(address, sizeof(address), "10.0.0.%u", n + 1);
+        add("db", "one", address);
+        assert_int_equal(dns_fixture_flush(&f), 0);
+        heap_fail_at(n);
+        int rc = host_instances_resolve(hosts, f.now_ms);
+        has_failed = heap_reset();
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        settle();
+        assert_string_equal(describe("app", "a"), address);
+    }
+}
+
+#define TEST(name) cmocka_unit_test_teardown(name, stop)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(registered_names_select_as_in_dns),
+        TEST(static_names_are_followed),
+        TEST(external_name_may_lead_back),
+        TEST(chain_changes_in_one_round_and_is_limited),
+        TEST(cycles_are_stable),
+        TEST(name_that_is_reached_twice_still_hides_standbys),
+        TEST(ttl_is_no_longer_than_that_of_the_target),
+        TEST(large_target_is_limited_and_shared),
+        TEST(many_names_are_resolved_in_batches),
+        TEST(failed_allocation_is_retried),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,1 @@
+unit_tests += tests/unit/nameserver/querylog/test_querylog

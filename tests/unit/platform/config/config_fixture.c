@@ -1,0 +1,132 @@
+#include "tests/unit/platform/config/config_fixture.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "daemon/schema.h"
+
+static struct config *must_parse(const char *text, const struct config_source *src)
+{
+    struct config *c = NULL;
+    struct err e = {.code = 0};
+    if (config_parse(text, strlen(text), "t.conf", src, &c, &e) != 0)
+        fail_msg("refused: %s", e.text);
+    return c;
+}
+
+static void must_reject(const char *text, const struct config_source *src, const char *message)
+{
+    struct config *c = NULL;
+    struct err e = {.code = 0};
+    int rc = config_parse(text, strlen(text), "t.conf", src, &c, &e);
+    config_free(c);
+    assert_int_equal(rc, ERR_BADARG);
+    assert_null(c);
+    assert_string_equal(e.text, message);
+}
+
+struct config *config_accept(const char *text)
+{
+    return must_parse(text, &(struct config_source){.schema = &daemon_schema});
+}
+
+struct config *config_accept_dev(const char *text)
+{
+    return must_parse(text, &(struct config_source){.schema = &daemon_schema, .is_dev = true});
+}
+
+void config_reject(const char *text, const char *message)
+{
+    must_reject(text, &(struct config_source){.schema = &daemon_schema}, message);
+}
+
+struct config *config_accept_override(const char *text, const char *section, const char *key, const char *value)
+{
+    struct config_override o = {section, key, value};
+    return must_parse(text, &(struct config_source){.schema = &daemon_schema, .overrides = &o, .n_overrides = 1});
+}
+
+void config_reject_override(const char *text, const char *section, const char *key, const char *value,
+                            const char *message)
+{
+    struct config_override o = {section, key, value};
+    must_reject(text, &(struct config_source){.schema = &daemon_schema, .overrides = &o, .n_overrides = 1}, message);
+}
+
+void config_expect(const char *text, bool is_valid)
+{
+    struct config *c = NULL;
+    struct err e = {.code = 0};
+    int rc = config_parse(text, strlen(text), "t.conf", &(struct config_source){.schema = &daemon_schema}, &c, &e);
+    if ((rc == 0) != is_valid)
+        fail_msg("%s: %s", text, rc == 0 ? "accepted" : e.text);
+    config_free(c);
+}
+
+/* `prefix` is a configuration that ends with "key = ". */
+static void check_value(const char *prefix, const char *value, bool is_valid)
+{
+    char text[512];
+    if (value == NULL)
+        return;
+    snprintf(text, sizeof(text), "%s%s\n", prefix, value);
+    config_expect(text, is_valid);
+}
+
+static void check_default(const char *value, const char *expected)
+{
+    assert_int_equal(value == NULL, expected == NULL);
+    if (value != NULL)
+        assert_string_equal(value, expected);
+}
+
+static void check_reload(const struct config_section *s, const struct option *row, const char *prefix,
+                         const char *value)
+{
+    char text[512], name[64];
+    snprintf(text, sizeof(text), "%s%s\n", prefix, value);
+    snprintf(name, sizeof(name), "%s.%s", s->name, row->key);
+    struct config *current = config_accept(""), *next = config_accept(text);
+    struct buf names;
+    buf_init(&names, 0);
+    config_fixed_changes(current, next, &names);
+    assert_string_equal(buf_cstr(&names), row->is_fixed ? name : "");
+    assert_false(row->type->is_equal(row, config_values(current, s)->items, config_values(next, s)->items));
+    buf_fini(&names);
+    config_free(current);
+    config_free(next);
+}
+
+void config_check_section(const struct config_section *section, const struct option_spec *specs, size_t n,
+                          const char *(*required_keys)(const char *key))
+{
+    assert_int_equal(section->n_rows, n);
+    for (size_t i = 0; i < n; i++) {
+        const struct option *row = &section->rows[i];
+        const struct option_spec *x = &specs[i];
+        assert_string_equal(row->section, section->name);
+        assert_string_equal(row->key, x->key);
+        assert_int_equal(row->is_fixed, x->is_fixed);
+        assert_true(strlen(row->help) > 10 && row->help[strlen(row->help) - 1] == '.');
+        check_default(row->value, x->value);
+        check_default(row->dev_value, x->dev_value);
+
+        char prefix[256];
+        snprintf(prefix, sizeof(prefix), "[%s%s]\n%s%s = ", section->name, section->sample_name != NULL ? " x" : "",
+                 required_keys != NULL ? required_keys(x->key) : "", x->key);
+        check_value(prefix, x->low, true);
+        check_value(prefix, x->high, true);
+        check_value(prefix, x->other, true);
+        check_value(prefix, x->below, false);
+        check_value(prefix, x->above, false);
+        check_value(prefix, "12,,%x", row->type == &option_text || row->type == &option_phrase);
+        if (x->other != NULL && section->sample_name == NULL)
+            check_reload(section, row, prefix, x->other);
+    }
+}

@@ -1,0 +1,139 @@
+/* Tests what the network may set, the text of shared settings, and allocation failures while they are handled. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "platform/config/option.h"
+#include "platform/config/shared.h"
+#include "daemon/schema.h"
+#include "model/registry/setting/shared_config.h"
+#include "tests/lib/c/heap.h"
+
+static int read_text(const struct config_schema *schema, const char *text, struct ini_file **out, struct err *e)
+{
+    return shared_read(schema, &(struct config_layer){"f", text, strlen(text)}, out, e);
+}
+
+/* A shared option that needed a restart would be reported as applied while it is not. */
+static void every_shared_option_is_portable_and_reloads(void **state)
+{
+    for (size_t i = 0; i < daemon_schema.n_sections; i++) {
+        const struct config_section *s = daemon_schema.sections[i];
+        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
+            if (row->sharing == OPTION_LOCAL)
+                continue;
+            assert_non_null(option_shared_type(row)->is_portable);
+            assert_false(row->is_fixed);
+        }
+    }
+}
+
+static void marking_a_row_does_not_share_a_path(void **state)
+{
+    const struct option_type *const types[] = {&option_path, &option_files, &option_listen, &option_text,
+                                               &option_texts};
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        const struct option row = {"new", "key", types[i], .sharing = OPTION_SHARED};
+        const struct config_section section = {"new", &row, .n_rows = 1};
+        const struct config_schema schema = {.sections = &(const struct config_section *){&section}, .n_sections = 1};
+        struct ini_file *shared;
+        struct err e;
+        assert_int_equal(read_text(&schema, "[new]\nkey = x\n", &shared, &e), ERR_BADARG);
+        assert_string_equal(e.text, "f:2: [new] key: a shared value cannot name a file or a program of a node");
+    }
+}
+
+static void text_is_written_as_it_is_read(void **state)
+{
+    static const char text[] = "\n[notify a]\ntype = mail\nto =\nuser =#1\npassword_file = hex:2023\n\n[region b]\n";
+    struct ini_file *shared;
+    struct err e;
+    struct buf out;
+    buf_init(&out, 0);
+    assert_int_equal(read_text(&daemon_schema, text, &shared, &e), 0);
+    shared_write(shared, true, &out);
+    assert_string_equal(buf_cstr(&out), text);
+    buf_fini(&out);
+    shared_free(shared);
+}
+
+static uint64_t version_of(const char *key, const char *value)
+{
+    struct shared_version version;
+    const struct registry_setting s = {SETTING_CONFIG, key, value, strlen(value)};
+    if (shared_config_decode(&s, &version, NULL) != 0)
+        return UINT64_MAX;
+    return version.number;
+}
+
+static void stored_form_starts_with_a_version(void **state)
+{
+    static const char *const invalid[] = {"",
+                                          "# version 1 at 5",
+                                          "# version 0 at 5\n",
+                                          "# version 1x at 5\n",
+                                          "# Version 1 at 5\n",
+                                          "# version 1\n",
+                                          "# version 1 at 0\n",
+                                          "# version 1 at",
+                                          "# version 1000000000000000000 at 5\n"};
+    assert_int_equal(version_of("shared", "# version 90 at 5\n[dns]\n"), 90);
+    assert_int_equal(version_of("shared", "# version 999999999999999999 at 5\n"), UINT64_C(999999999999999999));
+    assert_int_equal(version_of("other", "# version 1 at 5\n"), UINT64_MAX);
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
+        assert_int_equal(version_of("shared", invalid[i]), UINT64_MAX);
+}
+
+/* Takes the steps of SHARED APPLY. */
+static int load_proposal(struct err *e)
+{
+    static const char local[] = "[dns]\nttl = 3\n[notify a]\ntype = exec\ncommand = /c\n";
+    struct ini_file *published = NULL, *next = NULL;
+    struct config *c = NULL;
+    int rc = read_text(&daemon_schema, "[notify a]\nsecret_file = hex:61\n", &published, e);
+    if (rc == 0)
+        rc = read_text(&daemon_schema,
+                       "[dns]\nttl = 4\n[region b]\n"
+                       "[notify a]\ntype = webhook\nurl = http://a\nsecret_file = <redacted>\n",
+                       &next, e);
+    if (rc == 0)
+        rc = shared_keep_secrets(next, published, e);
+    const struct config_source source = {.schema = &daemon_schema, .shared = next};
+    if (rc == 0)
+        rc = config_parse(local, strlen(local), "local", &source, &c, e);
+    config_free(c);
+    shared_free(next);
+    shared_free(published);
+    return rc;
+}
+
+static void allocation_failure_does_not_leak(void **state)
+{
+    bool has_failed = true;
+    for (unsigned n = 0; has_failed; n++) {
+        struct err e = {.code = 0};
+        long live = heap_live();
+        heap_fail_at(n);
+        int rc = load_proposal(&e);
+        has_failed = heap_reset();
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        assert_string_equal(e.text, has_failed ? "out of memory" : "");
+        assert_int_equal(heap_live(), live);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_shared_option_is_portable_and_reloads),
+        cmocka_unit_test(marking_a_row_does_not_share_a_path),
+        cmocka_unit_test(text_is_written_as_it_is_read),
+        cmocka_unit_test(stored_form_starts_with_a_version),
+        cmocka_unit_test(allocation_failure_does_not_leak),
+    };
+    return cmocka_run_group_tests_name("shared settings", tests, NULL, NULL);
+}

@@ -1,0 +1,15 @@
+unit_tests += \
+	tests/unit/platform/net/test_acl \
+	tests/unit/platform/net/test_admission \
+	tests/unit/platform/net/test_name_servers \
+	tests/unit/platform/net/test_grpc \
+	tests/unit/platform/net/test_hostnet
+
+tests_unit_platform_net_test_acl_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_admission_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_grpc_SOURCES = tests/unit/platform/net/test_grpc.c $(grpc_target) $(heap)
+tests_unit_platform_net_test_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_grpc_LDFLAGS = $(WRAP_HEAP)
+tests_unit_platform_net_test_name_servers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_hostnet_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_hostnet_LDFLAGS = -Wl,--wrap=log_event

@@ -1,0 +1,10 @@
+unit_tests += \
+	tests/unit/platform/sys/test_loop \
+	tests/unit/platform/sys/test_slices
+if WITH_SECCOMP
+unit_tests += tests/unit/platform/sys/test_sandbox
+endif
+
+tests_unit_platform_sys_test_loop_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_sys_test_sandbox_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_sys_test_slices_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

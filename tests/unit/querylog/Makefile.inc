@@ -1,1 +1,0 @@
-unit_tests += tests/unit/querylog/test_querylog

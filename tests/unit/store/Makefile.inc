@@ -1,8 +1,0 @@
-unit_tests += \
-	tests/unit/store/test_damage \
-	tests/unit/store/test_options \
-	tests/unit/store/test_sqlite
-
-tests_unit_store_test_damage_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_store_test_sqlite_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_store_test_options_SOURCES = tests/unit/store/test_options.c $(config_fixture)
