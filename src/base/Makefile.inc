@@ -44,10 +44,11 @@ libbase_a_SOURCES = \
 	src/base/wheel.c \
 	src/base/wheel.h \
 	src/base/writer.c \
-	src/base/writer.h
+	src/base/writer.h \
+	src/base/xalloc.h
 
-# A failed assertion aborts the process even in pure code, so every program needs the handler.
-libbase_a_SOURCES += src/base/io/must.c
+# A failed assertion or allocation ends the process even in pure code, so these are not in libbase_io.a.
+libbase_a_SOURCES += src/base/io/must.c src/base/io/xalloc.c
 
 noinst_LIBRARIES += libbase_io.a
 libbase_io_a_SOURCES = \
