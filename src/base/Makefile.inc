@@ -3,6 +3,7 @@ libbase_a_SOURCES = \
 	src/base/arena.c \
 	src/base/arena.h \
 	src/base/array.h \
+	src/base/backoff.h \
 	src/base/buf.c \
 	src/base/buf.h \
 	src/base/clock.c \
@@ -33,8 +34,12 @@ libbase_a_SOURCES = \
 	src/base/rcu_retire.h \
 	src/base/rng.h \
 	src/base/text/ascii.h \
+	src/base/text/host_port.c \
+	src/base/text/host_port.h \
 	src/base/text/nearest.c \
 	src/base/text/nearest.h \
+	src/base/text/number.c \
+	src/base/text/number.h \
 	src/base/text/quote.c \
 	src/base/text/quote.h \
 	src/base/text/utf8.c \
@@ -52,8 +57,11 @@ libbase_a_SOURCES += src/base/io/must.c src/base/io/xalloc.c
 
 noinst_LIBRARIES += libbase_io.a
 libbase_io_a_SOURCES = \
+	src/base/io/backoff.h \
 	src/base/io/clock.c \
 	src/base/io/clock.h \
+	src/base/io/file.c \
+	src/base/io/file.h \
 	src/base/io/log.c
 
 EXTRA_DIST += src/base/embed

@@ -11,6 +11,13 @@
 #include "base/list.h"
 #include "base/map.h"
 
+/* Returns how many of `limit` places one token may have: half of what the others leave, rounded up. */
+static inline int64_t fair_half(int64_t limit, int64_t n_others)
+{
+    int64_t left = limit - n_others;
+    return left - left / 2;
+}
+
 struct fair_share {
     struct map_node node;
     struct fair_share *parent; /* a service's token, or a token's root */

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "client/backoff.h"
+#include "base/io/backoff.h"
 #include "cli/input/suggest.h"
 #include "cli/screen.h"
 

@@ -13,7 +13,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "client/backoff.h"
+#include "base/io/backoff.h"
 #include "client/client.h"
 #include "client/own_address.h"
 #include "cli/registration.h"

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "client/backoff.h"
+#include "base/io/backoff.h"
 #include "cli/cli.h"
 #include "control/servicefile/file.h"
 

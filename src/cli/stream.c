@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "client/backoff.h"
+#include "base/io/backoff.h"
 
 /* The elements of a frame. A "live" frame has no object. */
 enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };

@@ -1,6 +1,5 @@
 noinst_LIBRARIES += libclient.a
 libclient_a_SOURCES = \
-	src/client/backoff.h \
 	src/client/client.c \
 	src/client/client.h \
 	src/client/own_address.c \

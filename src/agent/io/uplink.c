@@ -15,8 +15,8 @@
 
 #include "agent/io/leases.h"
 #include "base/clock.h"
+#include "base/io/backoff.h"
 #include "base/log.h"
-#include "client/backoff.h"
 #include "platform/sys/thread.h"
 
 #define SHARED_POLL_MS   200  /* how often to ask whether the server still loads the files that are left to it */

@@ -15,9 +15,9 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/io/backoff.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
-#include "client/backoff.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"

@@ -5,8 +5,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/io/backoff.h"
 #include "model/access/access.h"
-#include "client/backoff.h"
 #include "cli/json.h"
 #include "cli/screen.h"
 #include "cli/token/file.h"

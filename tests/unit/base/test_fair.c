@@ -108,9 +108,19 @@ static void level_meets_small_demands_in_full(void **state)
     assert_int_equal(fair_level(&all, 3), 0);
 }
 
+static void half_of_what_is_left_is_rounded_up(void **state)
+{
+    assert_int_equal(fair_half(10, 0), 5);
+    assert_int_equal(fair_half(10, 5), 3);
+    assert_int_equal(fair_half(10, 9), 1);
+    assert_int_equal(fair_half(10, 10), 0);
+    assert_true(fair_half(10, 13) <= 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(half_of_what_is_left_is_rounded_up),
         cmocka_unit_test(many_services_do_not_enlarge_the_share_of_a_token),
         cmocka_unit_test(hanging_services_leave_slots_for_others),
         cmocka_unit_test(tokens_and_services_take_turns),

@@ -1,15 +1,13 @@
-/* Exponential backoff for reconnecting. The delay starts at 100 ms and doubles up to 5 s. A jitter of 50 % in either
- * direction keeps the clients of a restarted server from reconnecting at the same time. */
-#ifndef CLIENT_BACKOFF_H
-#define CLIENT_BACKOFF_H
+/* The backoff of a client that reconnects or repeats a request: from 100 ms up to 5 s, with jitter. */
+#ifndef BASE_IO_BACKOFF_H
+#define BASE_IO_BACKOFF_H
 
 #include <poll.h>
 #include <stdbool.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/io/clock.h"
-#include "base/minmax.h"
-#include "base/rng.h"
 
 #define BACKOFF_MIN_MS 100
 #define BACKOFF_MAX_MS 5000
@@ -27,11 +25,8 @@ static inline struct backoff backoff_new(void) /* Seeds the jitter from the time
 /* Returns the delay before the next attempt. Call it once per failure. */
 static inline uint32_t backoff_next_ms(struct backoff *b)
 {
-    if (b->ms == 0)
-        b->ms = BACKOFF_MIN_MS;
-    else
-        b->ms = MIN(2 * b->ms, BACKOFF_MAX_MS);
-    return b->ms / 2 + rng_below(&b->rng, b->ms);
+    b->ms = backoff_double(b->ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    return (uint32_t)backoff_jitter(&b->rng, b->ms);
 }
 
 /* Returns true once the delay has reached its maximum, after about 11 s of waiting. A command that is expected to end

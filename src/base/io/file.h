@@ -1,0 +1,29 @@
+/* Reads and replaces small files. Every function sets errno when it fails, so that the caller can give the reason. */
+#ifndef BASE_IO_FILE_H
+#define BASE_IO_FILE_H
+
+#include <sys/types.h>
+
+#include "base/buf.h"
+
+/* Appends a whole file to `out`. Returns 0, ERR_IO, ERR_NOMEM, or ERR_LIMIT if it exceeds the buffer's limit. */
+int file_read(const char *path, struct buf *out) MUST_CHECK;
+/* Like file_read, for the rest of an open file. It copies the contents nowhere else unless `out` has to grow. */
+int file_read_fd(int fd, struct buf *out) MUST_CHECK;
+
+/* Reads at most cap - 1 bytes and appends a NUL. `flags` are further flags for open(2). Returns the number of bytes, or
+ * ERR_IO and an empty string. */
+ssize_t file_read_start(const char *path, int flags, char *out, size_t cap);
+/* Like file_read_start, for the first line without its ending. It does not wait for the end of a pipe. */
+ssize_t file_read_line(const char *path, char *out, size_t cap);
+
+enum file_sync {
+    FILE_NO_SYNC, /* Does not wait for the disk. After a power failure, the file may be empty. */
+    FILE_SYNC,    /* After a power failure, the file has its old or its new contents. */
+};
+
+/* Creates or replaces a file atomically, through a hidden file beside it. The umask applies to `mode`. A symbolic link
+ * is replaced, not followed. Returns 0, or ERR_IO and changes nothing. */
+int file_replace(const char *path, const void *data, size_t len, mode_t mode, enum file_sync sync) MUST_CHECK;
+
+#endif
