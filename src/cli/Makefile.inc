@@ -1,7 +1,5 @@
 noinst_LIBRARIES += libcli.a
 libcli_a_SOURCES = \
-	src/cli/args.c \
-	src/cli/args.h \
 	src/cli/backup/private_settings.c \
 	src/cli/backup/private_settings.h \
 	src/cli/child.c \
@@ -22,7 +20,6 @@ libcli_a_SOURCES = \
 	src/cli/cmd/export.c \
 	src/cli/cmd/flush.c \
 	src/cli/cmd/forget.c \
-	src/cli/cmd/help.c \
 	src/cli/cmd/import.c \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \
@@ -40,7 +37,6 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.h \
 	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
-	src/cli/configure.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/containers.c \
 	src/cli/doctor/dns_query.c \
@@ -96,8 +92,6 @@ libcli_a_SOURCES = \
 	src/cli/registrar.h \
 	src/cli/registration.c \
 	src/cli/registration.h \
-	src/cli/screen.c \
-	src/cli/screen.h \
 	src/cli/signals.c \
 	src/cli/signals.h \
 	src/cli/stream.c \

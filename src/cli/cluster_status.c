@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cluster/cluster.h"
 
 #define MEGABYTE (1024 * 1024)

@@ -15,7 +15,7 @@
 #include "base/clock.h"
 #include "base/io/clock.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "platform/sys/sd_notify.h"
 
 #define DEREGISTER_TIMEOUT_MS 1000  /* if deregistration times out, the lease is left to expire */
@@ -166,7 +166,7 @@ static void remove_predecessor(struct keepalive *k)
 static void refresh_options(struct keepalive *k)
 {
     uint32_t timeout_ms = k->options.timeout_ms;
-    cli_reconfigure(k->cli);
+    client_settings_reload(&k->cli->settings, &k->cli->client);
     k->options = k->cli->client;
     k->options.timeout_ms = timeout_ms;
 }

@@ -25,12 +25,26 @@ static int exec_external(const struct cli_command *cmd, char **argv)
                     path, strerror(errno), cmd->name);
 }
 
+/* Prints the commands by task. The shell completion reads this text. */
+static void print_overview(void)
+{
+    printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n");
+    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++) {
+        if (cmd->heading != NULL)
+            printf("\n%s:\n", cmd->heading);
+        printf("  %-11s  %s\n", cmd->name, cmd->summary);
+    }
+    cli_print_global_options();
+    printf("\nRun `rollcall help COMMAND` for details of a command.\n"
+           "Exit status: 0 success, 1 request failed, 2 usage error, 3 server unreachable.\n");
+}
+
 /* Implements `rollcall help [COMMAND]`; a->at is the index of "help". Returns CLI_USAGE for an unknown command. */
 static int help(struct args *a)
 {
     const char *name = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
     if (name == NULL || strcmp(name, "help") == 0) {
-        cli_print_overview();
+        print_overview();
         return CLI_OK;
     }
     const struct cli_command *cmd = cli_find_command(name);
@@ -76,6 +90,7 @@ int main(int argc, char **argv)
 {
     struct cli cli;
     cli_init(&cli);
+    cli.print_overview = print_overview;
     int status = run(&cli, argc, argv);
     cli_fini(&cli);
     bool is_flushed = fflush(stdout) == 0;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 #define NUMBER_TEXT_SIZE 24
 

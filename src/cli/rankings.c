@@ -6,7 +6,7 @@
 
 #include "base/array.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 static const struct {
     const char *field; /* of the reply */

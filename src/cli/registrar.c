@@ -14,8 +14,8 @@
 #include "base/minmax.h"
 #include "cli/overrides.h"
 #include "client/own_address.h"
-#include "cli/registration.h"
-#include "cli/screen.h"
+#include "client/spec_request.h"
+#include "client/cmdline/screen.h"
 
 #define FILE_MAX     (UINT64_C(256) << 20)
 #define REPORTED_MAX 20 /* rejected instances that are reported individually */
@@ -122,7 +122,7 @@ static int verify_items(const struct registrar *r)
         for (size_t k = 0; k < d->n_checks; k++)
             if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
                 return cli_fail(CLI_REFUSED, "%s:%u: %s", r->label, item->line, e.text);
-        if (!registration_fits(d))
+        if (!spec_request_fits(d))
             return cli_fail(
                 CLI_REFUSED,
                 "%s:%u: %s %s: too many tags, metadata entries, ports and checks (REGISTER is limited to %d arguments)",
@@ -154,7 +154,7 @@ static void encode_request(struct buf *requests, const struct registrar *r, cons
     const char *ttl = r->ttl != NULL ? r->ttl : duration_format(item->spec->lease_ms, lease);
     bool is_backup = r->file.backup.registry[0] != '\0';
     /* The node that restores a backup is not the one at which the instance registered. */
-    registration_encode(requests, item->service, item->spec, ttl, is_backup);
+    spec_request_encode(requests, item->service, item->spec, ttl, is_backup);
 }
 
 /* ── sending the requests ── */

@@ -1,15 +1,13 @@
-/* Builds a REGISTER request from the options that `register` and `run` share, or from an instance spec. */
+/* Builds a REGISTER request from the options that `register` and `run` share. */
 #ifndef CLI_REGISTRATION_H
 #define CLI_REGISTRATION_H
 
 #include <stddef.h>
 
-#include "cli/args.h"
+#include "client/cmdline/args.h"
 #include "cli/cli.h"
 #include "cli/input/endpoint.h"
 #include "model/spec/attribute.h"
-
-#define REQUEST_ARGS_MAX 2048 /* the server's limit on arguments per request */
 
 #define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
 #define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */
@@ -51,12 +49,5 @@ void registration_add_renew_timeout(struct registration *r);
 /* Fills `argv` with the REGISTER request: the command, service, address and port, and then the options. `argv`
  * therefore needs CLIENT_ARGS_MAX + 4 slots. Returns the argument count. */
 size_t registration_argv(const struct registration *r, const char **argv);
-
-/* Returns false if the REGISTER request for `d` could exceed REQUEST_ARGS_MAX. The server would then disconnect. */
-bool registration_fits(const struct instance_spec *d);
-/* Appends the REGISTER request for a spec that fits. A NULL `ttl` leaves the lease to the server. With `keeps_node`,
- * the server does not record its own name for a spec without a node. */
-void registration_encode(struct buf *requests, const char *service, const struct instance_spec *d, const char *ttl,
-                         bool keeps_node);
 
 #endif

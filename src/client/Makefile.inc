@@ -2,9 +2,22 @@ noinst_LIBRARIES += libclient.a
 libclient_a_SOURCES = \
 	src/client/client.c \
 	src/client/client.h \
+	src/client/cmdline/args.c \
+	src/client/cmdline/args.h \
+	src/client/cmdline/cmdline.c \
+	src/client/cmdline/cmdline.h \
+	src/client/cmdline/help.c \
+	src/client/cmdline/screen.c \
+	src/client/cmdline/screen.h \
+	src/client/cmdline/synonyms.c \
+	src/client/cmdline/synonyms.h \
 	src/client/own_address.c \
 	src/client/own_address.h \
 	src/client/reply.c \
 	src/client/reply.h \
 	src/client/server_info.c \
-	src/client/server_info.h
+	src/client/server_info.h \
+	src/client/settings.c \
+	src/client/settings.h \
+	src/client/spec_request.c \
+	src/client/spec_request.h

@@ -18,7 +18,7 @@
 #include "base/log.h"
 #include "base/text/ascii.h"
 #include "cli/keepalive.h"
-#include "cli/registration.h"
+#include "client/spec_request.h"
 #include "model/registry/check.h"
 
 /* The most requests for one instance. The server rejects one with more checks. */
@@ -357,7 +357,7 @@ static void queue_renewal(struct lease_round *r, struct agent_lease *a)
     if (a->is_registered) {
         queue(r, a, SEND_RENEW, "RENEW", NULL);
     } else {
-        registration_encode(&r->requests, a->service, a->spec, NULL, false);
+        spec_request_encode(&r->requests, a->service, a->spec, NULL, false);
         expect_reply(r, a, SEND_REGISTER);
         a->may_be_on_server = true; /* The reply may get lost. */
     }
@@ -376,7 +376,7 @@ static void queue_wanted(struct lease_round *r, struct agent_lease *a, bool is_r
         a->spec = spec_ref(a->item->spec);
         a->is_registered = false;
     }
-    if (!registration_fits(a->spec) || a->spec->n_checks > UINT8_MAX) {
+    if (!spec_request_fits(a->spec) || a->spec->n_checks > UINT8_MAX) {
         refuse(r->leases, a, "too many tags, metadata entries, ports and checks");
         return;
     }

@@ -119,8 +119,8 @@ int agent_options_parse(struct cli *cli, int argc, char **argv, struct agent_opt
     struct agent_options flags = {.n_engines = 0};
     struct args a;
     cli->command = &command;
-    cli->section = &section;
-    cli->section_values = out;
+    cli->settings.section = &section;
+    cli->settings.section_values = out;
     args_init(&a, argc, argv, flag_rows);
     int status = parse_flags(cli, &a, &flags);
     if (status != CLI_OK)

@@ -2,7 +2,7 @@
 #ifndef AGENT_IO_OPTIONS_H
 #define AGENT_IO_OPTIONS_H
 
-#include "cli/cli.h"
+#include "client/cmdline/cmdline.h"
 
 struct agent_options { /* The strings point into argv or belong to the struct cli. */
     char *services;

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 static int compare_items(const void *a, const void *b)
 {

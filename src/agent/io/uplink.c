@@ -128,7 +128,7 @@ static void note_success(struct uplink *u)
 
 static int open_connection(struct uplink *u, struct err *e)
 {
-    cli_reconfigure(u->options.cli);
+    client_settings_reload(&u->options.cli->settings, &u->options.cli->client);
     u->client_options = u->options.cli->client;
     u->client_options.interrupt_fd = u->stop_fd;
     if (client_server_count(&u->client) > 1) /* A node that hangs must leave time for the next. */

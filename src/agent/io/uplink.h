@@ -12,7 +12,7 @@
 
 #include "agent/io/facts.h"
 #include "agent/manifest.h"
-#include "cli/cli.h"
+#include "client/cmdline/cmdline.h"
 
 struct uplink;
 

@@ -10,7 +10,7 @@
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/cmd/config_file.h"
 
 #define NODE_TIMEOUT_MS 2000 /* for each request to another node */

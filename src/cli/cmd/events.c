@@ -8,7 +8,7 @@
 #include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/overrides.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/stream.h"
 
 enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };

@@ -6,7 +6,7 @@
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
 static void write_line(const char *indent, const char *text, struct buf *out)

@@ -10,7 +10,7 @@
 #include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/owners.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
 enum { KEY_HOST = 1, KEY_OVERRIDES };

@@ -3,7 +3,7 @@
 
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 #define TEST_TIMEOUT_MS 125000 /* reply timeout; longer than the server's delivery timeout */
 

@@ -4,7 +4,7 @@
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 enum { KEY_TAG = 1, KEY_PORT };
 

@@ -11,7 +11,7 @@
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "cli/rankings.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/signals.h"
 
 #define STREAM_POLL_MS  50 /* With the server's page size, this limits a stream to 5,000 lines per second and node. */

@@ -6,7 +6,7 @@
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "cli/keepalive.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/signals.h"
 
 enum { KEY_KEEP = REGISTRATION_KEYS };

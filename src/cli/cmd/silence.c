@@ -7,7 +7,7 @@
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 enum { KEY_NOTE = 1 };
 

@@ -7,7 +7,7 @@
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 #define INTEGER_DIGITS_MAX 17
 
@@ -116,7 +116,7 @@ static void write_connection(struct status_printer *p)
     char title[] = "Connection";
     begin_section(p, title);
     write_setting(p, "servers", o->server);
-    write_setting(p, "servers_from", cli_server_origin(p->cli));
+    write_setting(p, "servers_from", client_settings_server_origin(&p->cli->settings, &p->cli->client));
     if (o->tls_ca != NULL)
         write_setting(p, "tls_ca", o->tls_ca);
     if (o->password_file != NULL)

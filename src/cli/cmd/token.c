@@ -5,7 +5,7 @@
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/token/token.h"
 
 enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE };

@@ -7,7 +7,7 @@
 #include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/overrides.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/stream.h"
 
 enum { KEY_FROM = 1 };

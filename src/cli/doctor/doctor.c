@@ -16,7 +16,7 @@
 #include "base/must.h"
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "client/server_info.h"
 
 #define TEXT_MAX    1024

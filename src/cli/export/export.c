@@ -11,7 +11,7 @@
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/signals.h"
 
 #define COMMAND_MAX_MS 60000 /* the command is killed after this time, because it blocks further exports */

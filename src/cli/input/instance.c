@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
 #define CANDIDATES_MAX 20 /* listed in an error message */

@@ -8,7 +8,7 @@
 #include "base/io/backoff.h"
 #include "model/access/access.h"
 #include "cli/json.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 #include "cli/token/file.h"
 #include "cli/token/token.h"
 

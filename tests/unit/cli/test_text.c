@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/args.h"
+#include "client/cmdline/args.h"
 #include "cli/json.h"
 #include "cli/registration.h"
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 /* ── Terminal output ── */
 

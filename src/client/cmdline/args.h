@@ -6,8 +6,8 @@
  *     a.operands, a.n_operands                  // the non-option arguments
  *
  * Accepts `--name value`, `--name=value` and `-x value`. `--` ends the options. */
-#ifndef CLI_ARGS_H
-#define CLI_ARGS_H
+#ifndef CLIENT_CMDLINE_ARGS_H
+#define CLIENT_CMDLINE_ARGS_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,13 +1,13 @@
 /* Parses the command line with getopt_long. Operands are collected at the front of argv, so options may appear
  * anywhere. Errors are written to stderr, with the most similar valid option. */
-#include "cli/args.h"
+#include "client/cmdline/args.h"
 
 #include <getopt.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/must.h"
-#include "cli/input/suggest.h"
+#include "client/cmdline/synonyms.h"
 
 const struct arg_row args_global[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",

@@ -1,8 +1,8 @@
-/* Prints the help from the command table. The shell completion reads this text; see contrib/completions/rollcall. */
+/* Prints the help of a command. The shell completion reads this text; see contrib/completions/rollcall. */
 #include <stdio.h>
 #include <string.h>
 
-#include "cli/cli.h"
+#include "client/cmdline/cmdline.h"
 
 static void print_option(const struct arg_row *row)
 {
@@ -45,24 +45,11 @@ static void print_options(const struct cli_command *cmd, const char *heading, bo
     }
 }
 
-static void print_global_options(void)
+void cli_print_global_options(void)
 {
     printf("\nglobal options:\n");
     for (const struct arg_row *row = args_global; row->key != 0; row++)
         print_option(row);
-}
-
-void cli_print_overview(void)
-{
-    printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n");
-    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++) {
-        if (cmd->heading != NULL)
-            printf("\n%s:\n", cmd->heading);
-        printf("  %-11s  %s\n", cmd->name, cmd->summary);
-    }
-    print_global_options();
-    printf("\nRun `rollcall help COMMAND` for details of a command.\n"
-           "Exit status: 0 success, 1 request failed, 2 usage error, 3 server unreachable.\n");
 }
 
 void cli_print_command(const struct cli_command *cmd)
@@ -73,7 +60,7 @@ void cli_print_command(const struct cli_command *cmd)
     print_options(cmd, "options", true);
     printf("\nexample:\n  rollcall %s %s\n", cmd->name, cmd->example);
     print_options(cmd, "more options", false);
-    print_global_options();
+    cli_print_global_options();
     if (cmd->internal_options != NULL)
         printf("\nSee rollcall(1) for all options.\n");
 }

@@ -1,6 +1,6 @@
 /* Human-readable output: aligned columns, terminal colors, and removal of control characters from untrusted strings. */
-#ifndef CLI_SCREEN_H
-#define CLI_SCREEN_H
+#ifndef CLIENT_CMDLINE_SCREEN_H
+#define CLIENT_CMDLINE_SCREEN_H
 
 #include <stdbool.h>
 #include <stddef.h>

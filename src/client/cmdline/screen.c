@@ -1,5 +1,5 @@
 /* Aligned columns and terminal colors; see screen.h. */
-#include "cli/screen.h"
+#include "client/cmdline/screen.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

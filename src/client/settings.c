@@ -1,0 +1,179 @@
+/* The token in client.conf belongs to the servers in client.conf, so it is not sent just anywhere. */
+#include "config.h"
+
+#include "client/settings.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "platform/config/io/file.h"
+
+/* Returns an environment variable, or NULL if it is unset or empty. */
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+    if (value == NULL || value[0] == '\0')
+        return NULL;
+    return value;
+}
+
+void client_settings_init(struct client_settings *s)
+{
+    *s = (struct client_settings){
+        .overrides.server = variable("ROLLCALL_SERVER"),
+        .overrides.server_origin = "ROLLCALL_SERVER",
+        .overrides.token_file = variable("ROLLCALL_TOKEN_FILE"),
+        .overrides.tls_ca = variable("ROLLCALL_TLS_CA"),
+        .uses_client_conf = true,
+    };
+    if (s->overrides.token_file == NULL)
+        s->overrides.token_file = variable("ROLLCALL_PASSWORD_FILE");
+}
+
+void client_settings_fini(struct client_settings *s)
+{
+    config_free(s->config);
+    s->config = NULL;
+}
+
+const char *client_settings_server_origin(const struct client_settings *s, const struct client_options *o)
+{
+    if (s->overrides.server != NULL)
+        return s->overrides.server_origin;
+    if (o->server_file != NULL)
+        return o->server_file;
+    return "default";
+}
+
+/* Returns true if the command connects only to servers that client.conf lists, or to the default if it lists none. */
+static bool uses_listed_servers(const struct client_options *o, const struct client_config *file)
+{
+    const char *listed = file->server != NULL ? file->server : CLIENT_DEFAULT_SERVER;
+    return client_servers_are_among(o->server, listed);
+}
+
+static void choose_server(struct client_settings *s, struct client_options *o, const struct client_config *file)
+{
+    o->server_file = NULL;
+    if (s->overrides.server != NULL) {
+        o->server = s->overrides.server;
+    } else if (file->server != NULL) {
+        snprintf(s->server, sizeof(s->server), "%s", file->server);
+        snprintf(s->server_file, sizeof(s->server_file), "%s", file->server_file);
+        o->server = s->server;
+        o->server_file = s->server_file;
+    } else {
+        o->server = CLIENT_DEFAULT_SERVER;
+    }
+}
+
+/* The file's TLS settings also apply to a server that it does not list, which is usually another node. */
+static void choose_tls(struct client_settings *s, struct client_options *o, const struct client_config *file)
+{
+    o->has_tls = s->overrides.has_tls || file->has_tls;
+    o->tls_ca = s->overrides.tls_ca;
+    o->tls_note = NULL;
+    if (s->overrides.tls_ca != NULL || !file->has_tls)
+        return;
+    if (file->tls_ca != NULL) {
+        snprintf(s->tls_ca, sizeof(s->tls_ca), "%s", file->tls_ca);
+        o->tls_ca = s->tls_ca;
+    }
+    if (uses_listed_servers(o, file))
+        return;
+    snprintf(s->tls_note, sizeof(s->tls_note), "ROLLCALL_CONFIG=/dev/null ignores the TLS settings in %s",
+             file->tls_file);
+    o->tls_note = s->tls_note;
+}
+
+/* Returns true if the file lists the servers, or if the file's CA will vouch for them before they see the token. */
+static bool may_send_token(const struct client_options *o, const struct client_config *file)
+{
+    if (uses_listed_servers(o, file))
+        return true;
+    if (file->tls_ca == NULL || strcmp(o->tls_ca, file->tls_ca) != 0)
+        return false;
+    bool has_unix_socket = strchr(o->server, '/') != NULL; /* It would be used without TLS. */
+    return !has_unix_socket;
+}
+
+/* Looks for the credential rollcall.token of a systemd unit (systemd.exec(5)). A single byte does not count: a unit
+ * makes a credential optional by giving it a default, which cannot be empty. */
+static bool find_credential(char path[PATH_BYTES + 1])
+{
+    struct stat st;
+    const char *directory = variable("CREDENTIALS_DIRECTORY");
+    if (directory == NULL)
+        return false;
+    snprintf(path, PATH_BYTES + 1, "%s/rollcall.token", directory);
+    return stat(path, &st) == 0 && st.st_size > 1;
+}
+
+/* Without the file's token, the command is anonymous, and the note explains that if the server refuses it. */
+static void choose_token(struct client_settings *s, struct client_options *o, const struct client_config *file)
+{
+    o->password_file = s->overrides.token_file;
+    o->token_note = NULL;
+    if (s->overrides.token_file != NULL)
+        return;
+    if (find_credential(s->token_file)) {
+        o->password_file = s->token_file;
+        return;
+    }
+    if (file->token_file == NULL)
+        return;
+    if (!may_send_token(o, file)) {
+        o->token_note = "no token was sent, because client.conf does not list this server";
+    } else if (access(file->token_file, R_OK) != 0 && errno == EACCES) {
+        snprintf(s->token_note, sizeof(s->token_note), "no token was sent, because this user may not read %s",
+                 file->token_file);
+        o->token_note = s->token_note;
+    } else {
+        snprintf(s->token_file, sizeof(s->token_file), "%s", file->token_file);
+        o->password_file = s->token_file;
+    }
+}
+
+static void apply(struct client_settings *s, struct client_options *o, const struct client_config *file)
+{
+    choose_server(s, o, file);
+    choose_tls(s, o, file);
+    choose_token(s, o, file);
+}
+
+int client_settings_load(struct client_settings *s, struct client_options *o, struct err *e)
+{
+    if (!s->uses_client_conf || s->config != NULL)
+        return 0;
+    client_schema_init(&s->schema, s->section);
+    int rc = config_load_client(&s->schema.schema, &s->config, e);
+    if (rc != 0)
+        return rc;
+    apply(s, o, client_config(s->config));
+    if (s->section != NULL)
+        memcpy(s->section_values, config_values(s->config, s->section)->items, s->section->size);
+    return 0;
+}
+
+void client_settings_reload(struct client_settings *s, struct client_options *o)
+{
+    struct client_schema schema;
+    struct config *config;
+    struct err e = {.code = 0};
+    if (!s->uses_client_conf)
+        return;
+    client_schema_init(&schema, NULL);
+    if (config_load_client(&schema.schema, &config, &e) != 0) {
+        if (strcmp(s->error, e.text) != 0)
+            fprintf(stderr, "rollcall: %s; keeping the previous settings\n", e.text);
+        strcpy(s->error, e.text);
+        return;
+    }
+    s->error[0] = '\0';
+    apply(s, o, client_config(config));
+    config_free(config);
+}
