@@ -311,6 +311,8 @@ void client_init(struct client *c, const struct client_options *options)
     c->server_index = 0;
     c->tls = NULL;
     c->options = options;
+    c->feature_level = FEATURE_LEVEL_1_0;
+    c->hello_ms = 0;
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
@@ -442,22 +444,45 @@ static int check_hello(const struct client *c, const struct reply *hello, struct
     return 0;
 }
 
+/* Sends HELLO, and notes the feature level in its reply. Returns 0, or an error of client_call or check_hello. */
+static int send_hello(struct client *c, struct err *e)
+{
+    struct reply hello;
+    c->feature_level = FEATURE_LEVEL_1_0;
+    c->hello_ms = clock_mono_ms();
+    int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
+    if (rc != 0)
+        return rc;
+    rc = check_hello(c, &hello, e);
+    if (rc == 0)
+        c->feature_level = reply_field_number(&hello, "feature_level", FEATURE_LEVEL_1_0);
+    reply_fini(&hello);
+    return rc;
+}
+
+bool client_may_use(struct client *c, enum feature feature)
+{
+    if (c->fd < 0)
+        return false;
+    if (clock_mono_ms() - c->hello_ms >= CLIENT_FEATURES_MS) {
+        struct err ignored;
+        size_t server_index = c->server_index;
+        (void)send_hello(c, &ignored);
+        c->server_index = server_index; /* After a failure, the next request fails too, and selects the next server. */
+    }
+    return c->feature_level >= feature;
+}
+
 /* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is
  * sent. */
 static int greet(struct client *c, struct err *e)
 {
-    struct reply hello;
     if (c->options->password_file != NULL) {
         int rc = authenticate(c, e);
         if (rc != 0)
             return rc;
     }
-    int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
-    if (rc != 0)
-        return rc;
-    rc = check_hello(c, &hello, e);
-    reply_fini(&hello);
-    return rc;
+    return send_hello(c, e);
 }
 
 int client_open_transport(struct client *c, struct err *e)
@@ -541,6 +566,8 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
     int rc;
     if (requests->failed)
         rc = err_set(&cause, ERR_NOMEM, "out of memory");
+    else if (c->fd < 0)
+        rc = err_set(&cause, ERR_IO, "connection lost");
     else
         rc = send_all(c, requests, &cause);
     return finish_io(c, rc, &cause, e);

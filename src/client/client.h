@@ -8,12 +8,14 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "client/reply.h"
+#include "model/spec/feature.h"
 
 #define CLIENT_DEFAULT_SERVER "127.0.0.1:5380"
 #define CLIENT_DEFAULT_SOCKET "/run/rollcall/rollcall.sock"
 #define CLIENT_DEFAULT_PORT   "5380"
 #define CLIENT_ARGS_MAX       4096
-#define CLIENT_INTERRUPT_MS   250 /* grace period after an interrupt; enough for a healthy server to reply */
+#define CLIENT_INTERRUPT_MS   250   /* grace period after an interrupt; enough for a healthy server to reply */
+#define CLIENT_FEATURES_MS    10000 /* how long the feature level from HELLO counts as current */
 
 struct client_options {
     /* Comma-separated addresses of one or more cluster nodes: host:port, [v6]:port, host, unix:/path or /path.
@@ -43,6 +45,8 @@ struct client {
     size_t server_index;     /* index of the server in use, or of the next one to try */
     struct client_wait wait; /* time limit of the current request */
     struct reply_source source;
+    int64_t feature_level; /* from the latest HELLO */
+    uint64_t hello_ms;     /* when that was sent, on the monotonic clock */
 };
 
 /* Initializes an unconnected client, which borrows `options`. */
@@ -57,6 +61,10 @@ int client_open_transport(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);
+/* Returns true if the connected server, and every node of its cluster, knows the feature. Repeats HELLO if the latest
+ * one is older than CLIENT_FEATURES_MS, so no reply may be outstanding. If that fails, it returns false and leaves the
+ * error to the next request. */
+bool client_may_use(struct client *c, enum feature feature);
 /* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
 /* Returns true if each address in the list `servers` is also in `listed`. Both have the form of client_options.server.

@@ -326,6 +326,15 @@ static void run_nodes(void)
     }
 }
 
+static void run_features(void)
+{
+    const struct node_list *list = cluster_nodes(node.cluster);
+    struct buf text = {0};
+    buf_printf(&text, " level %" PRIu32, nodes_feature_level(list));
+    print_flag(&text, nodes_may_use(list, FEATURE_REPORT_FAILURE), "report-failure");
+    print_result(&text);
+}
+
 static void run_members(void)
 {
     struct cluster_member m;
@@ -886,6 +895,7 @@ static const struct script_command {
     {"revisions", run_revisions, true},
     {"counters", run_counters, false},
     {"nodes", run_nodes, false},
+    {"features", run_features, false},
     {"members", run_members, false},
     {"stalled", run_stalled, false}, /* stalled SECONDS: whether the latest iteration may still acknowledge then */
     {"token", run_token, false},     /* token NODE [token=]: whether this node accepts the token of that one */

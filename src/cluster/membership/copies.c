@@ -2,7 +2,9 @@
  * which may only have lost etcd ("Relays" in docs/design/cluster.md).
  *
  * A copy is not a credential: its node must still present this process's token. etcd has one for every name that was
- * ever used, so a node enters the table of nodes only when it sends a message. */
+ * ever used, so a node enters the table of nodes only when it sends a message.
+ *
+ * The copies also give the common feature level, because they include the nodes that are down and may return. */
 #include "cluster/membership/private.h"
 
 #include <stdio.h>
@@ -26,6 +28,7 @@ static int add_copy(struct membership *m, const char *name, const struct node_va
     (void)snprintf(copy->address, sizeof(copy->address), "%s", value->address);
     (void)snprintf(copy->token, sizeof(copy->token), "%s", value->token);
     copy->staleness_ms = timing_of_key(value);
+    copy->feature_level = value->feature_level;
     memcpy(copy->name, name, name_size);
     map_insert(&m->copies, &copy->by_name, context_hash(m->ctx, name));
     return 0;
@@ -41,6 +44,7 @@ int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv,
         map_remove(&m->copies, &previous->by_name);
         free(previous);
     }
+    m->is_level_current = false;
     int rc = 0;
     bool is_valid = !is_delete && node_parse_key(kv, scratch, &value);
     if (is_valid && strcmp(name, m->self->name) == 0)
@@ -50,6 +54,28 @@ int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv,
     if (!is_valid || timing_of_key(&value) != previous_ms)
         timing_update_slack(m);
     return rc;
+}
+
+void copies_update_feature_level(struct membership *m)
+{
+    if (m->is_level_current)
+        return;
+    m->is_level_current = true;
+    const char *oldest = NULL;
+    uint32_t level = FEATURE_LEVEL_OWN;
+    MAP_FOR_EACH_SAFE (struct key_copy, copy, &m->copies, by_name) {
+        if (copy->feature_level < level) {
+            level = (uint32_t)copy->feature_level;
+            oldest = copy->name;
+        }
+    }
+    m->node_list.feature_level = level;
+    if (oldest != NULL && !m->has_older_node)
+        context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
+                    "some features stay off until all nodes of older releases are upgraded or forgotten");
+    if (oldest == NULL && m->has_older_node)
+        context_log(m->ctx, LOG_LEVEL_INFO, "features_enabled", "", "no node runs an older release any more");
+    m->has_older_node = oldest != NULL;
 }
 
 const char *copy_token(const struct membership *m, const char *name)

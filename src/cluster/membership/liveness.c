@@ -137,6 +137,8 @@ static bool update_flags(struct membership *m, struct node *n, bool has_etcd)
 
 void liveness_begin(struct membership *m, struct replica_progress replica)
 {
+    if (replica.is_ready)
+        copies_update_feature_level(m);
     m->node_list.lacks_etcd = replica.lacks_etcd;
     m->node_list.relay = NULL;
     if (replica.relay != NULL)

@@ -4,7 +4,8 @@
  *     session.c     this node's etcd lease and node key, whose revision is the fence that every write compares
  *     timing.c      announces max_staleness, and derives the slack of leases from the announcements
  *     nodes.c       the table of nodes
- *     copies.c      the addresses and tokens of nodes whose sessions ended before this process started
+ *     copies.c      the addresses and tokens of nodes whose sessions ended before this process started, and the
+ *                   common feature level
  *     leader.c      leader election
  *     liveness.c    decides when a node without a session is down, and maintains the public node list
  *     heartbeat.c   detects failed nodes before their sessions end
@@ -164,6 +165,7 @@ bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg);
 
 /* What liveness_begin needs to know of the store. */
 struct replica_progress {
+    bool is_ready;     /* The initial load is complete. */
     bool is_paused;    /* The replica may be out of date. */
     bool is_delivered; /* The registry has all events that the store has received. */
     uint64_t revision; /* The public revision of the latest of them, or 0 if there is none. */

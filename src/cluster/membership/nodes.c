@@ -16,6 +16,7 @@ static const struct record_field rows[] = {
     {"token", offsetof(struct node_value, token), false},
     {"incarnation", offsetof(struct node_value, incarnation), true},
     {"staleness_ms", offsetof(struct node_value, staleness_ms), true},
+    {"feature_level", offsetof(struct node_value, feature_level), true},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -194,7 +195,8 @@ void node_format_own_key(const struct membership *m, struct buf *out)
     const struct node_value value = {.address = m->ctx->options.address,
                                      .token = m->session.token,
                                      .incarnation = m->session.status.incarnation,
-                                     .staleness_ms = m->timing.announced_ms};
+                                     .staleness_ms = m->timing.announced_ms,
+                                     .feature_level = FEATURE_LEVEL_OWN};
     fields_format(rows, N_ROWS, &value, out);
 }
 

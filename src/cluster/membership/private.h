@@ -14,6 +14,7 @@ struct node_value {
     const char *address, *token;
     uint64_t incarnation;
     uint64_t staleness_ms; /* See timing_announcement. */
+    uint64_t feature_level;
 };
 
 /* The key holders/NODE of another node. */
@@ -21,6 +22,7 @@ struct key_copy {
     struct map_node by_name;
     char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
     uint32_t staleness_ms;
+    uint64_t feature_level;
     char name[];
 };
 
@@ -91,7 +93,9 @@ struct membership {
     struct map copies;    /* Of struct key_copy. */
     uint64_t n_processes; /* See membership_process_count. */
     struct node_list node_list;
-    bool is_list_dirty; /* The version or revision of node_list must be raised. */
+    bool is_list_dirty;    /* The version or revision of node_list must be raised. */
+    bool is_level_current; /* node_list.feature_level reflects the copies. */
+    bool has_older_node;   /* The log has named a node with a lower feature level. */
 
     struct etcd_session session;
     struct timing timing;
@@ -119,6 +123,8 @@ void timing_inherit(struct membership *m, const struct node_value *value);
 /* Starts to use the configured max_staleness once that is safe. `age_ms` is the age of the replica. */
 void timing_begin(struct membership *m, uint64_t age_ms);
 void timing_update_slack(struct membership *m); /* Reports the largest announcement to cluster_deps.slack_changed. */
+/* Sets node_list.feature_level from the copies, if they have changed. Call it only after the initial load. */
+void copies_update_feature_level(struct membership *m);
 /* Sets this node's host address, and initialises the public node list. */
 void liveness_init(struct membership *m);
 /* Sets the node's host to the IP address in "IP:PORT". A change marks the node list as outdated. */

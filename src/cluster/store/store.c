@@ -227,7 +227,8 @@ bool cluster_store_can_write(const struct cluster_store *s)
 
 struct replica_progress cluster_store_progress(const struct cluster_store *s)
 {
-    return (struct replica_progress){.is_paused = s->freshness.is_paused,
+    return (struct replica_progress){.is_ready = s->freshness.is_ready,
+                                     .is_paused = s->freshness.is_paused,
                                      .is_delivered = updates_delivered(s) == s->replica.received,
                                      .lacks_etcd = relay_is_needed(s),
                                      .relay = s->relay.peer,

@@ -18,6 +18,7 @@
 #include "base/err.h"
 #include "base/minmax.h"
 #include "model/registry/kv.h"
+#include "model/spec/feature.h"
 #include "model/registry/setting/setting.h"
 #include "model/spec/address.h"
 
@@ -100,7 +101,20 @@ struct node_list {
     bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
     bool lacks_etcd;           /* This node has lost etcd. */
     const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
+    uint32_t feature_level;    /* The lowest of all nodes. That of 1.0 until the initial load is complete. */
 };
+
+/* Returns the common feature level. `nodes` is NULL on a standalone server. */
+static inline uint32_t nodes_feature_level(const struct node_list *nodes)
+{
+    return nodes != NULL ? nodes->feature_level : FEATURE_LEVEL_OWN;
+}
+
+/* Returns true if all nodes know the feature, so that it may be sent to a peer or stored. */
+static inline bool nodes_may_use(const struct node_list *nodes, enum feature feature)
+{
+    return nodes_feature_level(nodes) >= (uint32_t)feature;
+}
 
 struct store_op {
     uint64_t ticket; /* Caller's ID, echoed in the result; 0 if the result is not needed. */

@@ -9,6 +9,7 @@ libspec_a_SOURCES = \
 	src/model/spec/check_spec.c \
 	src/model/spec/check_spec.h \
 	src/model/spec/check_tags.c \
+	src/model/spec/feature.h \
 	src/model/spec/label.c \
 	src/model/spec/spec.c \
 	src/model/spec/spec.h \

@@ -7,7 +7,7 @@
 #define REFUSAL_DELAY_MS 1000 /* limits the request rate of clients that retry without a backoff */
 #define NO_SERVICE       ""   /* a wait for this service can only time out */
 
-static const struct feature {
+static const struct unsupported_feature {
     const char *path; /* matches itself and the paths below it */
     uint16_t status;  /* not 500, which clients retry, or 404, which they take for an empty result */
     const char *message;
@@ -31,7 +31,7 @@ static const struct feature {
     {"/v1/snapshot", 501, "Snapshots are not supported"},
 };
 
-static const struct feature *find_feature(const char *path)
+static const struct unsupported_feature *find_feature(const char *path)
 {
     for (size_t i = 0; i < sizeof(features) / sizeof(features[0]); i++) {
         size_t len = strlen(features[i].path);
@@ -45,7 +45,7 @@ static const struct feature *find_feature(const char *path)
  * responds with the feature's error when it runs again after the wait has timed out. */
 static enum http_outcome refuse(struct http_call *call)
 {
-    const struct feature *f = find_feature(call->request->target.path);
+    const struct unsupported_feature *f = find_feature(call->request->target.path);
     call->wait.until_ms = call->server->time->now_ms + REFUSAL_DELAY_MS;
     if (http_prepare_wait(call, TOPIC_SERVICE, NO_SERVICE))
         return HTTP_WAIT;

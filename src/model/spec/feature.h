@@ -1,0 +1,22 @@
+/* Decides whether an argument, a peer message or a stored attribute may be used ("Mixed versions" in
+ * docs/compatibility.md). A node rejects those that it does not know, so each one waits until all nodes know it.
+ *
+ * Each release that adds any has the next feature level. A node announces its level in its node key, and the lowest
+ * level of all nodes is the common level, which HELLO reports to clients. Ask nodes_may_use (model/registry/store.h) in
+ * the server, and client_may_use (client/client.h) in a client.
+ *
+ * The common level falls when an older node joins, and a client learns that late. A server therefore accepts every
+ * argument that it knows, and asks before it passes one on to a peer or to the store. */
+#ifndef MODEL_SPEC_FEATURE_H
+#define MODEL_SPEC_FEATURE_H
+
+#define FEATURE_LEVEL_1_0 0 /* 1.0.0 announces no level. */
+#define FEATURE_LEVEL_1_1 1
+#define FEATURE_LEVEL_OWN FEATURE_LEVEL_1_1
+
+/* The value of each feature is the level that it needs. */
+enum feature {
+    FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT names the kind of a failure. */
+};
+
+#endif
