@@ -77,9 +77,4 @@ const char *failure_kind_name(enum failure_kind kind);
 /* The inverse of failure_kind_name. Returns false for any other name. */
 bool failure_kind_parse(const char *name, enum failure_kind *out);
 
-/* Returns "none", "passing", "warning" or "critical". */
-const char *check_status_name(enum check_status s);
-/* The inverse of check_status_name. Returns CHECK_NONE for NULL or an unknown name. */
-enum check_status check_status_parse(const char *name);
-
 #endif

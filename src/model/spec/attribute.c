@@ -204,7 +204,20 @@ bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec
     return false;
 }
 
-/* ── check IDs ── */
+/* ── Consul's fields ── */
+
+bool spec_has_consul_weights(const struct instance_spec *d)
+{
+    return spec_meta(d, META_WARNING_WEIGHT) != NULL;
+}
+
+uint16_t spec_warning_weight(const struct instance_spec *d, uint16_t fallback)
+{
+    const char *text = spec_meta(d, META_WARNING_WEIGHT);
+    if (text == NULL)
+        return fallback;
+    return (uint16_t)strtoul(text, NULL, 10);
+}
 
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k)
 {
@@ -213,6 +226,11 @@ const char *spec_check_meta(const struct instance_spec *d, const char *prefix, s
         return NULL;
     *decimal_put(stpcpy(key, prefix), (uint16_t)(k + 1)) = '\0';
     return spec_meta(d, key);
+}
+
+enum check_status spec_external_status(const struct instance_spec *d, size_t k)
+{
+    return check_status_parse(spec_check_meta(d, META_RESULT, k));
 }
 
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE])

@@ -771,3 +771,18 @@ const char *check_type_name(enum check_type type)
     must(type < N_TYPES);
     return type_rows[type].name;
 }
+
+const char *check_status_name(enum check_status s)
+{
+    static const char *const names[] = {"none", "passing", "warning", "critical"};
+    must((size_t)s < sizeof(names) / sizeof(names[0]));
+    return names[s];
+}
+
+enum check_status check_status_parse(const char *name)
+{
+    for (enum check_status s = CHECK_PASSING; name != NULL && s <= CHECK_CRITICAL; s++)
+        if (strcmp(name, check_status_name(s)) == 0)
+            return s;
+    return CHECK_NONE;
+}

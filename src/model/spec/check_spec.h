@@ -129,5 +129,9 @@ bool check_option_values(const char *key, struct check_option_values *out) MUST_
 
 /* Returns the name of a check type, such as "http" or "tcp". */
 const char *check_type_name(enum check_type type);
+/* Returns "none", "passing", "warning" or "critical". */
+const char *check_status_name(enum check_status s);
+/* The inverse of check_status_name. Returns CHECK_NONE for NULL or an unknown name. */
+enum check_status check_status_parse(const char *name);
 
 #endif

@@ -39,7 +39,7 @@
 #define META_NO_ADDRESS     "consul-no-address" /* the registration had neither an address nor a port */
 #define META_AGENT          "consul-agent"      /* the server whose default address the instance has and follows */
 #define META_TAG_OVERRIDE   "consul-tag-override"
-#define META_WARNING_WEIGHT "consul-warning-weight" /* also marks the instance's weight as one of Consul's Weights */
+#define META_WARNING_WEIGHT "consul-warning-weight"
 #define META_ZONE           "consul-zone"
 /* These keys end with the number of a check, from 1. */
 #define META_CHECK     "consul-check-" /* the CheckID, unless it is the default */
@@ -175,6 +175,12 @@ bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec
 const char *spec_meta(const struct instance_spec *d, const char *key);
 /* Like spec_meta, for a key that ends with the number of the check at index `k`. */
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k);
+/* Returns whether the weight was registered as one of Consul's Weights, which affect only SRV records. */
+bool spec_has_consul_weights(const struct instance_spec *d);
+/* Returns the registered weight for the warning state, which may be 0, or `fallback` if there is none. */
+uint16_t spec_warning_weight(const struct instance_spec *d, uint16_t fallback);
+/* Returns the status that the registration states for the check at index `k`, or CHECK_NONE unless it is external. */
+enum check_status spec_external_status(const struct instance_spec *d, size_t k);
 /* Returns the named port with this normalized name and protocol, which `d` owns, or NULL. */
 const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp);
 /* Like spec_port, for either protocol. TCP takes precedence. */

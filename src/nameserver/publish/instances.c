@@ -25,11 +25,8 @@ static uint64_t expiry_of(const struct instance *i)
 static uint16_t srv_weight_of(const struct instance *i)
 {
     uint16_t weight = i->spec->weight;
-    if (i->state == STATE_WARNING) {
-        const char *text = spec_meta(i->spec, META_WARNING_WEIGHT);
-        if (text != NULL)
-            weight = (uint16_t)strtoul(text, NULL, 10);
-    }
+    if (i->state == STATE_WARNING)
+        weight = spec_warning_weight(i->spec, weight);
     if (weight == 0) /* The rotation schedule needs positive weights. */
         weight = 1;
     if (i->has_override)

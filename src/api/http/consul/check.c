@@ -17,7 +17,7 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
     if (k < instance_n_checks(i))
         status = i->checks->states[k].status;
     else /* This node does not run the check. A catalog check has its status in the metadata. */
-        status = check_status_parse(spec_check_meta(i->spec, META_RESULT, k));
+        status = spec_external_status(i->spec, k);
     if (status == CHECK_NONE)
         return consul_instance_status(i);
     return status;

@@ -355,10 +355,7 @@ void consul_write_weights(struct json *j, const char *key, const struct instance
 {
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
-    const char *warning = spec_meta(i->spec, META_WARNING_WEIGHT);
-    uint16_t weight = 1;
-    if (warning != NULL)
-        weight = (uint16_t)strtoul(warning, NULL, 10);
+    uint16_t weight = spec_warning_weight(i->spec, 1);
     json_uint(j, "Warning", i->has_override ? instance_overridden_weight(i, weight) : weight);
     json_close(j, '}');
 }

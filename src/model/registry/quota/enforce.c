@@ -215,7 +215,7 @@ static bool is_health_update(const struct op *op)
     if (op->spec->n_checks < old->n_checks)
         return true;
     for (size_t k = 0; k < op->spec->n_checks; k++)
-        if (spec_check_meta(op->spec, META_RESULT, k) != NULL)
+        if (spec_external_status(op->spec, k) != CHECK_NONE)
             return true;
     return false;
 }

@@ -37,14 +37,15 @@ struct charged_name {
  * take the place of the output in CHECK_BYTES, so that a new result never needs more storage. */
 static uint64_t external_result_bytes(const struct instance_spec *spec, size_t k)
 {
-    const char *status = spec_check_meta(spec, META_RESULT, k);
-    if (check_status_parse(status) == CHECK_NONE)
+    enum check_status status = spec_external_status(spec, k);
+    if (status == CHECK_NONE)
         return 0;
+    size_t status_len = strlen(check_status_name(status));
     const char *output = spec_check_meta(spec, META_OUTPUT, k);
     if (output == NULL)
-        return strlen(status);
+        return status_len;
     size_t key_len = (size_t)snprintf(NULL, 0, META_OUTPUT "%zu", k + 1);
-    return strlen(status) + ITEM_BYTES + key_len + strnlen(output, CHECK_OUTPUT_MAX);
+    return status_len + ITEM_BYTES + key_len + strnlen(output, CHECK_OUTPUT_MAX);
 }
 
 uint64_t storage_of_instance(const struct instance_spec *spec)

@@ -70,7 +70,7 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
                                          uint64_t now_ms, struct check_state *out)
 {
     const struct check_spec *spec = &check_owner->more->checks[k];
-    enum check_status result = check_status_parse(spec_check_meta(check_owner, META_RESULT, k));
+    enum check_status result = spec_external_status(check_owner, k);
     if (result != CHECK_NONE) {
         *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
         return NULL;

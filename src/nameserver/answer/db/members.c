@@ -142,14 +142,13 @@ member_slot member_find(const struct member_list *list, uint64_t key)
 
 /* ── weights ── */
 
-/* Returns true if the member's weight is an override, or differs from 1 and was not registered in Consul's format,
- * which META_WARNING_WEIGHT marks. In Consul, weights affect only SRV records, so they do not ask for fewer
- * addresses. */
+/* Returns true if the member's weight is an override, or differs from 1 and was not registered in Consul's format. In
+ * Consul, weights affect only SRV records, so they do not ask for fewer addresses. */
 static bool asks_for_balancing(const struct member *m)
 {
     if (m->has_extra && m->extra->is_weight_overridden)
         return true;
-    return m->spec->weight != 1 && spec_meta(m->spec, META_WARNING_WEIGHT) == NULL;
+    return m->spec->weight != 1 && !spec_has_consul_weights(m->spec);
 }
 
 /* Returns true if all members have the same weight. For a given sum, the sum of the squares is smallest if all terms
