@@ -11,9 +11,9 @@
 #include "agent/local.h"
 #include "base/clock.h"
 #include "base/hash.h"
+#include "base/xalloc.h"
 
 #define PROBES_MAX   512 /* concurrent probes, within the usual limit of 1024 descriptors */
-#define RETRY_MS     1000
 #define EXPIRY_SLICE 256
 
 /* The instances under one key of a source. */
@@ -41,8 +41,7 @@ struct inventory {
     struct health *health;
     struct effects effects;
     struct manifest_crashes crashes;
-    uint64_t now_ms;    /* of the latest call that passed the time */
-    uint64_t repair_ms; /* when to derive and schedule all instances again because memory ran out, or UINT64_MAX */
+    uint64_t now_ms; /* of the latest call that passed the time */
     bool may_lack_containers;
     bool has_changed;
 };
@@ -73,12 +72,10 @@ static const struct instance_checks *checks_of(const struct inventory *v, const 
 /* Passes the effects of a registry call that has returned `rc` to the scheduler. */
 static void apply_effects(struct inventory *v, int rc)
 {
+    xcheck_code(rc);
     for (size_t i = 0; i < v->effects.n; i++)
-        if (health_effect(v->health, &v->effects.items[i], v->now_ms) != 0)
-            rc = ERR_NOMEM;
+        xcheck_code(health_effect(v->health, &v->effects.items[i], v->now_ms));
     effects_clear(&v->effects);
-    if (rc == ERR_NOMEM)
-        v->repair_ms = v->now_ms + RETRY_MS;
 }
 
 static void unschedule(struct inventory *v, const struct local_instance *i)
@@ -100,31 +97,24 @@ static void schedule(struct inventory *v, const struct local_instance *i)
 
 static void derive_all(struct inventory *v)
 {
-    v->repair_ms = UINT64_MAX;
     MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
         struct err e;
-        int rc = local_derive(i, &v->host, &e);
-        if (rc == ERR_NOMEM)
-            v->repair_ms = v->now_ms + RETRY_MS;
-        else if (rc != 0)
+        if (local_derive(i, &v->host, &e) != 0)
             v->options.on_rejected(&i->stated, e.text);
         schedule(v, i);
     }
-    apply_effects(v, health_resync(v->health, v->registry));
     v->has_changed = true;
 }
 
 bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out)
 {
     v->now_ms = now_ms;
-    if (v->repair_ms <= now_ms)
-        derive_all(v);
     if (registry_next_ms(v->registry) <= now_ms)
         apply_effects(v, registry_step(v->registry, &(struct event){.type = EVENT_TIME}, now_ms, &v->effects));
     if (health_due(v->health, now_ms, &out->job, 1) == 0)
         return false;
     const struct local_instance *i = instance_of_probe(v, out->job.id);
-    if (i == NULL || checks_of(v, i) == NULL) { /* The registry lags behind, because memory ran out. */
+    if (i == NULL || checks_of(v, i) == NULL) { /* The registry has rejected the current checks. */
         inventory_done(v, out->job.probe, CHECK_NONE, "", now_ms);
         return false;
     }
@@ -168,8 +158,7 @@ void inventory_done(struct inventory *v, uint64_t probe, enum check_status statu
 
 uint64_t inventory_next_ms(const struct inventory *v)
 {
-    uint64_t next_ms = clock_earlier(health_next_ms(v->health), registry_next_ms(v->registry));
-    return clock_earlier(next_ms, v->repair_ms);
+    return clock_earlier(health_next_ms(v->health), registry_next_ms(v->registry));
 }
 
 struct health *inventory_scheduler(const struct inventory *v)
@@ -179,17 +168,13 @@ struct health *inventory_scheduler(const struct inventory *v)
 
 /* ── sources ── */
 
-int inventory_add_source(struct inventory *inventory, struct source **out)
+struct source *inventory_add_source(struct inventory *inventory)
 {
-    struct source *s = calloc(1, sizeof(*s));
-    if (s == NULL || map_init(&s->groups) != 0) {
-        free(s);
-        return ERR_NOMEM;
-    }
+    struct source *s = xcalloc(1, sizeof(*s));
+    xmap_init(&s->groups);
     s->inventory = inventory;
     list_push(&inventory->sources, &s->link);
-    *out = s;
-    return 0;
+    return s;
 }
 
 const char *source_host_address(const struct source *s)
@@ -205,15 +190,13 @@ static struct source_group *find_group(const struct source *s, const char *key)
     return NULL;
 }
 
-/* Returns the group of `key`, which is created if necessary, or NULL if memory ran out. */
+/* Returns the group of `key`, which is created if necessary. */
 static struct source_group *get_group(struct source *s, const char *key)
 {
     struct source_group *g = find_group(s, key);
     if (g != NULL)
         return g;
-    g = calloc(1, sizeof(*g) + strlen(key) + 1);
-    if (g == NULL)
-        return NULL;
+    g = xcalloc(1, sizeof(*g) + strlen(key) + 1);
     g->source = s;
     list_init(&g->instances);
     strcpy(g->key, key);
@@ -296,8 +279,6 @@ int source_put(struct source *s, const char *key, const struct source_instance *
 {
     struct list batch, replaced;
     struct source_group *g = get_group(s, key);
-    if (g == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     g->is_stale = false;
     list_init(&batch);
     int rc = 0;
@@ -372,55 +353,45 @@ bool inventory_has_changed(const struct inventory *v)
     return v->has_changed;
 }
 
-static int set_report(struct manifest_report *report, enum check_status status, const char *output)
+static void set_report(struct manifest_report *report, enum check_status status, const char *output)
 {
     report->status = status;
-    return check_output_copy(output, &report->output);
+    xcheck_code(check_output_copy(output, &report->output));
 }
 
-static int fill_reports(const struct inventory *v, const struct local_instance *i, struct manifest_item *item)
+static void fill_reports(const struct inventory *v, const struct local_instance *i, struct manifest_item *item)
 {
     const struct instance_checks *checks = checks_of(v, i);
-    int rc = 0;
     item->awaits_result = i->stated.has_health && i->stated.health == CHECK_NONE;
-    for (size_t k = 0; checks != NULL && k < checks->n && rc == 0; k++) {
+    for (size_t k = 0; checks != NULL && k < checks->n; k++) {
         enum check_status status = reported_status(&checks->states[k]);
         item->awaits_result |= status == CHECK_NONE;
-        rc = set_report(&item->reports[local_stated_index(i, k)], status, checks->states[k].output);
+        set_report(&item->reports[local_stated_index(i, k)], status, checks->states[k].output);
     }
-    if (rc == 0 && i->stated.has_health)
-        rc = set_report(&item->reports[i->stated.spec->n_checks], i->stated.health, i->stated.output);
-    return rc;
+    if (i->stated.has_health)
+        set_report(&item->reports[i->stated.spec->n_checks], i->stated.health, i->stated.output);
 }
 
-static int add_item(const struct inventory *v, const struct local_instance *i, struct manifest *m)
+static void add_item(const struct inventory *v, const struct local_instance *i, struct manifest *m)
 {
-    struct manifest_item *item = &m->items[m->n];
-    item->reports = calloc(i->registered->n_checks + 1U, sizeof(*item->reports));
-    if (item->reports == NULL)
-        return ERR_NOMEM;
-    m->n++;
+    struct manifest_item *item = &m->items[m->n++];
+    item->reports = xcalloc(i->registered->n_checks, sizeof(*item->reports));
     strcpy(item->service, i->stated.service);
     item->spec = spec_ref(i->registered);
     item->is_draining = i->stated.is_draining;
-    return fill_reports(v, i, item);
+    fill_reports(v, i, item);
 }
 
 struct manifest *inventory_manifest(struct inventory *v)
 {
-    struct manifest *m = calloc(1, sizeof(*m) + v->instances.len * sizeof(m->items[0]));
-    if (m == NULL)
-        return NULL;
+    struct manifest *m = xcalloc(1, sizeof(*m) + v->instances.len * sizeof(m->items[0]));
     strcpy(m->suffix, v->host.suffix);
     m->is_complete = inventory_is_complete(v);
     m->may_lack_containers = v->may_lack_containers;
     m->crashes = v->crashes;
-    MAP_FOR_EACH (struct local_instance, i, &v->instances, node) {
-        if (i->registered != NULL && add_item(v, i, m) != 0) {
-            manifest_free(m);
-            return NULL;
-        }
-    }
+    MAP_FOR_EACH (struct local_instance, i, &v->instances, node)
+        if (i->registered != NULL)
+            add_item(v, i, m);
     v->has_changed = false;
     return m;
 }
@@ -439,31 +410,22 @@ void inventory_set_address(struct inventory *v, const char *address)
     derive_all(v);
 }
 
-int inventory_new(const struct inventory_options *o, uint64_t now_ms, struct inventory **out)
+struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_ms)
 {
     static const struct registry_options limits = {.allow_permanent = true,
                                                    .max_services = UINT32_MAX,
                                                    .max_instances = 1,
                                                    .expiry_slice = EXPIRY_SLICE,
                                                    .is_partial = true};
-    struct inventory *v = calloc(1, sizeof(*v));
-    if (v == NULL)
-        return ERR_NOMEM;
-    *v = (struct inventory){.options = *o, .now_ms = now_ms, .repair_ms = UINT64_MAX};
+    struct inventory *v = xmalloc(sizeof(*v));
+    *v = (struct inventory){.options = *o, .now_ms = now_ms};
     snprintf(v->host.name, sizeof(v->host.name), "%s", o->host_name);
     list_init(&v->sources);
     effects_init(&v->effects);
-    int rc = map_init(&v->instances);
-    if (rc == 0)
-        rc = registry_new(&limits, &(struct service_policy){.ttl_s = 1}, 0, o->seed, now_ms, &v->registry);
-    if (rc == 0)
-        rc = health_new(PROBES_MAX, o->seed, now_ms, &v->health);
-    if (rc != 0) {
-        inventory_free(v);
-        return rc;
-    }
-    *out = v;
-    return 0;
+    xmap_init(&v->instances);
+    xcheck_code(registry_new(&limits, &(struct service_policy){.ttl_s = 1}, 0, o->seed, now_ms, &v->registry));
+    xcheck_code(health_new(PROBES_MAX, o->seed, now_ms, &v->health));
+    return v;
 }
 
 void inventory_free(struct inventory *v)

@@ -24,8 +24,7 @@ struct inventory_options {
     void (*on_rejected)(const struct source_instance *instance, const char *reason);
 };
 
-/* Returns 0 or ERR_NOMEM. */
-int inventory_new(const struct inventory_options *o, uint64_t now_ms, struct inventory **out) MUST_CHECK;
+struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_ms);
 void inventory_free(struct inventory *v); /* also frees its sources; accepts NULL */
 /* Sets the host's address, which must be valid for an instance. Until then nothing is checked or listed. */
 void inventory_set_address(struct inventory *v, const char *address);
@@ -34,7 +33,7 @@ void inventory_set_address(struct inventory *v, const char *address);
 bool inventory_is_complete(const struct inventory *v);
 /* Returns whether the manifest may differ from the last one that was built. */
 bool inventory_has_changed(const struct inventory *v);
-/* Builds a manifest, which the caller frees. Returns NULL if memory ran out. */
+/* Builds a manifest, which the caller frees. */
 struct manifest *inventory_manifest(struct inventory *v);
 
 struct inventory_probe {

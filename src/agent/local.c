@@ -10,6 +10,7 @@
 #include "base/arena.h"
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "model/registry/check.h"
 #include "control/servicefile/file.h"
 
@@ -17,11 +18,6 @@
 #define ORIGIN_MAX  120 /* With the host's name and SOURCE_STOPPING, it fits into SOURCE_MAX. */
 
 /* ── copying ── */
-
-static int fail_nomem(struct err *e)
-{
-    return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-}
 
 /* Returns whether a check can connect only to the address of the instance. */
 static bool is_confined(const struct source_instance *in, const struct check_spec *check)
@@ -51,16 +47,14 @@ static int validate(const struct source_instance *in, struct err *e)
     return service_name_check(in->service, e);
 }
 
-/* Returns a copy of an argv array in one block, or NULL. */
+/* Returns a copy of an argv array in one block. */
 static char **copy_argv(char *const *argv)
 {
     size_t n = 0;
     size_t size = 0;
     for (; argv[n] != NULL; n++)
         size += strlen(argv[n]) + 1;
-    char **copy = calloc(1, (n + 1) * sizeof(*copy) + size);
-    if (copy == NULL)
-        return NULL;
+    char **copy = xcalloc(1, (n + 1) * sizeof(*copy) + size);
     char *text = (char *)&copy[n + 1];
     for (size_t i = 0; i < n; i++) {
         copy[i] = strcpy(text, argv[i]);
@@ -69,20 +63,14 @@ static char **copy_argv(char *const *argv)
     return copy;
 }
 
-static int copy_commands(struct local_instance *i, const struct source_instance *in)
+static void copy_commands(struct local_instance *i, const struct source_instance *in)
 {
-    i->commands = calloc(in->spec->n_checks + 1U, sizeof(*i->commands));
-    if (i->commands == NULL)
-        return ERR_NOMEM;
+    i->commands = xcalloc(in->spec->n_checks, sizeof(*i->commands));
     for (size_t k = 0; in->file != NULL && k < in->spec->n_checks; k++) {
         const struct service_command *command = service_file_command(in->file, &in->spec->more->checks[k]);
-        if (command == NULL)
-            continue;
-        i->commands[k] = copy_argv(command->argv);
-        if (i->commands[k] == NULL)
-            return ERR_NOMEM;
+        if (command != NULL)
+            i->commands[k] = copy_argv(command->argv);
     }
-    return 0;
 }
 
 static size_t text_size(const char *text)
@@ -106,9 +94,7 @@ int local_new(const struct source_instance *in, struct local_instance **out, str
     if (rc != 0)
         return rc;
     size_t size = text_size(in->service) + text_size(in->origin) + text_size(in->output) + text_size(in->check_address);
-    struct local_instance *i = calloc(1, sizeof(*i) + size);
-    if (i == NULL)
-        return fail_nomem(e);
+    struct local_instance *i = xcalloc(1, sizeof(*i) + size);
     list_init(&i->link);
     i->stated = *in;
     i->stated.file = NULL;
@@ -118,17 +104,14 @@ int local_new(const struct source_instance *in, struct local_instance **out, str
     i->stated.origin = copy_text(&storage, in->origin);
     i->stated.output = copy_text(&storage, in->output);
     i->stated.check_address = copy_text(&storage, in->check_address);
-    if (copy_commands(i, in) != 0) {
-        local_free(i);
-        return fail_nomem(e);
-    }
+    copy_commands(i, in);
     *out = i;
     return 0;
 }
 
 void local_free(struct local_instance *i)
 {
-    for (size_t k = 0; i->commands != NULL && k < i->stated.spec->n_checks; k++)
+    for (size_t k = 0; k < i->stated.spec->n_checks; k++)
         free(i->commands[k]);
     free(i->commands);
     spec_unref(i->stated.spec);
@@ -187,8 +170,7 @@ static void write_check_name(struct buf *out, const struct check_spec *check, ch
     buf_append(out, rest, MIN(strspn(rest, CHECK_DELEGATED_CHARS), (size_t)CHECK_LABEL_MAX));
 }
 
-/* Returns the delegated check that stands for `check`, in the arena, or NULL if memory ran out. Its name ends with
- * `position`, unless that is 0. */
+/* Returns the delegated check that stands for `check`, in the arena. Its name ends with `position`, unless that is 0. */
 static const char *delegate(struct arena *arena, const struct check_spec *check, char *const *argv, size_t position)
 {
     char tag[CHECK_SPEC_TEXT_MAX];
@@ -201,9 +183,7 @@ static const char *delegate(struct arena *arena, const struct check_spec *check,
         buf_printf(&text, " tag=%s", check_tag(check, tag));
     if (check->initial != CHECK_NONE)
         buf_printf(&text, " initial=%s", check_status_name(check->initial));
-    const char *copy = NULL;
-    if (!text.failed)
-        copy = arena_copy(arena, (const char *)text.data, text.len);
+    const char *copy = xcheck(arena_copy(arena, xbuf_cstr(&text), text.len));
     buf_fini(&text);
     return copy;
 }
@@ -275,19 +255,15 @@ static int derive_registered(const struct local_instance *i, const struct agent_
 {
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
-                           .checks = arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks)),
-                           .meta = arena_alloc(arena, (d->n_meta + 1U) * sizeof(*p.meta))};
-    if (p.checks == NULL || p.meta == NULL)
-        return fail_nomem(e);
+                           .checks = xcheck(arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks))),
+                           .meta = xcheck(arena_alloc(arena, d->n_meta * sizeof(*p.meta)))};
     for (size_t k = 0; k < d->n_checks; k++) {
         const char *text = d->more->checks[k].text;
         if (local_runs_check(i, k)) {
             text = delegate(arena, &d->more->checks[k], i->commands[k], 0);
-            if (text != NULL && has_check(&p, text)) /* The checks differ only in what their names leave out. */
+            if (has_check(&p, text)) /* The checks differ only in what their names leave out. */
                 text = delegate(arena, &d->more->checks[k], i->commands[k], k + 1);
         }
-        if (text == NULL)
-            return fail_nomem(e);
         p.checks[p.n_checks++] = text;
     }
     if (i->stated.has_health)
@@ -295,7 +271,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
     write_id(d->id, host->suffix, p.id);
     write_source(&i->stated, host->name, p.source);
     select_meta(&p, d);
-    return spec_edit(d, edit_registered, &p, out, e);
+    return xcheck_code(spec_edit(d, edit_registered, &p, out, e));
 }
 
 static void edit_probed(struct spec_input *in, const void *parts)
@@ -310,16 +286,14 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
     const struct instance_spec *d = i->stated.spec;
     struct spec_parts p = {.host = host,
                            .address = i->stated.check_address,
-                           .checks = arena_alloc(arena, (d->n_checks + 1U) * sizeof(*p.checks))};
-    if (p.checks == NULL)
-        return fail_nomem(e);
+                           .checks = xcheck(arena_alloc(arena, d->n_checks * sizeof(*p.checks)))};
     for (size_t k = 0; k < d->n_checks; k++)
         if (local_runs_check(i, k))
             p.checks[p.n_checks++] = d->more->checks[k].text;
     if (p.n_checks == 0)
         return 0;
     snprintf(p.id, sizeof(p.id), "%016" PRIx64, manifest_key(i->stated.service, d->id));
-    return spec_edit(d, edit_probed, &p, out, e);
+    return xcheck_code(spec_edit(d, edit_probed, &p, out, e));
 }
 
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e)

@@ -25,7 +25,7 @@ struct local_instance {
     char strings[];                   /* those of `stated` */
 };
 
-/* Validates and copies an instance. Returns 0, ERR_BADARG or ERR_NOMEM. */
+/* Validates and copies an instance. Returns 0 or ERR_BADARG. */
 int local_new(const struct source_instance *in, struct local_instance **out, struct err *e) MUST_CHECK;
 void local_free(struct local_instance *i);
 /* Replaces i->registered and i->probed. While the host's address is unknown, only finds the errors that do not depend

@@ -1,7 +1,7 @@
 /* The interface through which a source, such as the directory of service files or a container engine, hands its
  * instances to the agent's inventory.
  *
- *     inventory_add_source(inventory, &s);     // before the event loop starts
+ *     s = inventory_add_source(inventory);     // before the event loop starts
  *     source_put(s, key, instances, n, &e);    // whenever a file or container appears or changes
  *     source_remove(s, key);
  *
@@ -47,11 +47,11 @@ struct source_instance {
     const struct service_file *file;
 };
 
-/* Adds a source, which the inventory owns. Returns 0 or ERR_NOMEM. */
-int inventory_add_source(struct inventory *inventory, struct source **out) MUST_CHECK;
+/* Adds a source, which the inventory owns. */
+struct source *inventory_add_source(struct inventory *inventory);
 
 /* Replaces the instances under `key`, such as a file name or a container ID, and copies what it needs. Repeating a call
- * changes nothing. Returns 0, ERR_NOMEM, or ERR_BADARG for a forbidden check or an ID that another key has. After an
+ * changes nothing. Returns 0, or ERR_BADARG for a forbidden check or an ID that another key has. After an
  * error, which the caller reports, the key keeps its instances. */
 int source_put(struct source *s, const char *key, const struct source_instance *instances, size_t n,
                struct err *e) MUST_CHECK;

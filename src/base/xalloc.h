@@ -19,6 +19,8 @@ _Noreturn void exit_out_of_memory(void);
 /* Returns `p`, the result of another allocator such as arena_alloc, array_reserve or json_object. Exits if it is
  * NULL. */
 void *xcheck(void *p) MUST_CHECK;
+/* Returns `rc`, the result of a function that the server uses too. Exits if it is ERR_NOMEM. */
+int xcheck_code(int rc);
 
 /* These behave like their namesakes, but never return NULL, not even for a size of 0. */
 void *xmalloc(size_t size) MUST_CHECK;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "client/cmdline/screen.h"
 
 #define NUMBER_TEXT_SIZE 24
@@ -42,7 +43,7 @@ static int parse_override(const struct reply *map, struct override *out, struct 
 }
 
 /* Converts the reply to OVERRIDE into a sorted array, which the caller frees. Returns 0, ERR_NOAUTH or ERR_UNAVAILABLE
- * for an error reply, ERR_FORMAT or ERR_NOMEM. */
+ * for an error reply, or ERR_FORMAT. */
 static int parse_list(struct reply *list, struct override_list *out, struct err *e)
 {
     if (reply_is_error(list, "NOAUTH"))
@@ -52,9 +53,7 @@ static int parse_list(struct reply *list, struct override_list *out, struct err 
     if (list->type != REPLY_LIST)
         return err_set(e, ERR_FORMAT, "invalid reply to OVERRIDE: expected a list");
     reply_trim_padding(list);
-    struct override *items = calloc(list->n + 1, sizeof(*items));
-    if (items == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    struct override *items = xcalloc(list->n, sizeof(*items));
     for (size_t i = 0; i < list->n; i++) {
         int rc = parse_override(&list->items[i], &items[i], e);
         if (rc != 0) {
@@ -158,9 +157,7 @@ static void write_value(struct buf *out, const char *value)
     struct buf quoted;
     buf_init(&quoted, 0);
     buf_json_string(&quoted, value, strlen(value));
-    screen_text(out, buf_cstr(&quoted));
-    if (quoted.failed)
-        out->failed = true;
+    screen_text(out, xbuf_cstr(&quoted));
     buf_fini(&quoted);
 }
 

@@ -12,7 +12,7 @@ struct override_list {
 };
 
 /* Reads all overrides that the client may see, sorted by override_compare. Returns 0, an error of client_call,
- * ERR_NOAUTH or ERR_UNAVAILABLE if the server rejects the request, ERR_FORMAT or ERR_NOMEM. `out` is empty on error. */
+ * ERR_NOAUTH or ERR_UNAVAILABLE if the server rejects the request, or ERR_FORMAT. `out` is empty on error. */
 int overrides_fetch(struct client *c, struct override_list *out, struct err *e) MUST_CHECK;
 /* Orders two struct override by target, for qsort and bsearch. */
 int override_compare(const void *a, const void *b);

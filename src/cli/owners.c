@@ -8,22 +8,21 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define OPEN_TIMEOUT_MS 500 /* for connecting and HELLO; the LIST that follows may take longer */
 
 /* ── fields ── */
 
 /* Sets the instance's field "owner" to `node` if it is null, which is how a server lists the instances that it owns
- * itself. Leaves it null if memory runs out. */
+ * itself. */
 static void name_owner(struct reply *instance, const char *node)
 {
     const struct reply *field = reply_field(instance, "owner");
     if (field == NULL || field->type != REPLY_NULL)
         return;
-    char *copy = strdup(node);
-    if (copy != NULL)
-        instance->items[field - instance->items] =
-            (struct reply){.type = REPLY_TEXT, .text = copy, .len = strlen(copy)};
+    instance->items[field - instance->items] =
+        (struct reply){.type = REPLY_TEXT, .text = xstrdup(node), .len = strlen(node)};
 }
 
 /* Returns the node that owns an instance, or "" if that is the node that listed it. */
@@ -96,9 +95,7 @@ static void query_node(const struct cli *cli, const char *service, const char *a
  * named as the owner of its instances; every other live node that owns any is queried. */
 static void query_nodes(const struct cli *cli, const char *service, const struct reply *nodes, struct reply *list)
 {
-    struct reply **sorted = calloc(list->n + 1, sizeof(*sorted));
-    if (sorted == NULL)
-        return;
+    struct reply **sorted = xcalloc(list->n, sizeof(*sorted));
     for (size_t i = 0; i < list->n; i++)
         sorted[i] = &list->items[i];
     qsort(sorted, list->n, sizeof(*sorted), compare_ids);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/xalloc.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 
@@ -29,17 +30,10 @@ void rankings_fini(struct rankings *r)
     }
 }
 
-static int append_row(struct rankings_list *list, const char *key, int64_t count)
+static void append_row(struct rankings_list *list, const char *key, int64_t count)
 {
-    struct rankings_row *rows = array_reserve(list->rows, sizeof(*rows), list->n, &list->cap, 128);
-    if (rows == NULL)
-        return ERR_NOMEM;
-    list->rows = rows;
-    char *copy = strdup(key);
-    if (copy == NULL)
-        return ERR_NOMEM;
-    rows[list->n++] = (struct rankings_row){.key = copy, .count = count};
-    return 0;
+    list->rows = xcheck(array_reserve(list->rows, sizeof(*list->rows), list->n, &list->cap, 128));
+    list->rows[list->n++] = (struct rankings_row){.key = xstrdup(key), .count = count};
 }
 
 void rankings_add(struct rankings *r, const struct reply *reply)
@@ -50,8 +44,7 @@ void rankings_add(struct rankings *r, const struct reply *reply)
         const struct reply *rows = reply_field_list(reply, kinds[kind].field);
         for (size_t i = 0; i < rows->n; i++) {
             const char *key = reply_field_text(&rows->items[i], kinds[kind].key, "");
-            if (append_row(&r->lists[kind], key, reply_field_number(&rows->items[i], "count", 0)) != 0)
-                r->failed = true;
+            append_row(&r->lists[kind], key, reply_field_number(&rows->items[i], "count", 0));
         }
     }
 }
@@ -112,7 +105,6 @@ void rankings_write_text(const struct rankings *r, struct buf *out)
             buf_putc(out, '\n');
         }
     }
-    out->failed |= r->failed;
 }
 
 void rankings_write_json(const struct rankings *r, struct buf *out)
@@ -132,5 +124,4 @@ void rankings_write_json(const struct rankings *r, struct buf *out)
         json_close(&j, ']');
     }
     json_line_end(&j);
-    out->failed |= r->failed;
 }

@@ -20,20 +20,17 @@ struct rankings_list {
 struct rankings {
     int64_t total, dropped;
     struct rankings_list lists[RANKINGS_KINDS];
-    bool failed; /* out of memory, so the output fails too */
 };
 
 void rankings_fini(struct rankings *r);
-/* Adds a reply's totals and copies its rows, without merging them. Ignores REPLY_NULL. Sets r->failed if memory runs
- * out. */
+/* Adds a reply's totals and copies its rows, without merging them. Ignores REPLY_NULL. */
 void rankings_add(struct rankings *r, const struct reply *reply);
 /* Merges the rows with the same key, sorts them by count, and keeps the first `n_rows`. Call it before writing. */
 void rankings_finish(struct rankings *r, size_t n_rows);
-/* Appends the number of queries and a table for each ranking. Call rankings_finish first. Marks `out` as failed if the
- * rankings ran out of memory. */
+/* Appends the number of queries and a table for each ranking. Call rankings_finish first. */
 void rankings_write_text(const struct rankings *r, struct buf *out);
 /* Appends the totals and the rankings as one line of JSON, with the field names of the reply. Call rankings_finish
- * first. Marks `out` as failed if the rankings ran out of memory. */
+ * first. */
 void rankings_write_json(const struct rankings *r, struct buf *out);
 
 #endif

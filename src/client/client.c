@@ -23,6 +23,7 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "platform/net/tls.h"
 #include "api/resp/version.h"
 
@@ -563,28 +564,24 @@ int client_send(struct client *c, const struct buf *requests, struct err *e)
 {
     struct err cause = {.code = 0};
     c->wait = new_time_limit(c->options);
+    xbuf_check(requests);
     int rc;
-    if (requests->failed)
-        rc = err_set(&cause, ERR_NOMEM, "out of memory");
-    else if (c->fd < 0)
+    if (c->fd < 0)
         rc = err_set(&cause, ERR_IO, "connection lost");
     else
         rc = send_all(c, requests, &cause);
     return finish_io(c, rc, &cause, e);
 }
 
-/* Appends to a refusal why no token was sent. Without memory, the reply stays as it is. */
+/* Appends to a refusal why no token was sent. */
 static void add_token_note(const struct client *c, struct reply *r)
 {
     const char *note = c->options->token_note;
     bool is_refusal = reply_is_error(r, "NOAUTH") || reply_is_error(r, "NOPERM");
     if (note == NULL || !is_refusal)
         return;
-    char *text = realloc(r->text, r->len + strlen(note) + sizeof(" ()"));
-    if (text == NULL)
-        return;
-    r->text = text;
-    r->len += (size_t)sprintf(text + r->len, " (%s)", note);
+    r->text = xrealloc(r->text, r->len + strlen(note) + sizeof(" ()"));
+    r->len += (size_t)sprintf(r->text + r->len, " (%s)", note);
 }
 
 int client_receive(struct client *c, struct reply *out, struct err *e)

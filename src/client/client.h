@@ -71,7 +71,7 @@ size_t client_server_count(const struct client *c);
  * Host names are not resolved. */
 bool client_servers_are_among(const char *servers, const char *listed);
 /* Sends one request and reads its reply, which may be an error reply; the caller frees it. On failure, closes the
- * connection, selects the next server, and returns ERR_IO, ERR_NOMEM or an error from reply_read. */
+ * connection, selects the next server, and returns ERR_IO or an error from reply_read. */
 int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e) MUST_CHECK;
 /* Pipelining: encode requests with client_encode, send them with client_send, then call client_receive once for each,
  * with a fresh timeout per reply. Send at most CLIENT_PIPELINE at a time, which the server reads without having to

@@ -1,7 +1,8 @@
 /* A recursive descent parser for RESP.
  *
  * The peer is untrusted, so every length is checked against a limit. A list grows as its elements arrive instead of
- * being allocated at the announced size. */
+ * being allocated at the announced size. A bulk string or a list can still be large, so running out of memory for one
+ * is an error and does not end the program. */
 #include "client/reply.h"
 
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define LINE_MAX_BYTES  65536 /* length limit for a simple string or an error */
 #define FIRST_ITEMS_MAX 64    /* items of a list that are allocated before any has arrived */
@@ -72,9 +74,7 @@ static int read_simple(struct reply_source *s, struct reply *out, enum reply_typ
     int rc = read_line(s, line, sizeof(line), &out->len, e);
     if (rc != 0)
         return rc;
-    out->text = malloc(out->len + 1);
-    if (out->text == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    out->text = xmalloc(out->len + 1);
     memcpy(out->text, line, out->len + 1);
     out->type = type;
     return 0;

@@ -10,6 +10,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/nearest.h"
+#include "base/xalloc.h"
 
 #define PREFIX         "rollcall."
 #define COMPOSE_PREFIX "com.docker.compose."
@@ -74,10 +75,7 @@ static int read_tags(struct labels *l, const char *key, const char *value, struc
             len--;
         if (l->n_tags == LABELS_LIST_MAX)
             return reject_excess(key, e);
-        const char *tag = arena_copy(&l->strings, at, len);
-        if (tag == NULL)
-            return err_set(e, ERR_NOMEM, "out of memory");
-        l->tags[l->n_tags++] = tag;
+        l->tags[l->n_tags++] = xcheck(arena_copy(&l->strings, at, len));
         at += len;
     }
     return 0;
@@ -310,16 +308,14 @@ bool labels_are_relevant(json_t *labels, bool uses_compose)
 
 json_t *labels_of_image(const json_t *image)
 {
-    json_t *relevant = json_object();
+    json_t *relevant = xcheck(json_object());
     const char *key;
     json_t *value;
     json_object_foreach (object_child(image, "Config", "Labels"), key, value) {
         if (!ascii_has_prefix(key, PREFIX) && !ascii_has_prefix(key, COMPOSE_PREFIX))
             continue;
-        if (json_object_set(relevant, key, value) != 0) {
-            json_decref(relevant);
-            return NULL;
-        }
+        if (json_object_set(relevant, key, value) != 0)
+            exit_out_of_memory();
     }
     return relevant;
 }

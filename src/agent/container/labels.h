@@ -41,12 +41,12 @@ struct labels {
 /* Returns whether a container with these labels could be registered or reported, wherever they come from. */
 bool labels_are_relevant(json_t *labels, bool uses_compose);
 /* Reads the labels of `container`, a response of GET /containers/ID/json. Ignores those that have the same value in
- * `inherited`, which may be NULL. Appends warnings to `warnings`, one per line. Returns 0, ERR_BADARG or ERR_NOMEM.
+ * `inherited`, which may be NULL. Appends warnings to `warnings`, one per line. Returns 0 or ERR_BADARG.
  * Call labels_fini in any case. */
 int labels_read(const json_t *container, const json_t *inherited, bool uses_compose, struct labels *out,
                 struct buf *warnings, struct err *e) MUST_CHECK;
 void labels_fini(struct labels *l);
-/* Returns a new object with the relevant labels of a response of GET /images/ID/json, or NULL if out of memory. */
+/* Returns a new object with the relevant labels of a response of GET /images/ID/json. */
 json_t *labels_of_image(const json_t *image);
 
 /* Reads "80", "80/tcp" or "53/udp". Returns false if `text` is anything else. */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "agent/container/objects.h"
+#include "base/xalloc.h"
 
 #define SHORT_ID_LEN 12 /* as in `docker ps` */
 
@@ -31,16 +32,15 @@ static const char *find_violation(const struct check_spec *check)
     return NULL;
 }
 
-/* Returns a copy of a check that has no host, with the port `port`, or NULL if out of memory. */
+/* Returns a copy of a check that has no host, with the port `port`. */
 static const char *replace_port(const struct check_spec *check, uint16_t port, struct arena *strings)
 {
     const char *authority = strstr(check->text, "://") + strlen("://");
     const char *old_port = authority + check_userinfo_len(authority);
     const char *rest = old_port + strspn(old_port, ":0123456789");
     size_t size = strlen(check->text) + sizeof(":65535");
-    char *text = arena_alloc(strings, size);
-    if (text != NULL)
-        snprintf(text, size, "%.*s:%u%s", (int)(old_port - check->text), check->text, port, rest);
+    char *text = xcheck(arena_alloc(strings, size));
+    snprintf(text, size, "%.*s:%u%s", (int)(old_port - check->text), check->text, port, rest);
     return text;
 }
 
@@ -63,8 +63,6 @@ static int confine_check(const struct translation_input *in, struct labels *l, c
                        "rollcall.port.NAME, and otherwise publish it",
                        inner.number);
     *out = replace_port(check, port, &l->strings);
-    if (*out == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
     return 0;
 }
 
@@ -74,7 +72,7 @@ static int confine_checks(const struct translation_input *in, struct labels *l, 
     for (size_t i = 0; i < l->n_checks; i++) {
         struct check_spec *check = NULL;
         struct err cause;
-        int rc = check_spec_new(l->checks[i].spec, &check, &cause);
+        int rc = xcheck_code(check_spec_new(l->checks[i].spec, &check, &cause));
         if (rc != 0)
             return err_set(e, rc, "invalid label %.64s: %s", l->checks[i].key, cause.text);
         rc = confine_check(in, l, ep, check, &out[i], &cause);
@@ -116,7 +114,7 @@ static int build_spec(const json_t *container, const struct labels *l, const str
         .checks = checks,
         .n_checks = l->n_checks,
     };
-    return spec_new(&input, &spec_default_limits, out, e);
+    return xcheck_code(spec_new(&input, &spec_default_limits, out, e));
 }
 
 static int translate_labels(const struct translation_input *in, struct labels *l, struct translation *out,

@@ -26,7 +26,7 @@ struct translation {
     bool is_proxied; /* A proxy accepts connections there even while the container does not. */
 };
 
-/* Appends warnings to `warnings`, one per line. Returns 0, ERR_BADARG, ERR_LIMIT or ERR_NOMEM; after an error,
+/* Appends warnings to `warnings`, one per line. Returns 0, ERR_BADARG or ERR_LIMIT; after an error,
  * out->spec is NULL. */
 int container_translate(const struct translation_input *in, struct translation *out, struct buf *warnings,
                         struct err *e) MUST_CHECK;

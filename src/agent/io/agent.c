@@ -18,6 +18,7 @@
 #include "agent/io/uplink.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "model/registry/check.h"
 #include "platform/sys/random.h"
 #include "platform/sys/sd_notify.h"
@@ -101,11 +102,8 @@ static void before_wait(struct ev_loop *loop, ev_prepare *watcher, int revents)
     bool has_news = a->has_new_facts || inventory_has_changed(a->inventory);
     if (!a->has_facts || !has_news)
         return;
-    struct manifest *m = inventory_manifest(a->inventory);
-    if (m == NULL)
-        return; /* The next iteration tries again. */
     a->has_new_facts = false;
-    uplink_submit(a->uplink, m, directory_is_shared(a->directory));
+    uplink_submit(a->uplink, inventory_manifest(a->inventory), directory_is_shared(a->directory));
 }
 
 static void on_signal(struct ev_loop *loop, ev_signal *watcher, int revents)
@@ -133,8 +131,7 @@ static int start_sources(struct agent *a, struct err *e)
     if (a->options.has_named_services && access(a->options.services, F_OK) != 0 && errno == ENOENT)
         log_event(LOG_LEVEL_WARN, "services_dir_missing", "path", a->options.services, "impact",
                   "there are no service files until the directory is created", NULL);
-    if (directory_start(a->loop, a->inventory, &files, &a->directory) != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    a->directory = directory_start(a->loop, a->inventory, &files);
     if (a->options.has_no_engine)
         return 0;
     const struct containers_options engines = {.engines = (const char *const *)a->options.engines,
@@ -155,9 +152,8 @@ static int start(struct agent *a, struct err *e)
                                         .seed = random_u64(),
                                         .on_status = log_status,
                                         .on_rejected = log_rejection};
-    a->loop = ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV);
-    if (a->loop == NULL || inventory_new(&o, clock_mono_ms(), &a->inventory) != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    a->loop = xcheck(ev_loop_new(EVFLAG_AUTO | EVFLAG_NOENV));
+    a->inventory = inventory_new(&o, clock_mono_ms());
     int rc = checker_init(&a->checker, a->loop, a->inventory, &a->options, e);
     if (rc == 0)
         rc = lock_identity(a, a->options.address, e);
@@ -277,10 +273,6 @@ static int dry_run(struct agent *a)
     while (!inventory_is_complete(a->inventory) && !directory_has_failed(a->directory))
         ev_run(a->loop, EVRUN_ONCE);
     struct manifest *m = inventory_manifest(a->inventory);
-    if (m == NULL) {
-        client_close(&c);
-        return cli_fail(CLI_REFUSED, "%s", err_string(ERR_NOMEM));
-    }
     preview_write(m, a->cli.is_json, &out);
     verify_rights(m, &c);
     client_close(&c);

@@ -17,6 +17,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
+#include "base/xalloc.h"
 #include "control/servicefile/merge.h"
 
 #define COPIES_NAME "valid-services"
@@ -138,15 +139,13 @@ static struct agent_file *find_file(const struct directory *d, const char *name)
     return NULL;
 }
 
-/* Returns the record of a file, which is created if necessary, or NULL if memory ran out. */
+/* Returns the record of a file, which is created if necessary. */
 static struct agent_file *get_file(struct directory *d, const char *name)
 {
     struct agent_file *file = find_file(d, name);
     if (file != NULL)
         return file;
-    file = calloc(1, sizeof(*file) + strlen(name) + 1);
-    if (file == NULL)
-        return NULL;
+    file = xcalloc(1, sizeof(*file) + strlen(name) + 1);
     strcpy(file->name, name);
     map_insert(&d->files, &file->node, hash_bytes(name, strlen(name), 0));
     return file;
@@ -181,8 +180,7 @@ static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
     buf_putc(warnings, '\0');
-    if (warnings->failed)
-        return;
+    xbuf_check(warnings);
     for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
 }
@@ -212,14 +210,14 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     struct buf warnings = {0};
     if (f->text == NULL) {
         *e = f->error;
-        return e->code;
+        return xcheck_code(e->code);
     }
     uint64_t hash = hash_bytes(f->text, f->len, 0);
     if (file->has_content && hash == file->text_hash) {
         set_refused(file, (struct service_file){.n = 0});
         return verify_commands(d, dir, f, &file->content, e);
     }
-    int rc = service_file_parse(f->text, f->len, &o, &content, &warnings, e);
+    int rc = xcheck_code(service_file_parse(f->text, f->len, &o, &content, &warnings, e));
     bool is_parsed = rc == 0;
     if (is_parsed)
         rc = verify_commands(d, dir, f, &content, e);
@@ -245,9 +243,7 @@ static int put(struct directory *d, const struct agent_file *file, struct err *e
 {
     char origin[sizeof("file ") + NAME_MAX];
     struct err cause;
-    struct source_instance *instances = calloc(file->content.n + 1, sizeof(*instances));
-    if (instances == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    struct source_instance *instances = xcalloc(file->content.n, sizeof(*instances));
     snprintf(origin, sizeof(origin), "file %s", file->name);
     for (size_t i = 0; i < file->content.n; i++) {
         const struct service_file_item *item = &file->content.items[i];
@@ -261,13 +257,11 @@ static int put(struct directory *d, const struct agent_file *file, struct err *e
     return 0;
 }
 
-/* Called for each file of the directory. Returns 0 or ERR_NOMEM. */
+/* Called for each file of the directory. */
 static int on_file(void *arg, const struct services_file *f)
 {
     struct directory *d = arg;
     struct agent_file *file = get_file(d, f->name);
-    if (file == NULL)
-        return ERR_NOMEM;
     struct service_file *content = &file->content;
     file->is_present = true;
     file->is_read_by_server = is_read_by_server(d, &f->stat);
@@ -275,8 +269,8 @@ static int on_file(void *arg, const struct services_file *f)
     buf_append(&d->found, &content, sizeof(struct service_file *));
     if (file->is_read_by_server && file->refused.commands != NULL)
         buf_append(&d->refusals, &file, sizeof(struct agent_file *));
-    if (file->load_error.code == ERR_NOMEM || d->found.failed || d->refusals.failed)
-        return ERR_NOMEM;
+    xbuf_check(&d->found);
+    xbuf_check(&d->refusals);
     return 0;
 }
 
@@ -305,8 +299,8 @@ static int verify_checks_apply(const struct directory *d, const struct agent_fil
     return 0;
 }
 
-/* Registers a file or leaves it to the server, and reports its problem. Returns 0 or ERR_NOMEM. */
-static int apply(struct directory *d, struct agent_file *file)
+/* Registers a file or leaves it to the server, and reports its problem. */
+static void apply(struct directory *d, struct agent_file *file)
 {
     struct err e;
     int rc = 0;
@@ -316,8 +310,6 @@ static int apply(struct directory *d, struct agent_file *file)
     } else {
         rc = put(d, file, &e);
     }
-    if (rc == ERR_NOMEM)
-        return rc;
     if (rc != 0)
         report(&file->problem_hash, e.text, "the file is not applied");
     else if (file->load_error.code != 0 && file->has_content)
@@ -328,7 +320,6 @@ static int apply(struct directory *d, struct agent_file *file)
         report(&file->problem_hash, e.text, "the service is served without this check");
     else
         file->problem_hash = 0;
-    return 0;
 }
 
 /* Called at startup for each saved copy. It stays in effect if the scan that follows finds the file invalid. */
@@ -336,26 +327,20 @@ static int on_copy(void *arg, const struct services_file *f)
 {
     struct directory *d = arg;
     struct err e;
-    struct agent_file *file = get_file(d, f->name);
-    if (file == NULL)
-        return ERR_NOMEM;
-    if (load(d, file, d->copies, f, &e) != 0)
+    if (load(d, get_file(d, f->name), d->copies, f, &e) != 0)
         remove_copy(d, f->name);
     return 0;
 }
 
 /* The copies have a subdirectory, because the state directory may be that of a unit which has started the agent. */
-static int load_copies(struct directory *d)
+static void load_copies(struct directory *d)
 {
     char path[PATH_MAX];
     if (!join_path(d->options.state_path, COPIES_NAME, path))
-        return 0;
-    d->copies = strdup(path);
-    if (d->copies == NULL)
-        return ERR_NOMEM;
+        return;
+    d->copies = xstrdup(path);
     (void)mkdir(path, 0700); /* save_copy reports a failure. */
-    int rc = services_dir_read(path, on_copy, d, NULL);
-    return rc == ERR_NOMEM ? rc : 0;
+    xcheck_code(services_dir_read(path, on_copy, d, NULL));
 }
 
 /* ── the directory ── */
@@ -377,24 +362,21 @@ static void on_merged(void *arg, const struct service_file *file, const struct e
                   "the checks that other files have for this file are not applied", NULL);
 }
 
-/* Merges and applies the files that the scan has found. Returns 0 or ERR_NOMEM. */
-static int apply_all(struct directory *d, struct err *e)
+/* Merges and applies the files that the scan has found. */
+static void apply_all(struct directory *d)
 {
     const struct service_file_options o = options_for(d, NULL);
     struct service_file *const *found = (const void *)d->found.data;
     size_t n = d->found.len / sizeof(struct service_file *);
     struct buf warnings = {0};
-    int rc = service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged});
+    xcheck_code(service_files_merge(found, n, &o, &(struct merge_sink){.warnings = &warnings, .changed = on_merged}));
     log_warnings(&warnings);
     buf_fini(&warnings);
     d->n_left = 0;
     source_begin_listing(d->source);
-    for (size_t i = 0; rc == 0 && i < n; i++)
-        rc = apply(d, CONTAINER_OF(found[i], struct agent_file, content));
-    if (rc != 0)
-        return err_set(e, rc, "%s", err_string(rc));
+    for (size_t i = 0; i < n; i++)
+        apply(d, CONTAINER_OF(found[i], struct agent_file, content));
     source_end_listing(d->source);
-    return 0;
 }
 
 static void scan(void *self)
@@ -409,13 +391,12 @@ static void scan(void *self)
     buf_reset(&d->found);
     buf_reset(&d->refusals);
     int rc = services_dir_read(d->options.path, on_file, d, &e);
-    if (rc == 0 || rc == ERR_NOTFOUND)
-        rc = apply_all(d, &e);
-    if (rc != 0) {
+    if (rc != 0 && rc != ERR_NOTFOUND) {
         report(&d->problem_hash, e.text, "the previously loaded service files remain in effect");
         services_watch_retry(d->watch);
         return;
     }
+    apply_all(d);
     d->problem_hash = 0;
     MAP_FOR_EACH_SAFE (struct agent_file, file, &d->files, node) {
         if (file->is_present)
@@ -450,27 +431,16 @@ bool directory_is_shared(const struct directory *d)
     return d->n_left > 0;
 }
 
-int directory_start(struct ev_loop *loop, struct inventory *inventory, const struct directory_options *o,
-                    struct directory **out)
+struct directory *directory_start(struct ev_loop *loop, struct inventory *inventory, const struct directory_options *o)
 {
-    struct directory *d = calloc(1, sizeof(*d));
-    if (d == NULL)
-        return ERR_NOMEM;
+    struct directory *d = xcalloc(1, sizeof(*d));
     d->options = *o;
-    int rc = map_init(&d->files);
-    if (rc == 0)
-        rc = inventory_add_source(inventory, &d->source);
-    if (rc == 0)
-        rc = services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch);
-    if (rc == 0)
-        rc = load_copies(d);
-    if (rc != 0) {
-        directory_free(d);
-        return rc;
-    }
+    d->source = inventory_add_source(inventory);
+    xmap_init(&d->files);
+    xcheck_code(services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch));
+    load_copies(d);
     scan(d);
-    *out = d;
-    return 0;
+    return d;
 }
 
 void directory_free(struct directory *d)

@@ -16,9 +16,8 @@ struct directory_options { /* The strings are borrowed. */
     const char *script_refusal; /* why the agent cannot run scripts, or NULL if it can */
 };
 
-/* Reads the directory and follows its changes. Problems with files are logged. Returns 0 or ERR_NOMEM. */
-int directory_start(struct ev_loop *loop, struct inventory *inventory, const struct directory_options *o,
-                    struct directory **out) MUST_CHECK;
+/* Reads the directory and follows its changes. Problems with files are logged. */
+struct directory *directory_start(struct ev_loop *loop, struct inventory *inventory, const struct directory_options *o);
 void directory_free(struct directory *d); /* accepts NULL */
 /* Reads the directory again, and leaves those files to the server that it loads according to `facts`. */
 void directory_set_facts(struct directory *d, const struct agent_facts *facts);

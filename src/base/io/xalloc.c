@@ -27,6 +27,13 @@ void *xcheck(void *p)
     return p;
 }
 
+int xcheck_code(int rc)
+{
+    if (rc == ERR_NOMEM)
+        exit_out_of_memory();
+    return rc;
+}
+
 void *xmalloc(size_t size)
 {
     return xcheck(malloc(MAX(size, 1)));
@@ -61,8 +68,7 @@ char *xasprintf(const char *fmt, ...)
 
 void xmap_init(struct map *m)
 {
-    if (map_init(m) != 0)
-        exit_out_of_memory();
+    xcheck_code(map_init(m));
 }
 
 void xbuf_check(const struct buf *b)

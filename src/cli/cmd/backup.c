@@ -10,6 +10,7 @@
 #include "base/io/clock.h"
 #include "base/text/utf8.h"
 #include "base/writer.h"
+#include "base/xalloc.h"
 #include "cli/backup/private_settings.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
@@ -70,9 +71,7 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     if (rc != 0)
         return rc;
     *has_private = out->len > public_len;
-    (void)buf_cstr(out);
-    if (out->failed)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    (void)xbuf_cstr(out); /* terminates the data */
     return 0;
 }
 

@@ -5,6 +5,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/nearest.h"
+#include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/input/service.h"
@@ -206,9 +207,7 @@ static int read_operands(struct export *x, struct args *a)
         return CLI_OK;
     if ((size_t)a->n_operands == n)
         return cli_usage(x->cli, "missing command after --");
-    x->command = calloc((size_t)a->n_operands - n + 1, sizeof(*x->command));
-    if (x->command == NULL)
-        return cli_fail(CLI_REFUSED, "out of memory");
+    x->command = xcalloc((size_t)a->n_operands - n + 1, sizeof(*x->command));
     memcpy(x->command, a->operands + n, ((size_t)a->n_operands - n) * sizeof(*x->command));
     return CLI_OK;
 }

@@ -8,6 +8,7 @@
 #include "base/duration.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "cli/rankings.h"
@@ -240,9 +241,7 @@ static int find_sources(struct query_view *v)
         if (status != CLI_OK)
             return status;
     }
-    v->sources = calloc(v->nodes.n + 1, sizeof(*v->sources));
-    if (v->sources == NULL)
-        return cli_fail(CLI_REFUSED, "%s", err_string(ERR_NOMEM));
+    v->sources = xcalloc(v->nodes.n + 1, sizeof(*v->sources));
     add_source(v, NULL, NULL);
     for (size_t i = 0; i < v->nodes.n; i++) {
         const struct reply *node = &v->nodes.items[i];

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/writer.h"
+#include "base/xalloc.h"
 #include "cli/backup/private_settings.h"
 #include "cli/cmd/table.h"
 #include "cli/export/catalog.h"
@@ -75,16 +76,13 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
 }
 
 /* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0. If
- * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is given.
- * Returns an exit status. */
-static int select_items(struct restore *r)
+ * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is given. */
+static void select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
     bool should_skip = r->is_same_registry && !r->includes_deregistered;
     size_t n_selected = 0;
-    r->skipped.items = calloc(file->n + 1, sizeof(*file->items));
-    if (r->skipped.items == NULL)
-        return cli_fail(CLI_REFUSED, "out of memory");
+    r->skipped.items = xcalloc(file->n, sizeof(*file->items));
     for (size_t i = 0; i < file->n; i++)
         if (file->items[i].line == 0)
             spec_unref(file->items[i].spec);
@@ -93,7 +91,6 @@ static int select_items(struct restore *r)
         else
             file->items[n_selected++] = file->items[i];
     file->n = n_selected;
-    return CLI_OK;
 }
 
 /* Fetches the server's overrides, and keeps only those to restore in the registrar's file. Those already set are
@@ -106,9 +103,7 @@ static int select_overrides(struct restore *r, struct client *c, struct err *e)
     struct override_list present;
     if (file->n_overrides == 0)
         return 0;
-    skipped->items = calloc(file->n_overrides, sizeof(*skipped->items));
-    if (skipped->items == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    skipped->items = xcalloc(file->n_overrides, sizeof(*skipped->items));
     int rc = overrides_fetch(c, &present, e);
     if (rc != 0)
         return rc;
@@ -139,9 +134,7 @@ static int compare_with_registry(struct restore *r, struct client *c)
     int rc = server_info_read(c, &info, &e);
     /* If the server reports no registry ID, assume a match, so that deregistered instances are not revived. */
     r->is_same_registry = info.registry_id[0] == '\0' || strcmp(info.registry_id, file->backup.registry) == 0;
-    r->sorted = malloc((file->n + 1) * sizeof(struct service_file_item *));
-    if (r->sorted == NULL)
-        return cli_fail(CLI_REFUSED, "out of memory");
+    r->sorted = xcalloc(file->n, sizeof(struct service_file_item *));
     for (size_t i = 0; i < file->n; i++)
         r->sorted[i] = &file->items[i];
     qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
@@ -151,7 +144,8 @@ static int compare_with_registry(struct restore *r, struct client *c)
         rc = select_overrides(r, c, &e);
     if (rc != 0)
         return cli_fail_err(&e);
-    return select_items(r);
+    select_items(r);
+    return CLI_OK;
 }
 
 /* ── output ── */
@@ -271,7 +265,7 @@ static int print_result(const struct restore *r)
         write_text(r, &out);
     int status = cli_print(&out);
     int refused = registrar_end(&r->registrar);
-    if (r->private.n_refused > 0 || r->private.report.failed)
+    if (r->private.n_refused > 0)
         return CLI_REFUSED;
     return refused != CLI_OK ? refused : status;
 }
@@ -287,7 +281,9 @@ static int restore_private(struct restore *r, struct client *c)
                                           .is_forced = r->is_forced,
                                           .skips_missing = r->is_same_registry && !r->includes_deregistered};
     buf_init(&r->private.report, 0);
-    return private_settings_restore(&r->private, c);
+    int status = private_settings_restore(&r->private, c);
+    xbuf_check(&r->private.report);
+    return status;
 }
 
 /* Compares the loaded backup with the registry and, unless this is a dry run, registers what is missing. Prints a

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -195,8 +196,8 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
     buf_init(&rights, 0);
     for (int i = 2; i < a->n_operands; i++)
         buf_printf(&rights, "%s%s", i > 2 ? " " : "", a->operands[i]);
-    args->rights = buf_cstr(&rights);
-    int status = rights.failed ? cli_fail(CLI_REFUSED, "out of memory") : confirm_demotion(cli, args);
+    args->rights = xbuf_cstr(&rights);
+    int status = confirm_demotion(cli, args);
     if (status == CLI_OK)
         status = token_create(cli, args);
     buf_fini(&rights);

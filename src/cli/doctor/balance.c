@@ -12,6 +12,7 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "model/spec/address.h"
 #include "model/spec/spec.h"
 
@@ -66,9 +67,7 @@ static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
  * Returns 0 or the error of the query. */
 static int resolve_instance(struct balance *b, const ldns_rr *srv)
 {
-    char *target = ldns_rdf2str(ldns_rr_rdf(srv, SRV_TARGET));
-    if (target == NULL)
-        return ERR_NOMEM;
+    char *target = xcheck(ldns_rdf2str(ldns_rr_rdf(srv, SRV_TARGET)));
     struct dns_response r;
     int rc = doctor_query(b->d, (struct dns_query){.name = target, .type = b->type}, &r, NULL);
     free(target);
@@ -161,11 +160,11 @@ static void sample_lookups(struct balance *b)
 {
     struct buf lines;
     doctor_resolve(b->d, b->d->service, true, &lines);
-    (void)buf_cstr(&lines); /* terminates the data */
+    (void)xbuf_cstr(&lines); /* terminates the data */
     shares_clear(&b->shares, SHARES_LOOKUPS);
     char *line = NULL;
     char *rest = NULL;
-    if (lines.len > 0 && !lines.failed)
+    if (lines.len > 0)
         line = strtok_r((char *)lines.data, "\n", &rest);
     for (; line != NULL && line[0] != '!'; line = strtok_r(NULL, "\n", &rest)) {
         shares_add(&b->shares, SHARES_LOOKUPS, line, 1);
@@ -312,11 +311,7 @@ void doctor_balance(struct doctor *d)
 {
     if (d->requested_name == NULL || !d->is_name_resolved || label_is_reserved(d->service))
         return;
-    struct balance *b = calloc(1, sizeof(*b));
-    if (b == NULL) {
-        doctor_report(d, DOCTOR_WARNING, "check skipped: %s", err_string(ERR_NOMEM));
-        return;
-    }
+    struct balance *b = xcalloc(1, sizeof(*b));
     b->d = d;
     sample_lookups(b);
     int rc = 0;

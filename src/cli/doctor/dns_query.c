@@ -14,6 +14,7 @@
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 #include "client/client.h"
 #include "dns/name.h"
 #include "dns/wire.h"
@@ -29,58 +30,45 @@ struct packet {
     size_t len;
 };
 
-/* Pads the query to `size` bytes. Leaves it as it is if that size has no room for the option or exceeds DNS_UDP_MAX.
- * Returns false only if memory runs out. */
-static bool pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
+/* Pads the query to `size` bytes. Leaves it as it is if that size has no room for the option or exceeds DNS_UDP_MAX. */
+static void pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
 {
     size_t len = DNS_HEADER_LEN + name->len + TYPE_CLASS_LEN + DNS_OPT_LEN;
     if (size <= len + OPTION_HEADER_LEN || size > DNS_UDP_MAX)
-        return true;
+        return;
     uint8_t option[DNS_UDP_MAX] = {0, OPTION_PADDING};
     wire_put16(option + 2, (uint16_t)(size - len - OPTION_HEADER_LEN));
-    ldns_pkt_set_edns_data(query, ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option));
-    return ldns_pkt_edns_data(query) != NULL;
+    ldns_pkt_set_edns_data(query, xcheck(ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option)));
 }
 
-/* Writes the query with the length prefix of TCP. Returns false if memory runs out. */
-static bool encode_query(const ldns_pkt *query, struct packet *out)
+/* Writes the query with the length prefix of TCP. */
+static void encode_query(const ldns_pkt *query, struct packet *out)
 {
     uint8_t *wire = NULL;
     size_t len = 0;
-    ldns_status status = ldns_pkt2wire(&wire, query, &len);
-    if (status == LDNS_STATUS_OK) {
-        wire_put16(out->bytes, (uint16_t)len);
-        memcpy(out->bytes + FRAME_LEN, wire, len);
-        out->len = FRAME_LEN + len;
-    }
+    if (ldns_pkt2wire(&wire, query, &len) != LDNS_STATUS_OK)
+        exit_out_of_memory();
+    wire_put16(out->bytes, (uint16_t)len);
+    memcpy(out->bytes + FRAME_LEN, wire, len);
+    out->len = FRAME_LEN + len;
     free(wire);
-    return status == LDNS_STATUS_OK;
 }
 
-/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, an error for an invalid
- * name, or ERR_NOMEM. */
+/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, or an error for an invalid
+ * name. */
 static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
 {
     struct dns_name name;
     int rc = dns_name_parse(q->name, &name, e);
     if (rc != 0)
         return rc;
-    ldns_rdf *owner = ldns_dname_new_frm_data(name.len, name.wire);
-    if (owner == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    ldns_pkt *query = ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD);
-    if (query == NULL) {
-        ldns_rdf_deep_free(owner);
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    }
+    ldns_rdf *owner = xcheck(ldns_dname_new_frm_data(name.len, name.wire));
+    ldns_pkt *query = xcheck(ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD));
     ldns_pkt_set_random_id(query); /* Unbound derives the order of records from the ID */
     ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
-    bool is_built = pad_query(query, &name, q->size);
-    if (is_built)
-        is_built = encode_query(query, out);
+    pad_query(query, &name, q->size);
+    encode_query(query, out);
     ldns_pkt_free(query);
-    if (!is_built)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     return 0;
 }
 
@@ -238,10 +226,8 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     if (n < 0)
         return err_set(e, n, "%s", cause.text);
     out->len = (size_t)n;
-    ldns_status status = ldns_wire2pkt(&out->packet, response, out->len);
-    if (status != LDNS_STATUS_OK)
-        return err_set(e, status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG,
-                       "the response is not a valid DNS message");
+    if (ldns_wire2pkt(&out->packet, response, out->len) != LDNS_STATUS_OK)
+        return err_set(e, ERR_BADARG, "the response is not a valid DNS message");
     buf_init(&out->reason, 0);
     message_status(out->packet, &out->reason, out->status);
     return 0;

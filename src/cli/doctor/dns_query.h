@@ -26,8 +26,7 @@ struct dns_response {
 };
 
 /* Sends the query, retransmitting every second over UDP. On success, release `out` with dns_response_fini. Returns 0,
- * ERR_MORE on timeout, ERR_IO for a network error, ERR_BADARG for an invalid name, address or response, or
- * ERR_NOMEM. */
+ * ERR_MORE on timeout, ERR_IO for a network error, or ERR_BADARG for an invalid name, address or response. */
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e) MUST_CHECK;
 void dns_response_fini(struct dns_response *r);
 /* Returns the first RDATA field of the first matching record in the answer section, in presentation format. The caller

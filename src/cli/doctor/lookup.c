@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 
 /* Three samples should fit in the shortest TTL, so that they see at most one change in a cache. */
 #define SAMPLE_MS  250
@@ -242,10 +243,8 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     struct buf resolved;
     doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
-    (void)buf_cstr(&resolved);
-    const char *unexpected = "!out of memory";
-    if (!resolved.failed)
-        unexpected = find_unexpected(d, (char *)resolved.data, expected);
+    (void)xbuf_cstr(&resolved); /* terminates the data */
+    const char *unexpected = find_unexpected(d, (char *)resolved.data, expected);
     if (unexpected == NULL)
         doctor_report(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)resolved.data);
     else if (unexpected[0] == '!')

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/io/backoff.h"
+#include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -92,7 +93,8 @@ static int confirm_closing(const struct creation *c, const struct reply *state)
     buf_init(&text, 0);
     write_locked_out(state, &text);
     int status = CLI_OK;
-    if (text.len > 0 || text.failed) {
+    xbuf_check(&text);
+    if (text.len > 0) {
         fputs("The first token closes the server to all clients without one.\n", stderr);
         (void)screen_print_to(stderr, &text);
         status = token_confirm(c->args);
@@ -188,7 +190,7 @@ static int send_request(const struct creation *c, struct reply *out, bool *is_in
     char hash[TOKEN_HASH_LEN + 1];
     *out = (struct reply){.type = REPLY_NULL};
     if (!access_hash(c->secret, hash))
-        return err_set(e, ERR_NOMEM, "out of memory");
+        exit_out_of_memory();
     const char *const argv[] = {"TOKEN", c->args->replaces ? "REPLACE" : "CREATE", c->args->name, hash,
                                 c->args->rights};
     struct backoff backoff = backoff_new();

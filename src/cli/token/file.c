@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
 #include "model/access/access.h"
 
 static int fail_write(const char *path)
@@ -130,11 +131,9 @@ int token_file_append(const struct cli *cli, const char *path, const char *name,
     struct buf line;
     buf_init(&line, 0);
     buf_printf(&line, "%s %s %s", name, secret, rights);
-    const struct access_sources from = {.path = "new token", .text = buf_cstr(&line), .len = line.len};
+    const struct access_sources from = {.path = "new token", .text = xbuf_cstr(&line), .len = line.len};
     int status;
-    if (line.failed)
-        status = cli_usage(cli, "out of memory");
-    else if (access_tokens_new(&from, &parsed, &e) != 0)
+    if (access_tokens_new(&from, &parsed, &e) != 0)
         status = cli_usage(cli, "%s", e.text);
     else
         status = append(path, from.text);

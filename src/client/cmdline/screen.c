@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/utf8.h"
+#include "base/xalloc.h"
 #include "model/spec/address.h"
 
 #define GREEN  "\x1b[32m"
@@ -133,20 +134,11 @@ void screen_table_fini(struct screen_table *t)
 
 void screen_cell(struct screen_table *t, const char *text)
 {
-    struct buf clean;
-    char **grown = array_reserve(t->cells, sizeof(*grown), t->n_cells, &t->cap, 64);
-    if (grown == NULL) {
-        t->failed = true;
-        return;
-    }
-    t->cells = grown;
-    buf_init(&clean, 0);
+    struct buf clean = {0};
     screen_text(&clean, text);
-    char *copy = strdup(buf_cstr(&clean));
-    t->failed |= copy == NULL || clean.failed;
+    t->cells = xcheck(array_reserve(t->cells, sizeof(*t->cells), t->n_cells, &t->cap, 64));
+    t->cells[t->n_cells++] = xstrdup(xbuf_cstr(&clean));
     buf_fini(&clean);
-    if (copy != NULL)
-        t->cells[t->n_cells++] = copy;
 }
 
 void screen_cell_number(struct screen_table *t, long long n)
@@ -205,7 +197,6 @@ void screen_table_begin(struct screen_table *t, const char *const *headers, bool
 void screen_table_end(struct screen_table *t, struct buf *out)
 {
     screen_table_write(t, out);
-    out->failed |= t->failed;
     screen_table_fini(t);
 }
 
@@ -219,8 +210,7 @@ void screen_progress(size_t n, size_t total)
 
 bool screen_print_to(FILE *to, const struct buf *text)
 {
-    if (text->failed)
-        return false;
+    xbuf_check(text);
     if (text->len > 0) {
         if (fwrite(text->data, 1, text->len, to) != text->len)
             return false;

@@ -34,28 +34,26 @@ struct screen_table {
     size_t n_columns, n_cells, cap;
     char **cells;   /* owned strings in row-major order */
     bool has_color; /* color the cells that screen_color recognizes */
-    bool failed;    /* out of memory, so some cells are missing */
 };
 
 /* Initializes an empty table of up to SCREEN_COLUMNS_MAX columns; screen_table_fini frees its cells. */
 void screen_table_init(struct screen_table *t, size_t n_columns, bool has_color);
 void screen_table_fini(struct screen_table *t);
-/* Appends the next cell in row-major order, as a copy of `text` that is sanitized with screen_text. Sets t->failed if
- * memory runs out. */
+/* Appends the next cell in row-major order, as a copy of `text` that is sanitized with screen_text. */
 void screen_cell(struct screen_table *t, const char *text);
-/* Appends the next cell in row-major order, with a decimal number. Sets t->failed if memory runs out. */
+/* Appends the next cell in row-major order, with a decimal number. */
 void screen_cell_number(struct screen_table *t, long long n);
 /* Starts a table with its row of headers, which ends with NULL and gives the number of columns. */
 void screen_table_begin(struct screen_table *t, const char *const *headers, bool has_color);
-/* Appends the table to `out` and frees it. If cells were lost, the buffer fails. */
+/* Appends the table to `out` and frees it. */
 void screen_table_end(struct screen_table *t, struct buf *out);
 /* Appends all rows, with two spaces between columns and no trailing spaces. */
 void screen_table_write(const struct screen_table *t, struct buf *out);
 /* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */
 void screen_progress(size_t n, size_t total);
-/* Writes a buffer to stdout and flushes it. Returns false if that fails, or if the buffer has failed. */
+/* Writes a buffer to stdout and flushes it, after xbuf_check. Returns false if the write fails. */
 bool screen_print(const struct buf *text);
-/* Writes a buffer to a stream and flushes it. Returns false if that fails, or if the buffer has failed. */
+/* Does the same for any stream. */
 bool screen_print_to(FILE *to, const struct buf *text);
 
 #endif

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "agent/inventory.h"
-#include "tests/lib/c/heap.h"
 
 struct fixture {
     struct inventory *inventory;
@@ -34,8 +33,8 @@ static int setup(void **state)
 {
     static struct fixture f;
     f = (struct fixture){.now_ms = 1000};
-    assert_int_equal(inventory_new(&options, f.now_ms, &f.inventory), 0);
-    assert_int_equal(inventory_add_source(f.inventory, &f.source), 0);
+    f.inventory = inventory_new(&options, f.now_ms);
+    f.source = inventory_add_source(f.inventory);
     inventory_set_address(f.inventory, "10.0.0.1");
     *state = &f;
     return 0;
@@ -55,9 +54,7 @@ static int put(struct source *s, const char *key, const char *address, const cha
     const struct spec_input input = {
         .id = "a", .address = address, .port = "80", .checks = &check, .n_checks = check != NULL};
     struct err e;
-    heap_suspend();
     assert_int_equal(spec_new(&input, &spec_default_limits, &in.spec, &e), 0);
-    heap_resume();
     in.service = "web";
     if (in.origin == NULL)
         in.origin = "container c";
@@ -210,8 +207,7 @@ static void the_source_text_is_printable_and_marks_a_drain(void **state)
 static void a_listing_removes_and_moves_only_its_own_instances(void **state)
 {
     struct fixture *f = *state;
-    struct source *other;
-    assert_int_equal(inventory_add_source(f->inventory, &other), 0);
+    struct source *other = inventory_add_source(f->inventory);
     assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
     source_begin_listing(f->source);
     assert_int_equal(put(other, "k", "10.0.0.2", NULL, plain), ERR_BADARG);
@@ -266,45 +262,14 @@ static void ids_follow_the_address_of_the_host(void **state)
 static void errors_are_reported_before_and_after_the_address_is_known(void **state)
 {
     const struct source_instance bad = {.check_address = "not an address"};
-    struct inventory *v;
-    struct source *s;
-    assert_int_equal(inventory_new(&options, 0, &v), 0);
-    assert_int_equal(inventory_add_source(v, &s), 0);
+    struct inventory *v = inventory_new(&options, 0);
+    struct source *s = inventory_add_source(v);
     assert_int_equal(put(s, "k", SOURCE_HOST_ADDRESS, "tcp://:80", bad), ERR_BADARG);
     assert_int_equal(put(s, "k", SOURCE_HOST_ADDRESS, "tcp://:80", plain), 0);
     assert_int_equal(inventory_next_ms(v), UINT64_MAX);
     expect_function_call(note_rejection);
     inventory_set_address(v, "not an address");
     inventory_free(v);
-}
-
-static void a_failed_allocation_is_reported_or_repaired(void **state)
-{
-    const struct source_instance in = {.has_health = true, .health = CHECK_PASSING, .output = "healthy"};
-    for (unsigned n = 0;; n++) {
-        long live = heap_live();
-        setup(state);
-        struct fixture *f = *state;
-        heap_fail_at(n);
-        int rc = put(f->source, "k", SOURCE_HOST_ADDRESS, "tcp://:80", in);
-        inventory_set_address(f->inventory, "10.0.0.9");
-        manifest_free(inventory_manifest(f->inventory));
-        bool has_failed = heap_reset();
-        if (rc == 0) {
-            f->now_ms += 1000;
-            run_probe(f, CHECK_PASSING, "connected");
-            const struct manifest_item *item = only_item(f);
-            assert_int_equal(item->reports[0].status, CHECK_PASSING);
-            assert_string_equal(item->spec->id + strlen("a-"), f->manifest->suffix);
-        } else {
-            assert_int_equal(rc, ERR_NOMEM);
-            assert_int_equal(manifest(f)->n, 0);
-        }
-        teardown(state);
-        assert_int_equal(heap_live(), live);
-        if (!has_failed)
-            return;
-    }
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -324,7 +289,6 @@ int main(void)
         cmocka_unit_test(only_the_oldest_crash_is_forgotten),
         TEST(ids_follow_the_address_of_the_host),
         cmocka_unit_test(errors_are_reported_before_and_after_the_address_is_known),
-        cmocka_unit_test(a_failed_allocation_is_reported_or_repaired),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
 #define RETRY_MIN_MS          500U
@@ -339,11 +340,7 @@ static void start_inspection(struct container *c)
         .needs_image = !t->options.image_labels && c->inherited == NULL,
         .done = on_inspected,
     };
-    if (inspection_start(&c->inspection, c->id) != 0) {
-        retry_inspection(c, "out of memory");
-        arm_timer(c);
-        return;
-    }
+    inspection_start(&c->inspection, c->id);
     c->is_inspecting = true;
     t->n_inspections++;
 }
@@ -436,9 +433,7 @@ struct container *container_add(struct container_table *t, struct engine_link *e
         t->is_full = true;
         return NULL;
     }
-    struct container *c = calloc(1, sizeof(*c));
-    if (c == NULL)
-        return NULL;
+    struct container *c = xcalloc(1, sizeof(*c));
     c->table = t;
     c->engine = engine;
     snprintf(c->id, sizeof(c->id), "%s", id);

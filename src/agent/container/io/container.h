@@ -59,7 +59,7 @@ struct container {
 };
 
 struct container *container_find(const struct container_table *t, const char *id); /* Returns NULL if unknown. */
-/* Adds a container and requests its inspection. Returns NULL if the table is full or out of memory. */
+/* Adds a container and requests its inspection. Returns NULL if the table is full. */
 struct container *container_add(struct container_table *t, struct engine_link *engine, const char *id);
 /* Frees a container, and leaves its instance in the inventory. */
 void container_free(struct container *c);

@@ -10,6 +10,7 @@
 
 #include "agent/container/io/container.h"
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 
 #define IDLE_CONNECTIONS_MAX 4
 #define REINSPECT_MS         300000 /* for a change that neither an event nor a listing has shown */
@@ -269,10 +270,9 @@ static int start(struct container_source *all, struct inventory *inventory, cons
                  struct err *e)
 {
     struct container_table *t = &all->table;
-    if (map_init(&t->by_id) != 0 || inventory_add_source(inventory, &t->source) != 0)
-        return err_set(e, ERR_NOMEM, "out of memory");
-    if (curl_loop_new(t->loop, IDLE_CONNECTIONS_MAX, engine_request_done, NULL, &all->curl) != 0)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    xmap_init(&t->by_id);
+    t->source = inventory_add_source(inventory);
+    xcheck_code(curl_loop_new(t->loop, IDLE_CONNECTIONS_MAX, engine_request_done, NULL, &all->curl));
     source_begin_listing(t->source);
     source_set_may_lack_containers(t->source, true);
     bool is_usual = o->n_engines == 0;
@@ -288,9 +288,7 @@ static int start(struct container_source *all, struct inventory *inventory, cons
 int containers_start(struct ev_loop *loop, struct inventory *inventory, const struct containers_options *o,
                      struct container_source **out, struct err *e)
 {
-    struct container_source *all = calloc(1, sizeof(*all) + count_engines(o) * sizeof(all->engines[0]));
-    if (all == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    struct container_source *all = xcalloc(1, sizeof(*all) + count_engines(o) * sizeof(all->engines[0]));
     all->table = (struct container_table){.loop = loop, .options = *o, .wakeup = &all->wakeup};
     all->table.options.engines = NULL;
     all->seeks_own_container = access("/.dockerenv", F_OK) == 0 || access("/run/.containerenv", F_OK) == 0;

@@ -20,7 +20,7 @@ struct containers_options {
     bool is_dry_run;   /* An engine that fails is an error instead of a warning. */
 };
 
-/* Adds a source to the inventory, which must outlive it. Copies the options. Returns 0, ERR_BADARG or ERR_NOMEM. */
+/* Adds a source to the inventory, which must outlive it. Copies the options. Returns 0 or ERR_BADARG. */
 int containers_start(struct ev_loop *loop, struct inventory *inventory, const struct containers_options *o,
                      struct container_source **out, struct err *e) MUST_CHECK;
 /* Stops following the engines, and leaves the instances in the inventory. Accepts NULL. */

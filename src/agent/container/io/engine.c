@@ -70,7 +70,7 @@ static void fail(struct engine_link *engine, const char *reason)
     }
 }
 
-int engine_get(struct engine_link *engine, const struct engine_request_options *o, struct engine_request **out)
+struct engine_request *engine_get(struct engine_link *engine, const struct engine_request_options *o)
 {
     char path[ENGINE_PATH_MAX];
     struct engine_request_options complete = *o;
@@ -80,14 +80,13 @@ int engine_get(struct engine_link *engine, const struct engine_request_options *
     }
     complete.curl = engine->o.curl;
     complete.socket = engine->socket;
-    return engine_request_start(&complete, out);
+    return engine_request_start(&complete);
 }
 
-static void get(struct engine_link *engine, struct engine_request_options o, struct engine_request **out)
+static struct engine_request *get(struct engine_link *engine, struct engine_request_options o)
 {
     o.arg = engine;
-    if (engine_get(engine, &o, out) != 0)
-        fail(engine, "out of memory");
+    return engine_get(engine, &o);
 }
 
 /* Ends engine->request. Returns whether to go on. */
@@ -151,7 +150,7 @@ static void on_list_done(void *arg, long status, const char *reason)
                                              .timeout_ms = LIST_TIMEOUT_MS,
                                              .on_object = on_not_healthy,
                                              .on_done = on_health_done};
-    get(engine, o, &engine->request);
+    engine->request = get(engine, o);
 }
 
 static void list(struct engine_link *engine)
@@ -159,7 +158,7 @@ static void list(struct engine_link *engine)
     const struct engine_request_options o = {
         .path = "/containers/json", .timeout_ms = LIST_TIMEOUT_MS, .on_object = on_summary, .on_done = on_list_done};
     engine->n_listings++;
-    get(engine, o, &engine->request);
+    engine->request = get(engine, o);
 }
 
 /* ── events ── */
@@ -197,7 +196,7 @@ static void subscribe(struct engine_link *engine)
     schedule(engine, HEADERS_WAIT_MS);
     const struct engine_request_options o = {
         .path = path, .on_headers = on_subscribed, .on_object = on_event, .on_done = on_events_done};
-    get(engine, o, &engine->events);
+    engine->events = get(engine, o);
 }
 
 /* ── connecting ── */
@@ -228,7 +227,7 @@ static void negotiate(struct engine_link *engine)
     }
     const struct engine_request_options o = {
         .path = "/version", .timeout_ms = VERSION_TIMEOUT_MS, .on_object = on_version, .on_done = on_version_done};
-    get(engine, o, &engine->request);
+    engine->request = get(engine, o);
 }
 
 static void cancel_requests(struct engine_link *engine)

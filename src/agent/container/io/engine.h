@@ -57,9 +57,7 @@ struct engine_link {
 /* Starts to connect. Returns 0, or ERR_BADARG if the socket's path is invalid; engine_stop is then not needed. */
 int engine_start(struct engine_link *engine, const struct engine_options *o, struct err *e) MUST_CHECK;
 void engine_stop(struct engine_link *engine);
-/* Starts a request for o->path, to which it adds the API version. Ignores `curl` and `socket`. Returns 0 or
- * ERR_NOMEM. */
-int engine_get(struct engine_link *engine, const struct engine_request_options *o,
-               struct engine_request **out) MUST_CHECK;
+/* Starts a request for o->path, to which it adds the API version. Ignores `curl` and `socket`. */
+struct engine_request *engine_get(struct engine_link *engine, const struct engine_request_options *o) MUST_CHECK;
 
 #endif

@@ -17,13 +17,13 @@ static void on_object(void *arg, json_t *object)
         i->response = json_incref(object);
 }
 
-static int fetch(struct inspection *i, const char *id)
+static void fetch(struct inspection *i, const char *id)
 {
     char path[sizeof("/containers//json") + API_ID_SIZE];
     snprintf(path, sizeof(path), "/%s/%s/json", i->subject == INSPECT_IMAGE ? "images" : "containers", id);
     const struct engine_request_options o = {
         .path = path, .timeout_ms = TIMEOUT_MS, .on_object = on_object, .on_done = on_done, .arg = i};
-    return engine_get(i->engine, &o, &i->request);
+    i->request = engine_get(i->engine, &o);
 }
 
 /* Sets i->subject, and returns the ID to fetch next, or NULL if the inspection is complete. */
@@ -42,8 +42,8 @@ static const char *choose_next(struct inspection *i)
     return api_network_owner(i->owner != NULL ? i->owner : i->container);
 }
 
-/* Moves the response to its place among the results. Returns false if out of memory. */
-static bool keep_response(struct inspection *i)
+/* Moves the response to its place among the results. */
+static void keep_response(struct inspection *i)
 {
     json_t *response = i->response;
     i->response = NULL;
@@ -54,13 +54,12 @@ static bool keep_response(struct inspection *i)
     case INSPECT_IMAGE:
         i->inherited = labels_of_image(response);
         json_decref(response);
-        return i->inherited != NULL;
+        break;
     case INSPECT_OWNER:
         json_decref(i->owner);
         i->owner = response;
         break;
     }
-    return true;
 }
 
 static void handle_not_found(struct inspection *i)
@@ -85,14 +84,14 @@ static const char *advance(struct inspection *i)
 {
     if (i->response == NULL)
         return "the engine's response is malformed or too large";
-    if (!keep_response(i))
-        return "out of memory";
+    keep_response(i);
     const char *id = choose_next(i);
     if (id == NULL)
         return NULL;
     if (!api_id_is_valid(id))
         return "the engine's response lacks the ID of the image";
-    return fetch(i, id) == 0 ? NULL : "out of memory";
+    fetch(i, id);
+    return NULL;
 }
 
 static void on_done(void *arg, long status, const char *reason)
@@ -111,10 +110,10 @@ static void on_done(void *arg, long status, const char *reason)
         i->done(i, 0, NULL);
 }
 
-int inspection_start(struct inspection *i, const char *id)
+void inspection_start(struct inspection *i, const char *id)
 {
     i->subject = INSPECT_CONTAINER;
-    return fetch(i, id);
+    fetch(i, id);
 }
 
 void inspection_fini(struct inspection *i)

@@ -29,8 +29,8 @@ struct inspection {
     unsigned n_owners;
 };
 
-/* `id` must be valid (api_id_is_valid). Returns 0, or ERR_NOMEM without calling `done`. */
-int inspection_start(struct inspection *i, const char *id) MUST_CHECK;
+/* `id` must be valid (api_id_is_valid). */
+void inspection_start(struct inspection *i, const char *id);
 /* Cancels the inspection if it is in progress, and frees the results. Accepts a zeroed struct. */
 void inspection_fini(struct inspection *i);
 

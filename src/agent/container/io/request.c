@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/xalloc.h"
+
 #define HTTP_OK 200
 
 struct engine_request {
@@ -68,21 +70,16 @@ static bool configure(struct engine_request *r, const struct engine_request_opti
            curl_easy_setopt(e, CURLOPT_WRITEDATA, r) == CURLE_OK && curl_easy_setopt(e, CURLOPT_PRIVATE, r) == CURLE_OK;
 }
 
-int engine_request_start(const struct engine_request_options *o, struct engine_request **out)
+struct engine_request *engine_request_start(const struct engine_request_options *o)
 {
-    struct engine_request *r = malloc(sizeof(*r));
-    if (r == NULL)
-        return ERR_NOMEM;
-    *r = (struct engine_request){.o = *o, .easy = curl_easy_init()};
+    struct engine_request *r = xmalloc(sizeof(*r));
+    *r = (struct engine_request){.o = *o, .easy = xcheck(curl_easy_init())};
     r->o.socket = NULL;
     r->o.path = NULL;
     object_reader_init(&r->reader, on_object, r);
-    if (r->easy == NULL || !configure(r, o) || curl_loop_add(o->curl, r->easy) != 0) {
-        request_free(r);
-        return ERR_NOMEM;
-    }
-    *out = r;
-    return 0;
+    if (!configure(r, o) || curl_loop_add(o->curl, r->easy) != 0)
+        exit_out_of_memory();
+    return r;
 }
 
 void engine_request_cancel(struct engine_request *r)

@@ -23,8 +23,8 @@ struct engine_request_options {
     void *arg;
 };
 
-/* Returns 0 or ERR_NOMEM. Never calls back before it returns. */
-int engine_request_start(const struct engine_request_options *o, struct engine_request **out) MUST_CHECK;
+/* Never calls back before it returns. */
+struct engine_request *engine_request_start(const struct engine_request_options *o) MUST_CHECK;
 /* Frees a request without calling on_done. Accepts NULL. Must not be called from a callback of any request. */
 void engine_request_cancel(struct engine_request *r);
 /* The `done` callback for curl_loop_new. */
