@@ -49,6 +49,14 @@ EXTRA_DIST += tests/lib/peers tests/system/interop
 check-interop: rollcalld rollcall
 	$(srcdir)/tests/system/interop "$(PEERS)"
 
+# Tests that mix this tree with release 1.0.0, which is built in OLD_RELEASE unless it is already there.
+OLD_RELEASE = $(abs_builddir)/old-release
+EXTRA_DIST += tests/lib/old_release
+.PHONY: check-compatibility
+check-compatibility: all
+	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
+	ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/system/run $(srcdir)/tests/system/compatibility
+
 # Tests with Docker and Podman, which are unpacked in ENGINES unless they are already there.
 ENGINES = $(abs_builddir)/engines
 EXTRA_DIST += tests/lib/engines

@@ -48,7 +48,7 @@ OPT_IN_MARKERS = {
 }
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
-NOT_CORE = {"third_party", "extended", "cluster", "etcdsync"}
+NOT_CORE = {"third_party", "extended", "cluster", "etcdsync", "old_release"}
 # ROLLCALL_TESTS=sample runs one in this many tests, which ROLLCALL_SEED chooses.
 SAMPLE_ONE_IN = 3
 
@@ -112,6 +112,8 @@ def has_sanitizer():
 def is_selected(config, item):
     traits = {item.path.parent.name, *item.fixturenames, *(marker.name for marker in item.iter_markers())}
     if os.environ.get("ROLLCALL_TESTS") == "core" and traits & NOT_CORE:
+        return False
+    if "old_release" in traits and os.environ.get("ROLLCALL_TEST_OLD_RELEASE") == "none":
         return False
     if "no_sanitizer" in traits and has_sanitizer():
         return False
@@ -191,6 +193,15 @@ def public_program(monkeypatch):
         os.chmod(directory, 0o755)
         monkeypatch.setenv("ROLLCALLD", shutil.copy(os.environ["ROLLCALLD"], directory))
         yield
+
+
+@pytest.fixture
+def old_release():
+    """The directory with the programs of 1.0.0. The value "none" of the variable deselects the tests that use it."""
+    directory = os.environ.get("ROLLCALL_TEST_OLD_RELEASE")
+    if not directory:
+        pytest.skip("ROLLCALL_TEST_OLD_RELEASE is not set; run make check-compatibility")
+    return os.path.abspath(directory)
 
 
 @pytest.fixture

@@ -16,11 +16,13 @@ def server_list(servers):
 
 class Agent:
     """`servers` is a server, a list of them, or None for those of client.conf. Unless `args` say otherwise, the agent
-    has no engine, and its service files are in `directory`/services.d. `through` is a wrapper command."""
+    has no engine, and its service files are in `directory`/services.d. `through` is a wrapper command, and
+    `programs` a directory with those of another release."""
 
-    def __init__(self, servers, directory, *args, env=None, through=()):
+    def __init__(self, servers, directory, *args, env=None, through=(), programs=None):
         args = [str(a) for a in args]
-        self.command = [*through, os.environ["ROLLCALL"], "agent", *args]
+        client = os.path.join(programs, "rollcall") if programs else os.environ["ROLLCALL"]
+        self.command = [*through, client, "agent", *args]
         if servers is not None:
             self.command += ["--server", server_list(servers)]
         if "--services" not in args:

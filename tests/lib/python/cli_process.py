@@ -9,13 +9,14 @@ from waiting import TIMEOUT_S, wait_until
 
 
 class CliProcess:
-    """A context manager that kills the process on exit. `registry` overrides the value of -s."""
+    """A context manager that kills the process on exit. `registry` overrides the value of -s, and `programs` the
+    directory of the client."""
 
-    def __init__(self, server, *args, registry=None, env=None):
+    def __init__(self, server, *args, registry=None, env=None, programs=None):
         self.out = tempfile.NamedTemporaryFile("w+", prefix="rollcall-out-")
         self.err = tempfile.NamedTemporaryFile("w+", prefix="rollcall-err-")
-        self.command = [server.client, "-s", registry or f"{server.registry_host}:{server.registry_port}",
-                        *map(str, args)]
+        client = os.path.join(programs, "rollcall") if programs else server.client
+        self.command = [client, "-s", registry or f"{server.registry_host}:{server.registry_port}", *map(str, args)]
         self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=self.out, stderr=self.err,
                                         env={**os.environ, **(env or {})})
 

@@ -29,7 +29,8 @@ class Server:
     """`rollcalld --dev` with options. Attributes: dns (a DnsClient), ready (the ready line), pid, directory."""
 
     def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
-                 registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=()):
+                 registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=(),
+                 programs=None):
         """Prepares the command line. Nothing runs until start() is called.
 
             args                 additional command line arguments
@@ -38,6 +39,7 @@ class Server:
             files                {name: contents} to create in the server's directory
             dns, registry, http  comma-separated listen addresses
             through              a wrapper command that executes the server
+            programs             a directory with another release's rollcalld and rollcall
 
         "{directory}" in `options` and `config` expands to the server's directory. The registry also listens on
         rollcall.sock there. A listen address or option that is None is omitted from the command line."""
@@ -78,6 +80,14 @@ class Server:
             if value is not None:
                 self.command += ["-o", f"{key}={value}".replace("{directory}", self.directory)]
         self.command += [str(a) for a in args]
+        if programs is not None:
+            self.use_programs(programs)
+
+    def use_programs(self, directory):
+        """Takes the client, and the server of the next start, from `directory`."""
+        at = self.command.index(self.program)
+        self.program = self.command[at] = os.path.join(directory, "rollcalld")
+        self.client = os.path.join(directory, "rollcall")
 
     # ── lifecycle ──
 

@@ -1,0 +1,228 @@
+"""Nodes and clients of 1.0.0 work with today's; see docs/compatibility.md. tests/lib/old_release builds 1.0.0."""
+
+import contextlib
+import json
+import os
+import socket
+import tempfile
+from pathlib import Path
+
+import pytest
+
+import hosts
+from cli_process import CliProcess
+from listing import instance, listed, pairs
+from ports import free_port
+from waiting import wait_until
+
+pytestmark = pytest.mark.seconds(120)
+
+STEADY, CHANGING = "127.0.0.2", "127.0.0.3"  # The first stays healthy, so that no rule protects a last instance.
+
+
+@pytest.fixture
+def programs(old_release):
+    """The directory with the programs of each release."""
+    return {"old": old_release, "new": os.path.dirname(os.environ["ROLLCALLD"])}
+
+
+@pytest.fixture
+def mixed(cluster, programs):
+    """A cluster with one node of each release, which is named after it."""
+    c = cluster(nodes=0)
+    nodes = {release: c.add(release, programs=programs[release], registry=f"127.0.0.1:{free_port()}")
+             for release in ("old", "new")}
+    nodes["old"].wait_log("event=node_joined node=new")
+    nodes["new"].wait_log("event=node_joined node=old")
+    return nodes
+
+
+@pytest.fixture
+def backend_host():
+    """Moves the test to a host of its own, and returns a second one. Nodes do not confirm a probe of loopback."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(2)) as network, network[0]:
+        yield network[1]
+
+
+@pytest.fixture
+def script():
+    """A script that every user can run. A test replaces its text."""
+    with tempfile.TemporaryDirectory(prefix="rollcall-public-") as directory:
+        os.chmod(directory, 0o755)
+        path = Path(directory, "check")
+        path.write_text("exit 0")
+        path.chmod(0o644)
+        yield path
+
+
+def info(server, field):
+    return server.call("INFO")[field]
+
+
+def feature_level(server):
+    return pairs(server.call("HELLO")).get("feature_level")
+
+
+def wait_served(servers, service, *addresses):
+    for s in servers:
+        wait_until(lambda s=s: sorted(s.query_records(s.name("all", service), "A")) == sorted(addresses),
+                   what=f"{s.program} answers {service} with {addresses}")
+
+
+def assert_nothing_was_rejected(servers):
+    for s in servers:
+        assert "invalid_etcd_value" not in s.log() and "level=error" not in s.log()
+
+
+def follow_leases_and_reports(owner, other, service):
+    both = [owner, other]
+    owner.call("REGISTER", service, STEADY, 80)
+    owner.call("REGISTER", service, CHANGING, 80, "ID", "a", "CHECK", "ttl 1h")
+    owner.call("REPORT", service, "a", "PASSING")
+    wait_served(both, service, STEADY, CHANGING)
+
+    n_proxied = info(other, "cluster_proxied")
+    other.call("RENEW", service, "a")
+    other.call("REPORT", service, "a", "CRITICAL", "db is down", "CHECK", 1)
+    wait_served(both, service, STEADY)
+    other.call("REPORT", service, "a", "PASSING")
+    wait_served(both, service, STEADY, CHANGING)
+    assert info(other, "cluster_proxied") == n_proxied + 3
+    assert instance(other, service, "a")["owner"] == owner.node
+
+    other.call("DRAIN", service, "a")
+    wait_served(both, service, STEADY)
+    owner.call("DRAIN", service, "a", "OFF")
+    wait_served(both, service, STEADY, CHANGING)
+    other.call("DEREGISTER", service, "a")
+    wait_served(both, service, STEADY)
+
+
+def follow_a_backend(owner, other, service, host):
+    both = [owner, other]
+    port = free_port()
+
+    def listen():
+        with host:
+            return socket.create_server((host.address, port), backlog=4096)
+
+    owner.call("REGISTER", service, STEADY, port)
+    with listen():
+        owner.call("REGISTER", service, host.address, port, "CHECK", f"tcp://:{port} interval=200ms timeout=1s")
+        wait_served(both, service, STEADY, host.address)
+    wait_served(both, service, STEADY)
+    assert info(owner, "cluster_confirmations") > 0
+    with listen():
+        wait_served(both, service, STEADY, host.address)
+
+
+def test_nodes_proxy_and_confirm_in_both_directions(backend_host, mixed):
+    for owner, other in (mixed["old"], mixed["new"]), (mixed["new"], mixed["old"]):
+        follow_leases_and_reports(owner, other, f"reported-{owner.node}")
+        follow_a_backend(owner, other, f"probed-{owner.node}", backend_host)
+    assert_nothing_was_rejected(mixed.values())
+
+
+def follow_a_script(servers, service, script):
+    script.write_text("echo db is down; exit 2")
+    wait_served(servers, service, STEADY)
+    script.write_text("exit 0")
+    wait_served(servers, service, STEADY, CHANGING)
+
+
+def define_service(directory, service, script):
+    directory.mkdir(mode=0o755, exist_ok=True)
+    check = {"args": ["sh", str(script)], "interval": "100ms"}
+    path = directory / "service.json"
+    path.write_text(json.dumps({"service": {"name": service, "address": CHANGING, "port": 80, "check": check}}))
+    path.chmod(0o644)
+
+
+def follow_lease_holders(programs, target, servers, service):
+    """`register --keep` and `run` register, renew and, at their end, drain or deregister."""
+    target.call("REGISTER", service, STEADY, 80)
+    for command in (["register", "--keep", "--ttl", "3s", service, CHANGING, 80],
+                    ["run", "--ttl", "3s", "--service", service, "--address", CHANGING, "--port", 80, "--wait-port", 0,
+                     "--drain-wait", "1s", "--", "sleep", 600]):
+        n_renewals = info(target, "renews_total")
+        with CliProcess(target, *command, programs=programs) as client:
+            wait_served(servers, service, STEADY, CHANGING)
+            wait_until(lambda n=n_renewals: info(target, "renews_total") > n, what="the client renews its lease")
+            client.terminate()
+            assert len(listed(target, service)) == 1, client.stderr()
+            assert "BADARG" not in client.stderr() and "rejected" not in client.stderr()
+        wait_served(servers, service, STEADY)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("client_release, server_release", [("old", "new"), ("new", "old")])
+def test_clients_use_a_server_of_the_other_release(server, start_agent, programs, script, tmp_path, client_release,
+                                                   server_release):
+    s = server(programs=programs[server_release])
+    follow_lease_holders(programs[client_release], s, [s], "web")
+    s.call("REGISTER", "db", STEADY, 80)
+    define_service(tmp_path / "services.d", "db", script)
+    agent = start_agent(s, programs=programs[client_release])
+    wait_served([s], "db", STEADY, CHANGING)
+    follow_a_script([s], "db", script)
+    assert agent.stop() == 0 and "level=error" not in agent.log()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("client_release, node_release", [("new", "old"), ("new", "new"), ("old", "new")])
+def test_clients_use_a_mixed_cluster(mixed, start_agent, programs, script, tmp_path, client_release, node_release):
+    nodes = list(mixed.values())
+    node = mixed[node_release]
+    [peer] = [n for n in nodes if n is not node]
+    follow_lease_holders(programs[client_release], node, nodes, "web")
+    peer.call("REGISTER", "db", STEADY, 80)
+    define_service(tmp_path / "services.d", "db", script)
+    agent = start_agent(node, programs=programs[client_release])
+    wait_served(nodes, "db", STEADY, CHANGING)
+    follow_a_script(nodes, "db", script)
+
+    def peer_owns_all():
+        return [row["owner"] for row in listed(peer, "db")] == [None, None]  # LIST names only other nodes.
+
+    node.stop()  # The other release adopts the instance, and then hands it back.
+    wait_until(peer_owns_all)
+    node.start()
+    wait_served(nodes, "db", STEADY, CHANGING)
+    follow_a_script(nodes, "db", script)
+    assert agent.stop() == 0 and "BADARG" not in agent.log()
+    assert_nothing_was_rejected(nodes)
+
+
+def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, server, programs):
+    c = cluster(nodes=0, options={"etcd.node_grace": "3s"})  # A removal takes effect when the node counts as down.
+    addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
+    a = c.add("a", programs=programs["old"])
+    b = c.add("b", programs=programs["old"], **addresses)
+    a.call("REGISTER", "web", STEADY, 80)
+    b.call("REGISTER", "web", CHANGING, 80)
+    assert feature_level(a) is None
+
+    b.stop()  # A node that is down still counts, even for a process that has never seen it.
+    a.use_programs(programs["new"])
+    a.restart()
+    a.wait_log("event=features_limited node=b")
+    assert feature_level(a) == 0
+    b.start()
+    c.wait_answer("web", [STEADY, CHANGING])
+    assert feature_level(a) == 0
+
+    b.use_programs(programs["new"])
+    b.replace()
+    a.wait_log("event=features_enabled")
+    own_level = feature_level(server())
+    assert feature_level(a) == feature_level(b) == own_level > 0
+    c.wait_answer("web", [STEADY, CHANGING])
+
+    late = c.add("late", programs=programs["old"])
+    a.wait_log("event=features_limited node=late")
+    assert feature_level(a) == 0
+    late.stop()
+    a.call("FORGET", "late")
+    wait_until(lambda: feature_level(a) == own_level, what="the level rises after the removal")
