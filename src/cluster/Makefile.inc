@@ -40,6 +40,7 @@ libcluster_a_SOURCES = \
 	src/cluster/store/freshness.c \
 	src/cluster/store/freshness.h \
 	src/cluster/store/history.c \
+	src/cluster/store/item.c \
 	src/cluster/store/keys.c \
 	src/cluster/store/keys.h \
 	src/cluster/store/kv.c \
@@ -57,8 +58,10 @@ libcluster_a_SOURCES = \
 	src/cluster/store/relay_server.c \
 	src/cluster/store/replica.c \
 	src/cluster/store/replica.h \
+	src/cluster/store/restart.c \
 	src/cluster/store/settings.c \
 	src/cluster/store/settings.h \
+	src/cluster/store/state.c \
 	src/cluster/store/store.c \
 	src/cluster/store/store.h \
 	src/cluster/store/transaction.c \

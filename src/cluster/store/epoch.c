@@ -1,4 +1,4 @@
-/* Computes the public revisions that clients see: offset + TXN_POSITIONS x etcd revision + position of the change in
+/* Maintains the public revisions that clients see: offset + TXN_POSITIONS x etcd revision + position of the change in
  * its transaction. They are equal on all nodes and never decrease. When etcd is replaced by an empty one or restored
  * from a backup, its own revisions go back, so the first node to notice raises the offset above all issued revisions.
  *
@@ -14,33 +14,8 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "cluster/fields.h"
 
 #define LOST_SESSIONS 2 /* Session durations in which the owners may rewrite the instances that etcd has lost. */
-
-static const struct record_field rows[] = {
-    {"format", offsetof(struct epoch, format), true},
-    {"cluster", offsetof(struct epoch, cluster), true},
-    {"offset", offsetof(struct epoch, offset), true},
-};
-#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
-
-uint64_t epoch_public_revision(const struct cluster_store *s, int64_t revision, size_t position)
-{
-    return s->epoch.offset + (uint64_t)revision * TXN_POSITIONS + MIN(position, TXN_POSITIONS - 1);
-}
-
-int64_t epoch_etcd_revision(const struct cluster_store *s, uint64_t public)
-{
-    if (public <= s->epoch.offset)
-        return 0;
-    return (int64_t)((public - s->epoch.offset) / TXN_POSITIONS);
-}
-
-bool cluster_revision_is_newer(uint64_t revision, uint64_t than)
-{
-    return revision / TXN_POSITIONS > than / TXN_POSITIONS;
-}
 
 /* Returns an upper bound of the public revisions that this node has issued. */
 static uint64_t highest_issued(const struct cluster_store *s)
@@ -48,15 +23,6 @@ static uint64_t highest_issued(const struct cluster_store *s)
     if (s->epoch.offset == 0)
         return 0;
     return epoch_public_revision(s, s->replica.received, TXN_POSITIONS - 1);
-}
-
-struct epoch epoch_parse(const struct etcd_kv *kv)
-{
-    char scratch[FIELDS_SHORT_MAX];
-    struct epoch epoch = {0};
-    /* After an error, the fields before it remain. `format` is the first, so it survives a change of the others. */
-    (void)!fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, &epoch);
-    return epoch;
 }
 
 /* Returns the key `epoch` from a page, or NULL if it is absent. */
@@ -122,7 +88,7 @@ static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t
     uint64_t rounded_up = (lowest + TXN_POSITIONS - 1) / TXN_POSITIONS * TXN_POSITIONS;
     const struct epoch epoch = {.format = ETCD_FORMAT, .cluster = etcd_cluster, .offset = rounded_up};
     buf_reset(&s->value);
-    fields_format(rows, N_ROWS, &epoch, &s->value);
+    epoch_format(&epoch, &s->value);
     if (s->value.failed) {
         retry_later(s->ctx, &s->replica.retry);
         return;

@@ -484,7 +484,9 @@ static void apply_transaction(struct cluster_store *s, const struct etcd_event *
         }
     }
     s->replica.received = txn.revision;
-    batch_committed(s, txn.last.batch);
+    bool has_all_events = batch_committed(s, txn.last.batch);
+    if (!has_all_events)
+        replica_resync(s, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
 }
 
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)

@@ -1,4 +1,4 @@
-/* Refuses data in etcd that has a format other than ETCD_FORMAT.
+/* Reads and writes the value of the key `epoch`, and refuses data in etcd that has a format other than ETCD_FORMAT.
  *
  * A node checks the format before its first write, at the start of each resync, and whenever the key `epoch` changes.
  * While the format is unknown, the node only repeats the check. It treats etcd as failing, so it reports the reason and
@@ -8,9 +8,27 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-bool cluster_store_knows_format(const struct cluster_store *s)
+#include "cluster/fields.h"
+
+static const struct record_field rows[] = {
+    {"format", offsetof(struct epoch, format), true},
+    {"cluster", offsetof(struct epoch, cluster), true},
+    {"offset", offsetof(struct epoch, offset), true},
+};
+#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+
+struct epoch epoch_parse(const struct etcd_kv *kv)
 {
-    return s->replica.format == FORMAT_ACCEPTED;
+    char scratch[FIELDS_SHORT_MAX];
+    struct epoch epoch = {0};
+    /* After an error, the fields before it remain. `format` is the first, so it survives a change of the others. */
+    (void)!fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, &epoch);
+    return epoch;
+}
+
+void epoch_format(const struct epoch *epoch, struct buf *out)
+{
+    fields_format(rows, N_ROWS, epoch, out);
 }
 
 /* Stops using etcd, because its data has the unknown `format` (0 if it names none). Logs this once, records etcd as

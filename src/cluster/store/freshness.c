@@ -35,20 +35,6 @@ void freshness_free(struct cluster_store *s)
         items_free(&s->freshness.reads[i].syncs);
 }
 
-uint64_t cluster_store_age_ms(const struct cluster_store *s)
-{
-    if (s->freshness.fresh_ms == 0)
-        return UINT64_MAX;
-    return s->ctx->now_ms - s->freshness.fresh_ms;
-}
-
-bool freshness_is_fresh(const struct cluster_store *s)
-{
-    const struct session_status *session = session_status(s->membership);
-    bool is_member = session->had_key && !session->has_left && !session->is_superseded;
-    return is_member && cluster_store_age_ms(s) < s->ctx->staleness_ms;
-}
-
 bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms)
 {
     return s->freshness.was_fresh && boot_ms - s->freshness.fresh_ms >= s->ctx->staleness_ms;
@@ -57,11 +43,6 @@ bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms)
 void cluster_store_read_soon(struct cluster_store *s)
 {
     s->freshness.read_ms = 0;
-}
-
-void cluster_store_pause(struct cluster_store *s)
-{
-    s->freshness.is_paused = true;
 }
 
 int freshness_sync(struct cluster_store *s, const struct store_op *op)

@@ -1,7 +1,10 @@
 #include "cluster/store/private.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "model/registry/setting/value.h"
 
 int keys_init(struct cluster_store *s)
 {
@@ -127,6 +130,24 @@ void key_free(struct cluster_store *s, struct key *k)
     if (path_is_setting(k->path))
         s->keys.n_settings--;
     free(k);
+}
+
+void setting_path(const struct registry_setting *setting, char out[KEY_MAX])
+{
+    (void)snprintf(out, KEY_MAX, "/%s/%s", setting_kind_name(setting->kind), setting->key);
+}
+
+bool setting_path_parse(const char *path, struct registry_setting *out)
+{
+    const char *kind = path + 1;
+    const char *slash = strchr(kind, '/');
+    if (slash == NULL)
+        return false;
+    *out = (struct registry_setting){.key = slash + 1};
+    if (!setting_kind_parse(kind, (size_t)(slash - kind), &out->kind))
+        return false;
+    union setting_value value;
+    return setting_decode(out, &value, NULL) == 0;
 }
 
 bool key_path_is_valid(const char *path)

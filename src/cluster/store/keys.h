@@ -4,6 +4,7 @@
 #ifndef CLUSTER_STORE_KEYS_H
 #define CLUSTER_STORE_KEYS_H
 
+#include "cluster/layout.h"
 #include "cluster/store/store.h"
 
 /* The store's state for one node. It exists for every node that has had a node key or has been named as an owner. */
@@ -57,6 +58,18 @@ struct key_table {
     struct list owners;
     struct map owners_by_name;
 };
+
+/* The path of a setting begins with a slash; see settings.h. */
+static inline bool path_is_setting(const char *path)
+{
+    return path[0] == '/';
+}
+
+/* Writes the path of the setting, "/KIND/KEY", to `out`. */
+void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
+/* Parses the path "/KIND/KEY" into a setting without a value, which stands for its deletion. out->key points into
+ * `path`. Returns false if no setting can have this path. */
+bool setting_path_parse(const char *path, struct registry_setting *out);
 
 int keys_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only keys_free may be called. */
 void keys_free(struct cluster_store *s);

@@ -3,27 +3,41 @@
  * In each event loop iteration, the `begin` functions run the due work, and the store's poll delivers updates to the
  * registry. These two send the etcd requests. Response callbacks only update the state and request another iteration.
  *
- *     store.c       lifecycle, `store_cluster` and status
- *     replica.c     a full read of the prefix at one revision (resync), then a watch from the next revision
- *     relay.c       the same through a peer, while this node cannot use etcd (relay.h)
- *     events.c      interprets each key change
- *     keys.c        the revision and owner of each instance key
+ * Read the files in this order. Each calls only those before it.
+ *
+ *     state.c       what the replica may be used for, and the conversion of revisions
  *     record.c      the value of an instance key
- *     settings.c    the paths of settings, and their recovery after an etcd restore
- *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
- *     transaction.c builds the etcd transaction of a batch
+ *     keys.c        the revision and owner of each key, and the paths of settings
+ *     item.c        an update for the registry, or a request that will produce one
+ *
+ *   Writing:
  *     barrier.c     the keys that order creates and deregistrations across nodes
+ *     lanes.c       the queue of writes, with one lane per token
  *     pace.c        the rate at which etcd commits them
- *     updates.c     delivers updates to the registry in order
- *     freshness.c   the age of the replica, and STORE_SYNC
- *     proxy.c       STORE_PROXY
- *     adopt.c       adopts the instances of dead nodes, and takes some from overloaded ones
- *     cleanup.c     the leader's tasks
- *     epoch.c       public revisions
- *     format.c      refuses data in an unknown format
- *     history.c     detects that etcd was restored from a backup
- *     audit.c       verifies the replica against etcd
+ *     transaction.c builds the etcd transaction of a batch
+ *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
+ *     updates.c     queues updates for the registry, and cancels the writes that conflict with them
  *     kv.c          key-value state outside the registry
+ *     cleanup.c     the leader's tasks
+ *
+ *   Reading:
+ *     restart.c     gives up the watch or the replica
+ *     freshness.c   confirms the age of the replica, and STORE_SYNC
+ *     format.c      the key `epoch`; refuses data in an unknown format
+ *     history.c     detects that etcd was restored from a backup
+ *     epoch.c       raises the offset of public revisions after that
+ *     settings.c    recovers the settings after that
+ *     events.c      interprets each key change
+ *     replica.c     a full read of the prefix at one revision (resync), then a watch from the next revision
+ *     relay*.c      the same through a peer, while this node cannot use etcd (relay.h)
+ *     audit.c       verifies the replica against etcd
+ *
+ *   Ownership:
+ *     adopt.c       adopts the instances of dead nodes, and takes some from overloaded ones
+ *     proxy.c       STORE_PROXY
+ *     forget.c      removes a node on purpose
+ *
+ *     store.c       lifecycle, `store_cluster` and status; runs all of the above
  *
  * States of a `struct write`, which is indexed by its path (SERVICE/ID) while it is pending:
  *

@@ -16,37 +16,6 @@
 #define PAGE    5000
 #define PAGE_MS 5000 /* Timeout for reading one page. */
 
-void replica_end_watch(struct cluster_store *s)
-{
-    struct etcd_watcher *watcher = s->replica.watcher;
-    s->replica.watcher = NULL;
-    s->history.needs_check = true;
-    if (watcher != NULL)
-        s->ctx->deps.etcd->vtable->cancel(watcher);
-}
-
-bool replica_is_watching(const struct cluster_store *s)
-{
-    return !s->replica.needs_resync && s->replica.watcher != NULL;
-}
-
-bool replica_is_generation(const struct cluster_store *s, uint32_t generation)
-{
-    return !s->replica.needs_resync && s->replica.generation == generation;
-}
-
-void replica_resync(struct cluster_store *s, const char *reason)
-{
-    if (s->replica.needs_resync)
-        return;
-    context_log(s->ctx, LOG_LEVEL_WARN, "resync_started", "etcd", reason);
-    s->replica.needs_resync = true;
-    cluster_store_pause(s);
-    replica_end_watch(s);
-    writes_mark_unknown(s);
-    context_wake(s->ctx);
-}
-
 /* ── completing a resync ── */
 
 /* Removes the instances and settings that the resync did not find from the key table, and queues their removal for the

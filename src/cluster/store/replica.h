@@ -49,18 +49,28 @@ struct etcd_history {
     bool is_lost;      /* etcd no longer has the write. */
 };
 
+/* ── state.c ── */
+bool replica_is_watching(const struct cluster_store *s); /* The replica is loaded and its watch is running. */
+/* Returns true if no resync has begun or become necessary since replica.generation had this value. */
+bool replica_is_generation(const struct cluster_store *s, uint32_t generation);
+#define TXN_POSITIONS 128 /* Number of public revisions per etcd revision. */
+/* Returns the public revision, which clients see, of the change at `position` in the transaction with this etcd
+ * revision. Positions beyond TXN_POSITIONS - 1 share the last one. */
+uint64_t epoch_public_revision(const struct cluster_store *s, int64_t revision, size_t position);
+/* Returns the etcd revision that a public revision belongs to, or 0 if `public` is 0 or from an earlier epoch. */
+int64_t epoch_etcd_revision(const struct cluster_store *s, uint64_t public);
+
+/* ── restart.c ── */
+/* Pauses the node, cancels the watch, reports the outcome of in-flight writes as unknown, and schedules a full reload.
+ * Does nothing if a resync is already needed. */
+void replica_resync(struct cluster_store *s, const char *reason);
+/* Cancels the watch. replica_begin starts a new one, after checking that etcd was not restored meanwhile. */
+void replica_end_watch(struct cluster_store *s);
+
 /* ── replica.c ── */
 /* Sends the replica's next request if one is due: a check of etcd's format or history, the next page of a resync, or
  * the watch. Also triggers a resync if this process has acquired its node key since the load. */
 void replica_begin(struct cluster_store *s);
-/* Pauses the node, cancels the watch, reports the outcome of in-flight writes as unknown, and schedules a full reload.
- * Does nothing if a resync is already needed. */
-void replica_resync(struct cluster_store *s, const char *reason);
-bool replica_is_watching(const struct cluster_store *s); /* The replica is loaded and its watch is running. */
-/* Returns true if no resync has begun or become necessary since replica.generation had this value. */
-bool replica_is_generation(const struct cluster_store *s, uint32_t generation);
-/* Cancels the watch. replica_begin starts a new one, after checking that etcd was not restored meanwhile. */
-void replica_end_watch(struct cluster_store *s);
 /* Returns true if the next page of a resync may be requested. The registry must have received all queued events. This
  * process must also have written its node key or failed to open a session, because a load before the key is written
  * must be repeated. */
@@ -83,14 +93,6 @@ int event_for_node(struct cluster_store *s, const char *name, const struct etcd_
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
 
 /* ── epoch.c ── */
-#define TXN_POSITIONS 128 /* Number of public revisions per etcd revision. */
-/* Parses the key `epoch`. Members that are missing or invalid are 0. */
-struct epoch epoch_parse(const struct etcd_kv *kv);
-/* Returns the public revision, which clients see, of the change at `position` in the transaction with this etcd
- * revision. Positions beyond TXN_POSITIONS - 1 share the last one. */
-uint64_t epoch_public_revision(const struct cluster_store *s, int64_t revision, size_t position);
-/* Returns the etcd revision that a public revision belongs to, or 0 if `public` is 0 or from an earlier epoch. */
-int64_t epoch_etcd_revision(const struct cluster_store *s, uint64_t public);
 /* Checks the epoch (the offset of public revisions) in the first page of a resync. Returns true if it is usable; a new
  * one is then adopted, which marks all keys as lost until they are read again. Otherwise returns false, and starts to
  * write a higher offset unless the data's format is unknown. */
@@ -99,6 +101,9 @@ bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_
 uint64_t epoch_recovery_ms(const struct cluster_store *s);
 
 /* ── format.c ── */
+/* Parses the key `epoch`. Members that are missing or invalid are 0. */
+struct epoch epoch_parse(const struct etcd_kv *kv);
+void epoch_format(const struct epoch *epoch, struct buf *out);
 /* Verifies the format in the key `epoch`. If it is unknown, stops all use of etcd and returns false. */
 bool format_verify(struct cluster_store *s, const struct etcd_kv *epoch_key);
 void format_check(struct cluster_store *s); /* Reads the key and verifies it. Sets replica.is_pending meanwhile. */

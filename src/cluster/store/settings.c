@@ -1,34 +1,12 @@
-/* The paths of settings, and their recovery after etcd was restored from a backup that lacks them, or that has
- * an older version.
+/* Recovers settings after etcd was restored from a backup that lacks them, or that has an older version.
  *
  * A lost instance is written again by its owner. A setting has none, so every node that has it tries, and the
  * compare-and-swap lets one of them win. */
 #include "cluster/store/private.h"
 
-#include <stdio.h>
-#include <string.h>
-
 #include "model/registry/setting/value.h"
 
 #define REWRITE_MS 1000 /* Interval between attempts to write a lost setting. */
-
-void setting_path(const struct registry_setting *setting, char out[KEY_MAX])
-{
-    (void)snprintf(out, KEY_MAX, "/%s/%s", setting_kind_name(setting->kind), setting->key);
-}
-
-bool setting_path_parse(const char *path, struct registry_setting *out)
-{
-    const char *kind = path + 1;
-    const char *slash = strchr(kind, '/');
-    if (slash == NULL)
-        return false;
-    *out = (struct registry_setting){.key = slash + 1};
-    if (!setting_kind_parse(kind, (size_t)(slash - kind), &out->kind))
-        return false;
-    union setting_value value;
-    return setting_decode(out, &value, NULL) == 0;
-}
 
 void settings_track_value(struct cluster_store *s, struct key *k, const char *value, size_t len)
 {

@@ -6,21 +6,8 @@
 #ifndef CLUSTER_STORE_SETTINGS_H
 #define CLUSTER_STORE_SETTINGS_H
 
-#include "cluster/layout.h"
-#include "cluster/store/store.h"
+#include "cluster/store/keys.h"
 
-struct key;
-
-static inline bool path_is_setting(const char *path)
-{
-    return path[0] == '/';
-}
-
-/* Writes the path of the setting, "/KIND/KEY", to `out`. */
-void setting_path(const struct registry_setting *setting, char out[KEY_MAX]);
-/* Parses the path "/KIND/KEY" into a setting without a value, which stands for its deletion. out->key points into
- * `path`. Returns false if no setting can have this path. */
-bool setting_path_parse(const char *path, struct registry_setting *out);
 /* After key_put, records that etcd has this valid value for a setting's key. NULL stands for an invalid one. */
 void settings_track_value(struct cluster_store *s, struct key *k, const char *value, size_t len);
 

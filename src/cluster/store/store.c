@@ -171,6 +171,34 @@ static int submit(struct store *interface, const struct store_op *op)
     return 0;
 }
 
+/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. A change between paused
+ * and resumed goes first. If no update is left, sends the queued writes to etcd and returns 0. */
+static size_t poll_updates(struct store *interface, struct store_update *out, size_t cap)
+{
+    struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    struct freshness *f = &s->freshness;
+    if (cap == 0)
+        return 0;
+    bool was_delivering = s->updates.delivering != NULL;
+    if (was_delivering)
+        updates_finish_delivery(s);
+    freshness_update(s);
+    if (f->is_paused != f->is_pause_reported) {
+        f->is_pause_reported = f->is_paused;
+        *out = (struct store_update){.kind = f->is_paused ? UPDATE_PAUSED : UPDATE_RESUMED};
+        return 1;
+    }
+    const struct item *i = updates_begin_delivery(s);
+    if (i != NULL) {
+        *out = i->update;
+        return 1;
+    }
+    if (was_delivering && !replica_is_watching(s))
+        context_wake(s->ctx); /* The resync reads its next page only when the queue is empty. */
+    writes_send(s);
+    return 0;
+}
+
 /* Returns the public revision of the latest event, or 0 before the initial load. */
 static uint64_t received_revision(const struct store *interface)
 {
@@ -202,28 +230,13 @@ const struct store_vtable store_cluster = {
     .revision = received_revision,
     .first_revision = first_revision,
     .submit = submit,
-    .poll = updates_poll,
+    .poll = poll_updates,
     .status = store_status,
     .kv_put = cluster_kv_put,
     .kv_load = cluster_kv_load,
 };
 
 /* ── status ── */
-
-bool cluster_store_is_ready(const struct cluster_store *s)
-{
-    return s->freshness.is_ready;
-}
-
-bool cluster_store_is_current(const struct cluster_store *s)
-{
-    return replica_is_watching(s) && freshness_is_fresh(s) && session_fence(s->membership) != 0;
-}
-
-bool cluster_store_can_write(const struct cluster_store *s)
-{
-    return !s->freshness.is_paused && !context_is_etcd_failing(s->ctx) && session_fence(s->membership) != 0;
-}
 
 struct replica_progress cluster_store_progress(const struct cluster_store *s)
 {

@@ -11,45 +11,6 @@
 #include "base/minmax.h"
 #include "base/must.h"
 
-struct item *item_new(enum store_update_kind kind, uint64_t ticket)
-{
-    struct item *i = calloc(1, sizeof(*i));
-    if (i == NULL)
-        return NULL;
-    list_init(&i->link);
-    i->update = (struct store_update){.kind = kind, .ticket = ticket};
-    return i;
-}
-
-void item_free(struct item *i)
-{
-    if (i == NULL)
-        return;
-    list_remove(&i->link);
-    spec_unref(i->record.spec);
-    free(i->health_reason);
-    free(i->actor);
-    free(i->setting);
-    free(i->text);
-    free(i);
-}
-
-void items_free(struct list *items)
-{
-    LIST_FOR_EACH_SAFE (struct item, i, items, link)
-        item_free(i);
-}
-
-void item_complete(struct cluster_store *s, struct item *i, enum store_update_kind kind, int code, const char *text)
-{
-    i->update.kind = kind;
-    i->update.code = code;
-    i->update.text = text;
-    list_remove(&i->link);
-    list_push(&s->updates.results, &i->link);
-    context_wake(s->ctx);
-}
-
 void updates_init(struct update_queue *q)
 {
     list_init(&q->results);
@@ -166,8 +127,9 @@ static void cancel_conflicting_write(struct cluster_store *s, const char *path, 
     write_abandon(s, w);
 }
 
-/* Returns true if etcd's record is no newer than the local snapshot, and would undo a failure that this node knows. */
-static bool has_saved_failure(const struct cluster_store *s, const char *path, const struct store_record *r)
+/* If etcd's record is no newer than the local snapshot and would undo a failure that this node knows, has the overlay
+ * record a report of that failure, and returns true. */
+static bool report_saved_failure(const struct cluster_store *s, const char *path, const struct store_record *r)
 {
     if (r->revision > s->snapshot_revision || !instance_state_is_served(r->state))
         return false;
@@ -183,7 +145,7 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
         return ERR_NOMEM;
     i->record.revision = epoch_public_revision(s, revision, position);
     i->update.revision = i->record.revision;
-    i->record.has_failed_since = has_saved_failure(s, path, &i->record);
+    i->record.has_failed_since = report_saved_failure(s, path, &i->record);
     i->record.is_relayed = s->relay.peer != NULL;
     i->revision = revision;
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
@@ -221,18 +183,14 @@ static void recheck_conflict(struct cluster_store *s, const struct item *i)
     cancel_conflicting_write(s, path, i);
 }
 
-/* Frees the update from the previous poll. Checks for conflicts again, because a registry that was out of memory may
- * have processed the update late. */
-static void finish_delivery(struct cluster_store *s)
+void updates_finish_delivery(struct cluster_store *s)
 {
     recheck_conflict(s, s->updates.delivering);
     item_free(s->updates.delivering);
     s->updates.delivering = NULL;
 }
 
-/* Takes the next update from the queue, results before events, and keeps it in updates.delivering. Cancels a pending
- * write that conflicts with it. Returns NULL if there is none. */
-static const struct item *begin_delivery(struct cluster_store *s)
+const struct item *updates_begin_delivery(struct cluster_store *s)
 {
     struct item *i = first_item(&s->updates.results);
     if (i == NULL)
@@ -243,30 +201,4 @@ static const struct item *begin_delivery(struct cluster_store *s)
     s->updates.delivering = i;
     recheck_conflict(s, i);
     return i;
-}
-
-size_t updates_poll(struct store *interface, struct store_update *out, size_t cap)
-{
-    struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
-    struct freshness *f = &s->freshness;
-    if (cap == 0)
-        return 0;
-    bool was_delivering = s->updates.delivering != NULL;
-    if (was_delivering)
-        finish_delivery(s);
-    freshness_update(s);
-    if (f->is_paused != f->is_pause_reported) {
-        f->is_pause_reported = f->is_paused;
-        *out = (struct store_update){.kind = f->is_paused ? UPDATE_PAUSED : UPDATE_RESUMED};
-        return 1;
-    }
-    const struct item *i = begin_delivery(s);
-    if (i != NULL) {
-        *out = i->update;
-        return 1;
-    }
-    if (was_delivering && !replica_is_watching(s))
-        context_wake(s->ctx); /* The resync reads its next page only when the queue is empty. */
-    writes_send(s);
-    return 0;
 }

@@ -46,8 +46,11 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
  * owner, a host-bound instance (UPDATE_STRANDED) without a change of owner, or a lost setting. Returns 0 or
  * ERR_NOMEM. */
 int updates_request_rewrite(struct cluster_store *s, const char *path) MUST_CHECK;
-/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. A change between paused
- * and resumed goes first. If no update is left, sends the queued writes to etcd and returns 0. */
-size_t updates_poll(struct store *interface, struct store_update *out, size_t cap);
+/* Takes the next update from the queue, results before events, and keeps it in updates.delivering. Cancels a pending
+ * write that conflicts with it. Returns NULL if there is none. */
+const struct item *updates_begin_delivery(struct cluster_store *s);
+/* Frees the update from the previous poll. Checks for conflicts again, because a registry that was out of memory may
+ * have processed the update late. */
+void updates_finish_delivery(struct cluster_store *s);
 
 #endif

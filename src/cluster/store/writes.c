@@ -430,21 +430,20 @@ static void settle_without_event(struct cluster_store *s, struct write *w)
 }
 
 /* Writes that have changed their key, or lost a conflict, have already left the batch with their events. */
-void batch_committed(struct cluster_store *s, uint64_t number)
+bool batch_committed(struct cluster_store *s, uint64_t number)
 {
     struct batch *b = find_batch(s, number);
     if (b == NULL)
-        return;
+        return true;
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         settle_without_event(s, w);
     size_t n_sent = b->n_sent;
     bool has_missed_event = !list_is_empty(&b->writes);
     fail_rest_and_resolve(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message); /* Normally no write is left to fail. */
-    if (has_missed_event)
-        replica_resync(s, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
     bool has_backlog = s->writes.by_path.len >= s->writes.n_in_flight + BATCH_OPS;
     pace_record(&s->writes.pace, s->ctx->now_ms, n_sent, has_backlog);
     refuse_excess(s);
+    return !has_missed_event;
 }
 
 /* Handles etcd's response to a batch, and frees the batch if it is already resolved. After a success, the watch

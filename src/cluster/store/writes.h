@@ -85,9 +85,9 @@ void write_committed(struct cluster_store *s, struct write *w, int64_t revision,
 
 /* Resolves this node's batch `number` after its watch events were applied; does nothing if it is not in flight. Writes
  * of an instance that are still in the batch had no event, so they failed a comparison. Each is requeued if a revision
- * to compare has changed. Otherwise its outcome is reported as unknown, and a resync begins. Also refuses the
- * queued writes that etcd is too slow for. */
-void batch_committed(struct cluster_store *s, uint64_t number);
+ * to compare has changed. Otherwise its outcome is reported as unknown, and the result is false: the watch has
+ * missed an event. Also refuses the queued writes that etcd is too slow for. */
+bool batch_committed(struct cluster_store *s, uint64_t number) MUST_CHECK;
 /* Handles an event for this node's key. If the key has changed, requeues all in-flight writes, because their
  * transactions can no longer commit. */
 void writes_requeue_in_flight(struct cluster_store *s);

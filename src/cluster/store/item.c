@@ -1,0 +1,43 @@
+/* The items of the update queue, which also carry pending requests and writes (updates.h). */
+#include "cluster/store/private.h"
+
+#include <stdlib.h>
+
+struct item *item_new(enum store_update_kind kind, uint64_t ticket)
+{
+    struct item *i = calloc(1, sizeof(*i));
+    if (i == NULL)
+        return NULL;
+    list_init(&i->link);
+    i->update = (struct store_update){.kind = kind, .ticket = ticket};
+    return i;
+}
+
+void item_free(struct item *i)
+{
+    if (i == NULL)
+        return;
+    list_remove(&i->link);
+    spec_unref(i->record.spec);
+    free(i->health_reason);
+    free(i->actor);
+    free(i->setting);
+    free(i->text);
+    free(i);
+}
+
+void items_free(struct list *items)
+{
+    LIST_FOR_EACH_SAFE (struct item, i, items, link)
+        item_free(i);
+}
+
+void item_complete(struct cluster_store *s, struct item *i, enum store_update_kind kind, int code, const char *text)
+{
+    i->update.kind = kind;
+    i->update.code = code;
+    i->update.text = text;
+    list_remove(&i->link);
+    list_push(&s->updates.results, &i->link);
+    context_wake(s->ctx);
+}
