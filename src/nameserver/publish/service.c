@@ -141,10 +141,13 @@ static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d
                        struct node_plan plans[NODES_PER_NAME])
 {
     bool has_aliases = needs_aliases(n, d, layout);
+    /* An instance whose ID equals the tag takes over TAG.NAME. _NAME._TAG would then list that instance instead of the
+     * tag's members, so the alias is left out. */
+    bool is_id_of_instance = (layout & LAYOUT_OWNER) != 0;
     if (n->shared.kind == NAME_SERVICE)
         plan_service(n->shared.label, &d->apex, has_aliases, plans);
     else if (n->shared.kind == NAME_LABEL)
-        plan_tag(&n->shared, &d->apex, has_aliases && (layout & LAYOUT_OWNER) == 0, plans);
+        plan_tag(&n->shared, &d->apex, has_aliases && !is_id_of_instance, plans);
     else
         plan_port(&n->shared, &d->apex, has_aliases, plans);
 }

@@ -231,8 +231,9 @@ static bool hold_back_read(struct conn *c, const struct command *cmd, const stru
     return !reply_fifo_is_empty(&c->pending);
 }
 
-/* Resets the sync state. Returns false if a CONSISTENT read failed to sync; the error reply is already written. */
-static bool finish_sync(struct conn *c)
+/* Consumes the outcome of the EVENT_SYNC that hold_back_read has submitted for the current request, if any. Returns
+ * false if it has failed. Its error has then been written as the request's reply, so the request must not run. */
+static bool take_sync_outcome(struct conn *c)
 {
     bool is_synced = c->sync != SYNC_FAILED;
 
@@ -323,7 +324,7 @@ static bool try_request(struct conn *c, struct resp_request *rq, struct request_
         return false;
     if (resp_terminate(rq, command_takes_text(cmd), &e) != 0)
         reject_request(c, rq, &e);
-    else if (finish_sync(c))
+    else if (take_sync_outcome(c))
         run_request(c, cmd, rq);
     if (rq->is_inline)
         run_renewals(c->server); /* the next inline request would overwrite the arguments */
