@@ -212,15 +212,8 @@ static void write_nodes(const struct reply *nodes, struct buf *out)
 {
     static const char *const headers[] = {"NODE", "ADDRESS", "STATE", "INSTANCES", NULL};
     struct screen_table t;
-    struct reply *sorted = reallocarray(NULL, nodes->n, sizeof(*sorted)); /* The copies own nothing. */
-    if (sorted == NULL) {
-        out->failed = true;
-        return;
-    }
-    memcpy(sorted, nodes->items, nodes->n * sizeof(*sorted));
-    qsort(sorted, nodes->n, sizeof(*sorted), reply_compare_names);
     screen_table_begin(&t, headers, false);
-    for (const struct reply *node = sorted; node < sorted + nodes->n; node++) {
+    for (const struct reply *node = nodes->items; node < nodes->items + nodes->n; node++) {
         char state[64];
         snprintf(state, sizeof(state), "%s%s", reply_field_text(node, "state", "?"),
                  reply_field_is_true(node, "leader") ? ", leader" : "");
@@ -229,7 +222,6 @@ static void write_nodes(const struct reply *nodes, struct buf *out)
         screen_cell(&t, state);
         screen_cell_number(&t, reply_field_number(node, "instances", 0));
     }
-    free(sorted);
     buf_putc(out, '\n');
     screen_table_end(&t, out);
 }

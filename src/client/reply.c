@@ -274,11 +274,6 @@ void reply_trim_padding(struct reply *list)
         list->n--;
 }
 
-int reply_compare_names(const void *a, const void *b)
-{
-    return strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
-}
-
 bool reply_is_error(const struct reply *r, const char *code)
 {
     return r->type == REPLY_ERROR && strncmp(r->text, code, strlen(code)) == 0;

@@ -59,8 +59,6 @@ const char *reply_field_text(const struct reply *map, const char *name, const ch
 int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback);
 /* Returns a list or map field. The result is an empty list if the field is missing or has another type. */
 const struct reply *reply_field_list(const struct reply *map, const char *name);
-/* For qsort: orders maps by their field "name". */
-int reply_compare_names(const void *a, const void *b);
 bool reply_field_is_true(const struct reply *map, const char *name); /* false unless the field is the boolean true */
 
 #endif

@@ -93,15 +93,27 @@ static void write_differences(struct writer *w, const struct comparison *c, cons
 
 /* ── nodes ── */
 
-/* Writes a node, or nothing if it is not a member of the cluster. */
+/* Returns the member of the cluster whose name follows `previous`, or NULL after the last one. */
+static const struct owner *next_by_name(const struct node_list *nodes, const char *previous)
+{
+    const struct owner *next = NULL;
+    struct node_report report;
+
+    for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
+        if (strcmp(node->name, previous) <= 0 || !nodes->report(nodes, node, &report))
+            continue;
+        if (next == NULL || strcmp(node->name, next->name) < 0)
+            next = node;
+    }
+    return next;
+}
+
 static void write_node(struct writer *w, const struct comparison *c, const struct owner *node)
 {
     const struct node_list *nodes = c->nodes;
     struct node_report report;
-    bool is_member = nodes->report(nodes, node, &report);
 
-    if (!is_member)
-        return;
+    (void)nodes->report(nodes, node, &report);
     writer_open_map(w, NULL);
     writer_text(w, "name", node->name);
     writer_text(w, "address", report.address);
@@ -120,7 +132,7 @@ void render_nodes(struct writer *w, const char *key, const struct node_list *nod
         const struct comparison c = {.nodes = nodes,
                                      .reference = find_reference(nodes),
                                      .shows_names = access_allows(client, RIGHT_ADMIN, NULL)};
-        for (const struct owner *node = nodes->self; node != NULL; node = node->next)
+        for (const struct owner *node = next_by_name(nodes, ""); node != NULL; node = next_by_name(nodes, node->name))
             write_node(w, &c, node);
     }
     writer_close_array(w);

@@ -211,8 +211,6 @@ static void report_nodes(struct rollout *r, const struct reply *state)
     if (!report_state(r, server, state))
         ask_node(r, server, r->cli->client.server);
     cli_fetch_optional(r->cli, "NODES", NULL, &nodes);
-    if (nodes.n > 0)
-        qsort(nodes.items, nodes.n, sizeof(*nodes.items), reply_compare_names);
     for (size_t i = 0; i < nodes.n; i++) {
         const char *name = reply_field_text(&nodes.items[i], "name", "?");
         const char *address = reply_field_text(&nodes.items[i], "address", NULL); /* NULL unless the node is live */

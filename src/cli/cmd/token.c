@@ -33,7 +33,7 @@ static bool is_stored(const struct reply *token)
 
 static int compare_by_name(const void *a, const void *b)
 {
-    int order = reply_compare_names(a, b);
+    int order = strcmp(reply_field_text(a, "name", ""), reply_field_text(b, "name", ""));
     if (order != 0)
         return order;
     return strcmp(reply_field_text(a, "source", ""), reply_field_text(b, "source", ""));

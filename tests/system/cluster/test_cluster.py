@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from dns_client import DnsClient
-from listing import listed, transition
+from listing import listed, pairs, transition
 from ports import free_ports
 from resp_client import RespClient, encode
 from rollcall_server import LEASE_S, Server
@@ -462,3 +462,12 @@ def test_node_reloads_its_configuration(cluster):
     node.wait_log("event=reloaded")
     assert "options=etcd.compact" in node.wait_log("event=restart_needed")[0]
     assert node.query("web.service.local").answer[0].ttl == 9
+
+
+def test_every_node_lists_the_nodes_by_name(cluster):
+    c = cluster(nodes=0)
+    for name in "bca":
+        c.add(name)
+    for node in c:
+        wait_until(lambda n=node: len(n.call("NODES")) == 3)
+        assert [pairs(row)["name"] for row in node.call("NODES")] == ["a", "b", "c"]

@@ -50,12 +50,11 @@ static int read_all(void *text, void *to, size_t cap, struct err *e)
     return snprintf(to, cap, "%s", (const char *)text);
 }
 
-static void nodes_are_sorted_by_name(void **state)
+static void nodes_form_a_table(void **state)
 {
-    char reply[] =
-        "*2\r\n%5\r\n+name\r\n+b\r\n+address\r\n_\r\n+state\r\n+down\r\n+leader\r\n#f\r\n+instances\r\n:3\r\n"
-        "%5\r\n+name\r\n+a\r\n+address\r\n+10.0.0.1:5380\r\n+state\r\n+live\r\n+leader\r\n#t\r\n"
-        "+instances\r\n:12\r\n";
+    char reply[] = "*2\r\n%5\r\n+name\r\n+a\r\n+address\r\n+10.0.0.1:5380\r\n+state\r\n+live\r\n+leader\r\n#t\r\n"
+                   "+instances\r\n:12\r\n"
+                   "%5\r\n+name\r\n+b\r\n+address\r\n_\r\n+state\r\n+down\r\n+leader\r\n#f\r\n+instances\r\n:3\r\n";
     struct reply_source source;
     reply_source_init(&source, read_all, reply);
     assert_int_equal(reply_read(&source, &nodes, NULL), 0);
@@ -103,7 +102,7 @@ static void standalone_server_has_no_cluster_status(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nodes_are_sorted_by_name),
+        cmocka_unit_test(nodes_form_a_table),
         cmocka_unit_test(etcd_problems_produce_warnings),
         cmocka_unit_test(missing_etcd_rights_produce_warnings),
         cmocka_unit_test(standalone_server_has_no_cluster_status),
