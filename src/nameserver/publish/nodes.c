@@ -1,4 +1,4 @@
-/* Cluster nodes: their DNS names, and the node to which a new registration belongs. */
+/* The DNS names of the cluster nodes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/publish/private.h"
@@ -7,9 +7,6 @@
 #include <string.h>
 
 #include "dns/wire.h"
-#include "model/registry/cluster/host.h"
-
-/* ── names ── */
 
 /* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
 static bool name_of(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
@@ -131,118 +128,4 @@ int publish_nodes(struct publisher *p, const struct node_list *nodes, const stru
     if (snap == NULL)
         return 0;
     return pub_nodes_build(p, snap);
-}
-
-/* ── the node of an instance ── */
-
-/* Returns true if the instance's address is this node's name or one of this host's IP addresses. */
-static bool is_own_address(const struct publisher *p, const struct instance_spec *d)
-{
-    char address[ADDRESS_TEXT_MAX];
-    spec_target(d, NULL, address);
-    if (strcasecmp(address, p->nodes->self->name) == 0)
-        return true;
-    return address_list_has(p->own_addresses, d);
-}
-
-/* Returns true if a bound instance is to leave DNS when its node loses the address. That applies only to an address
- * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
- * knows nothing about any other address, such as that of a container or a NAT router. Of another node, only the
- * address in its node key is known. `node` is NULL if it has never been seen. */
-static bool has_node_address(const struct publisher *p, const struct owner *node, const struct instance_spec *d,
-                             const struct instance *old)
-{
-    char address[ADDRESS_TEXT_MAX];
-    if (host_is_loopback(spec_target(d, NULL, address)))
-        return false;
-    if (old != NULL && attribute_count(old->spec, ATTRIBUTE_OWN_ADDRESS) > 0)
-        return true;
-    if (node == p->nodes->self)
-        return address_list_has(p->own_addresses, d);
-    return node != NULL && node->is_live && strcmp(node->host, address) == 0;
-}
-
-/* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
- * and an instance with neither a health check nor a lease has only its node as a sign of life. `fallback` is the
- * service's default check, or NULL. */
-static bool depends_on_host(const struct instance_spec *d, const struct check_spec *fallback)
-{
-    for (size_t k = 0; k < d->n_checks; k++)
-        if (d->more->checks[k].type == CHECK_SCRIPT)
-            return true;
-    if (d->n_checks == 0 && fallback != NULL && fallback->type == CHECK_SCRIPT)
-        return true;
-    return d->lease_ms == 0 && !spec_has_health_check(d, fallback);
-}
-
-/* Returns true if only the node on the instance's host can judge its health. `is_local` says that it is known to run on
- * a node's host. */
-static bool needs_binding(const struct publisher *p, const struct instance_spec *d, const struct check_spec *fallback,
-                          bool is_local)
-{
-    if (!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local))
-        return true;
-    return is_local && depends_on_host(d, fallback);
-}
-
-/* Returns true if an instance that is bound to another node repeats its registration here over the network, with the
- * same checks, and is to stay bound. Its client has then failed over, but the other node still runs the probes. */
-static bool has_failed_over(const struct publisher *p, const struct instance_spec *old, const struct instance_spec *d,
-                            const struct spec_input *in)
-{
-    const char *node = attribute_text(old, ATTRIBUTE_NODE);
-    if (node == NULL || strcmp(node, p->nodes->self->name) == 0)
-        return false;
-    if (in->bound == NULL || !spec_is_bound(old))
-        return false;
-    return author_reach(in->author) == REACH_NETWORK && spec_same_checks(old, d);
-}
-
-bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
-                    struct spec_input *in)
-{
-    const struct service *s = registry_service(p->registry, service);
-    const struct check_spec *fallback = NULL;
-    const struct instance *old = NULL;
-    if (s != NULL) {
-        fallback = s->policy.check;
-        old = registry_instance(s, d->id);
-    }
-    bool is_own = !p->nodes->is_one_host && is_own_address(p, d);
-    /* A client that repeats its registration at another node must not move the instance there. */
-    bool has_same_endpoint = old != NULL && spec_same_endpoint(old->spec, d);
-    bool is_repeated = has_same_endpoint && !is_own && !in->is_from_agent;
-    bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
-    if (needs_binding(p, d, fallback, is_local))
-        in->bound = ATTRIBUTE_FLAG_SET;
-    if (in->bound != NULL && has_node_address(p, p->nodes->self, d, has_same_endpoint ? old : NULL))
-        in->own_address = ATTRIBUTE_FLAG_SET;
-    if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
-        return false; /* A plain instance stays small. Its owner counts as its node. */
-
-    in->node = p->nodes->self->name;
-    if (is_repeated) {
-        const char *node = attribute_text(old->spec, ATTRIBUTE_NODE);
-        if (node != NULL)
-            in->node = node;
-        if (has_failed_over(p, old->spec, d, in))
-            in->author = spec_author(old->spec);
-    }
-    if (is_own || in->bound != NULL)
-        in->client = NULL;
-    return true;
-}
-
-bool pub_infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
-                           struct spec_input *in)
-{
-    if (!spec_is_bound(d) || in->own_address != NULL)
-        return false;
-    const struct instance *old = registry_find(p->registry, service, d->id);
-    if (old != NULL && !spec_same_endpoint(old->spec, d))
-        old = NULL;
-    if (!has_node_address(p, p->nodes->find(p->nodes, in->node), d, old))
-        return false;
-    in->own_address = ATTRIBUTE_FLAG_SET;
-    return true;
 }

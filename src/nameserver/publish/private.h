@@ -223,15 +223,7 @@ uint64_t pub_spillover_next_ms(const struct publisher *p);
 
 /* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
-/* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
- * its health (BOUND). Stores them in `in`, where it may also clear the client and restore the previous author. Returns
- * false, with `in` unchanged, for an instance that needs no node. */
-bool pub_infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
-                    struct spec_input *in);
-/* For a registration that names its node: sets OWN_ADDRESS in `in` if `d` is bound to an address of that node. Returns
- * true if it has changed `in`. */
-bool pub_infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
-                           struct spec_input *in);
+
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 

@@ -34,59 +34,6 @@ uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d)
     return region;
 }
 
-/* Returns the region attribute of a registered instance, or NULL if it has none or is unknown. */
-static const char *registered_region(const struct publisher *p, const char *service, const char *id)
-{
-    const struct service *s = registry_service(p->registry, service);
-    if (s == NULL)
-        return NULL;
-    const struct instance *i = registry_instance(s, id);
-    if (i == NULL)
-        return NULL;
-    return attribute_text(i->spec, ATTRIBUTE_REGION);
-}
-
-/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. The
- * default is the instance's previously registered region, or else this server's. */
-static const char *default_region(const struct publisher *p, const char *service, const struct instance_spec *d)
-{
-    if (p->regions == NULL || p->regions->local == 0)
-        return NULL;
-    if (attribute_text(d, ATTRIBUTE_REGION) != NULL || pub_region_of(p->regions, d) != 0)
-        return NULL;
-    const char *previous = registered_region(p, service, d->id);
-    if (previous != NULL)
-        return previous;
-    return p->regions->list[p->regions->local - 1].name;
-}
-
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
-                     struct err *e)
-{
-    bool needs_node = p->nodes != NULL && in->node == NULL;
-    if (in->node != NULL && in->node[0] == '\0')
-        in->node = NULL;
-    int rc = spec_new(in, &spec_default_limits, out, e);
-    if (rc != 0)
-        return rc;
-
-    /* The defaults depend on the parsed spec, which is immutable, so it is built again if any of them applies. */
-    bool has_changed = false;
-    if (needs_node)
-        has_changed = pub_infer_node(p, service, *out, in);
-    else if (p->nodes != NULL && in->node != NULL)
-        has_changed = pub_infer_own_address(p, service, *out, in);
-    const char *region = default_region(p, service, *out);
-    if (region != NULL) {
-        in->region = region;
-        has_changed = true;
-    }
-    if (!has_changed)
-        return 0;
-    spec_unref(*out);
-    return spec_new(in, &spec_default_limits, out, e);
-}
-
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {
     uint8_t region = pub_region_of(p->regions, i->spec);

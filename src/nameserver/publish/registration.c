@@ -1,0 +1,184 @@
+/* Builds the spec of a new registration, whichever interface it came through, and completes it with what only the server
+ * knows: the node to which the instance belongs, and its default region. */
+#include "nameserver/publish/private.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "model/registry/cluster/host.h"
+
+/* ── the node of an instance ── */
+
+/* Returns true if the instance's address is this node's name or one of this host's IP addresses. */
+static bool is_own_address(const struct publisher *p, const struct instance_spec *d)
+{
+    char address[ADDRESS_TEXT_MAX];
+    spec_target(d, NULL, address);
+    if (strcasecmp(address, p->nodes->self->name) == 0)
+        return true;
+    return address_list_has(p->own_addresses, d);
+}
+
+/* Returns true if a bound instance is to leave DNS when its node loses the address. That applies only to an address
+ * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
+ * knows nothing about any other address, such as that of a container or a NAT router. Of another node, only the
+ * address in its node key is known. `node` is NULL if it has never been seen. */
+static bool has_node_address(const struct publisher *p, const struct owner *node, const struct instance_spec *d,
+                             const struct instance *old)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (host_is_loopback(spec_target(d, NULL, address)))
+        return false;
+    if (old != NULL && attribute_count(old->spec, ATTRIBUTE_OWN_ADDRESS) > 0)
+        return true;
+    if (node == p->nodes->self)
+        return address_list_has(p->own_addresses, d);
+    return node != NULL && node->is_live && strcmp(node->host, address) == 0;
+}
+
+/* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
+ * and an instance with neither a health check nor a lease has only its node as a sign of life. `fallback` is the
+ * service's default check, or NULL. */
+static bool depends_on_host(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (d->more->checks[k].type == CHECK_SCRIPT)
+            return true;
+    if (d->n_checks == 0 && fallback != NULL && fallback->type == CHECK_SCRIPT)
+        return true;
+    return d->lease_ms == 0 && !spec_has_health_check(d, fallback);
+}
+
+/* Returns true if only the node on the instance's host can judge its health. `is_local` says that it is known to run on
+ * a node's host. */
+static bool needs_binding(const struct publisher *p, const struct instance_spec *d, const struct check_spec *fallback,
+                          bool is_local)
+{
+    if (!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local))
+        return true;
+    return is_local && depends_on_host(d, fallback);
+}
+
+/* Returns true if an instance that is bound to another node repeats its registration here over the network, with the
+ * same checks, and is to stay bound. Its client has then failed over, but the other node still runs the probes. */
+static bool has_failed_over(const struct publisher *p, const struct instance_spec *old, const struct instance_spec *d,
+                            const struct spec_input *in)
+{
+    const char *node = attribute_text(old, ATTRIBUTE_NODE);
+    if (node == NULL || strcmp(node, p->nodes->self->name) == 0)
+        return false;
+    if (in->bound == NULL || !spec_is_bound(old))
+        return false;
+    return author_reach(in->author) == REACH_NETWORK && spec_same_checks(old, d);
+}
+
+/* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
+ * its health (BOUND). Stores them in `in`, where it may also clear the client and restore the previous author. Returns
+ * false, with `in` unchanged, for an instance that needs no node. */
+static bool infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
+                       struct spec_input *in)
+{
+    const struct service *s = registry_service(p->registry, service);
+    const struct check_spec *fallback = NULL;
+    const struct instance *old = NULL;
+    if (s != NULL) {
+        fallback = s->policy.check;
+        old = registry_instance(s, d->id);
+    }
+    bool is_own = !p->nodes->is_one_host && is_own_address(p, d);
+    /* A client that repeats its registration at another node must not move the instance there. */
+    bool has_same_endpoint = old != NULL && spec_same_endpoint(old->spec, d);
+    bool is_repeated = has_same_endpoint && !is_own && !in->is_from_agent;
+    bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
+    if (needs_binding(p, d, fallback, is_local))
+        in->bound = ATTRIBUTE_FLAG_SET;
+    if (in->bound != NULL && has_node_address(p, p->nodes->self, d, has_same_endpoint ? old : NULL))
+        in->own_address = ATTRIBUTE_FLAG_SET;
+    if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
+        return false; /* A plain instance stays small. Its owner counts as its node. */
+
+    in->node = p->nodes->self->name;
+    if (is_repeated) {
+        const char *node = attribute_text(old->spec, ATTRIBUTE_NODE);
+        if (node != NULL)
+            in->node = node;
+        if (has_failed_over(p, old->spec, d, in))
+            in->author = spec_author(old->spec);
+    }
+    if (is_own || in->bound != NULL)
+        in->client = NULL;
+    return true;
+}
+
+/* For a registration that names its node: sets OWN_ADDRESS in `in` if `d` is bound to an address of that node. Returns
+ * true if it has changed `in`. */
+static bool infer_own_address(const struct publisher *p, const char *service, const struct instance_spec *d,
+                              struct spec_input *in)
+{
+    if (!spec_is_bound(d) || in->own_address != NULL)
+        return false;
+    const struct instance *old = registry_find(p->registry, service, d->id);
+    if (old != NULL && !spec_same_endpoint(old->spec, d))
+        old = NULL;
+    if (!has_node_address(p, p->nodes->find(p->nodes, in->node), d, old))
+        return false;
+    in->own_address = ATTRIBUTE_FLAG_SET;
+    return true;
+}
+
+/* ── the region of an instance ── */
+
+/* Returns the region attribute of a registered instance, or NULL if it has none or is unknown. */
+static const char *registered_region(const struct publisher *p, const char *service, const char *id)
+{
+    const struct service *s = registry_service(p->registry, service);
+    if (s == NULL)
+        return NULL;
+    const struct instance *i = registry_instance(s, id);
+    if (i == NULL)
+        return NULL;
+    return attribute_text(i->spec, ATTRIBUTE_REGION);
+}
+
+/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. The
+ * default is the instance's previously registered region, or else this server's. */
+static const char *default_region(const struct publisher *p, const char *service, const struct instance_spec *d)
+{
+    if (p->regions == NULL || p->regions->local == 0)
+        return NULL;
+    if (attribute_text(d, ATTRIBUTE_REGION) != NULL || pub_region_of(p->regions, d) != 0)
+        return NULL;
+    const char *previous = registered_region(p, service, d->id);
+    if (previous != NULL)
+        return previous;
+    return p->regions->list[p->regions->local - 1].name;
+}
+
+/* ── the spec ── */
+
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
+                     struct err *e)
+{
+    bool needs_node = p->nodes != NULL && in->node == NULL;
+    if (in->node != NULL && in->node[0] == '\0')
+        in->node = NULL;
+    int rc = spec_new(in, &spec_default_limits, out, e);
+    if (rc != 0)
+        return rc;
+
+    /* The defaults depend on the parsed spec, which is immutable, so it is built again if any of them applies. */
+    bool has_changed = false;
+    if (needs_node)
+        has_changed = infer_node(p, service, *out, in);
+    else if (p->nodes != NULL && in->node != NULL)
+        has_changed = infer_own_address(p, service, *out, in);
+    const char *region = default_region(p, service, *out);
+    if (region != NULL) {
+        in->region = region;
+        has_changed = true;
+    }
+    if (!has_changed)
+        return 0;
+    spec_unref(*out);
+    return spec_new(in, &spec_default_limits, out, e);
+}
