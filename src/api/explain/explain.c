@@ -24,19 +24,18 @@ struct explanation {
     struct publish_lookup match;
     const struct service *service;              /* also set if only the tag or instance ID is unknown */
     unsigned n_registered, n_served, n_expired; /* instances of the name */
-    unsigned lowest_priority;                   /* the lowest value among the served instances */
-    bool serves_all;                            /* The name returns its instances whatever their state. */
+    bool is_fallback;                           /* on_empty = all has added instances to the name. */
 };
 
 /* One element of the member "instances". */
 struct explain_row {
     const char *id, *state;
-    const char *reason; /* may be "" */
+    const struct served_rule
+        *rule;          /* NULL if the instance has vanished; `state` then names the event that removed it */
+    const char *cause;  /* may be "" */
     const char *source; /* NULL if unknown */
-    bool is_served;
     uint64_t since_us;
-    bool is_exact;     /* false if the state may have begun before since_us */
-    bool has_vanished; /* `state` names the event that removed the instance */
+    bool is_exact; /* false if the state may have begun before since_us */
 };
 
 /* ── instances ── */
@@ -55,72 +54,64 @@ static bool is_kept_despite_failures(const struct instance *i)
     return false;
 }
 
-/* Says why a drained instance is drained, if that is because of its host. Otherwise returns "". */
-static const char *drain_reason_of(const struct instance *i, char buffer[TEXT_MAX])
+/* Returns a text followed by its detail, which may be NULL. The result may point into `buffer`. */
+static const char *with_detail(const char *text, const char *detail, char buffer[TEXT_MAX])
 {
-    const char *reason = instance_drain_reason(i);
-    if (reason == NULL)
-        return "";
-    if (reason[0] == '\0')
-        reason = "no reason given";
-    snprintf(buffer, TEXT_MAX, "its host is drained; %s", reason);
+    if (detail == NULL)
+        return text;
+    snprintf(buffer, TEXT_MAX, "%s; %s", text, detail);
     return buffer;
 }
 
-/* Says why the instance's host name has no address. The result may point into `buffer`. */
-static const char *unresolved_reason_of(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
+/* Says what is known about the health of a passing, warning or critical instance, or returns "". The result may point
+ * into `buffer`. */
+static const char *describe_health(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
 {
-    const char *error = host_instances_error(x->rq->host_instances, i);
-    if (error == NULL)
-        return "its host name has no address";
-    snprintf(buffer, TEXT_MAX, "its host name has no address; %s", error);
-    return buffer;
-}
-
-/* Says which limit the search for an alias's addresses has reached. Returns `buffer`. */
-static const char *incomplete_reason_of(const char *limit, char buffer[TEXT_MAX])
-{
-    snprintf(buffer, TEXT_MAX, "its addresses may be incomplete; %s", limit);
-    return buffer;
-}
-
-static bool is_active_alert(const struct alert_event *alert)
-{
-    return alert != NULL && alert_kind_is_failure(alert->kind);
-}
-
-/* Says why the instance is in its state, or returns "". `alert` is its latest event or NULL. The result may point into
- * `buffer`. */
-static const char *reason_of(const struct explanation *x, const struct instance *i, const struct alert_event *alert,
-                             char buffer[TEXT_MAX])
-{
-    if (i->state == STATE_HELD)
-        return "its health changes too often";
-    if (i->state == STATE_LOST)
-        return "its lease was not renewed";
-    if (i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE)
-        return drain_reason_of(i, buffer);
-    if (i->is_unresolved)
-        return unresolved_reason_of(x, i, buffer);
-    if (i->state == STATE_STARTING)
-        return "its checks have not passed yet";
-    bool is_standby = instance_is_healthy(i) && instance_priority(i) > x->lowest_priority;
-    if (is_standby && !x->match.is_peers)
-        return "standby, because another instance has a lower priority value";
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
     const char *limit = host_instances_limit(x->rq->host_instances, i);
     if (limit != NULL && i->state == STATE_PASSING)
-        return incomplete_reason_of(limit, buffer);
-    if (i->state == STATE_PASSING && is_active_alert(alert))
-        return "it is in a crash loop, so its alert remains until five minutes after the last crash";
+        return with_detail("its addresses may be incomplete", limit, buffer);
+    if (i->state == STATE_PASSING && alert_instance_is_looping(x->rq->alerts, i)) {
+        char gap[DURATION_TEXT_MAX];
+        snprintf(buffer, TEXT_MAX, "it is in a crash loop, so its alert remains until %s after the last crash",
+                 duration_format(CRASH_LOOP_GAP_US / 1000, gap));
+        return buffer;
+    }
     /* If another node runs the checks, only the alert has their output. */
+    const struct alert_event *alert = alert_of_state(x->rq->alerts, i);
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results && alert != NULL)
         return alert->reason;
     return checks_reason(i->checks, buffer);
+}
+
+/* Says why the instance is a standby or else why it is in its state, as far as the name of the state does not. The
+ * result may be "", or point into `buffer`. */
+static const char *describe_cause(const struct explanation *x, const struct instance *i, enum served_reason reason,
+                                  char buffer[TEXT_MAX])
+{
+    enum served_reason own = instance_own_reason(i);
+    const char *drain = instance_drain_reason(i);
+    if (reason == REASON_STANDBY && instance_is_healthy(i))
+        return served_rules[reason].text;
+    switch (own) {
+    case REASON_PASSING:
+    case REASON_WARNING:
+    case REASON_CRITICAL:
+        return describe_health(x, i, buffer);
+    case REASON_DRAINING:
+    case REASON_MAINTENANCE:
+        if (drain == NULL)
+            return "";
+        return with_detail(served_rules[REASON_MAINTENANCE].text, drain[0] != '\0' ? drain : "no reason given", buffer);
+    case REASON_UNRESOLVED:
+        return with_detail(served_rules[own].text, host_instances_error(x->rq->host_instances, i), buffer);
+    default:
+        return served_rules[own].text;
+    }
 }
 
 /* Writes when the row's state began, such as "for at least 5m" or "40s ago". */
@@ -131,7 +122,7 @@ static void format_age(const struct explanation *x, const struct explain_row *ro
         age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
     char duration[DURATION_TEXT_MAX];
     duration_format_approx(age_ms, duration);
-    if (row->has_vanished)
+    if (row->rule == NULL)
         snprintf(out, AGE_TEXT_MAX, "%s ago", duration);
     else if (row->is_exact)
         snprintf(out, AGE_TEXT_MAX, "for %s", duration);
@@ -149,28 +140,20 @@ static void write_row(struct explanation *x, const struct explain_row *row)
         snprintf(subject, sizeof(subject), "%s", row->id);
     char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
     format_age(x, row, age);
-    const char *verdict = row->is_served ? "served" : "excluded";
-    const char *colon = row->reason[0] != '\0' ? ": " : "";
-    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.160s", subject, verdict, row->state, age, colon, row->reason);
+    bool is_served = row->rule != NULL && row->rule->is_in_name;
+    const char *verdict = is_served ? "served" : "excluded";
+    const char *colon = row->cause[0] != '\0' ? ": " : "";
+    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.160s", subject, verdict, row->state, age, colon, row->cause);
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
-    writer_bool(x->w, "served", row->is_served);
+    writer_bool(x->w, "served", is_served);
+    if (row->rule != NULL)
+        writer_text(x->w, "reason", row->rule->name);
     writer_number(x->w, "since_us", row->since_us);
     writer_text(x->w, "source", row->source);
     writer_text(x->w, "text", text);
     writer_close_map(x->w);
-}
-
-/* Returns true if DNS responses for the name include the instance. They never do if static zone data shadows the name.
- * A name that ignores health (serves_all) includes every instance that has an address. */
-static bool is_in_responses(const struct explanation *x, const struct instance *i)
-{
-    if (x->match.is_static)
-        return false;
-    if (x->serves_all)
-        return !i->is_unresolved;
-    return instance_is_served(i);
 }
 
 /* Returns true if the change, which may be NULL, concerns this instance. */
@@ -181,25 +164,25 @@ static bool is_about(const struct change *change, const struct instance *i)
     return label_equal(change->service, i->service->name) && label_equal(change->id, i->spec->id);
 }
 
-/* Writes the row of a registered instance, with the time at which its state began. That is the time of its active
- * alert, or else of its latest change, or else of its registration. If the change log has dropped that change, the time
- * of the log's next entry is shown as a lower bound of the age. */
+/* Writes the row of a registered instance, with the time at which its state began. That is the time of the alert
+ * for that state, or else of its latest change, or else of its registration. If the change log has dropped that change,
+ * the time of the log's next entry is shown as a lower bound of the age. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
     const struct loop_time *time = x->rq->time;
-    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
+    const struct alert_event *alert = alert_of_state(x->rq->alerts, i);
     const struct change *change = changelog_after(x->rq->changelog, i->revision - 1);
-    char reason[TEXT_MAX], source[SOURCE_MAX + 1];
+    enum served_reason reason = publish_lookup_reason(x->rq->publisher, &x->match, i);
+    char cause[TEXT_MAX], source[SOURCE_MAX + 1];
     struct explain_row row = {
         .id = i->spec->id,
         .state = instance_state_name(i->state),
-        .reason = reason_of(x, i, alert, reason),
+        .rule = &served_rules[reason],
+        .cause = describe_cause(x, i, reason, cause),
         .source = registry_source(x->rq->registry, i, source),
-        .is_served = is_in_responses(x, i),
         .is_exact = is_about(change, i) && change->old_state != i->state,
     };
-    bool has_failed = i->state != STATE_STARTING && !instance_state_is_served(i->state);
-    if (has_failed && is_active_alert(alert))
+    if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;
     else if (change != NULL)
         row.since_us = change->wall_us;
@@ -208,7 +191,7 @@ static void write_instance(struct explanation *x, const struct instance *i)
     write_row(x, &row);
 }
 
-/* Sets n_registered, n_served, lowest_priority and serves_all in `x` from the instances of the name. Returns the number
+/* Sets n_registered, n_served and is_fallback in `x` from the instances of the name. Returns the number
  * of healthy instances. */
 static unsigned count_instances(struct explanation *x)
 {
@@ -218,15 +201,12 @@ static unsigned count_instances(struct explanation *x)
         x->n_registered++;
         if (instance_is_healthy(i))
             n_healthy++;
-        if (!instance_is_served(i))
-            continue;
-        x->n_served++;
-        if (instance_priority(i) < x->lowest_priority)
-            x->lowest_priority = instance_priority(i);
+        enum served_reason reason = publish_lookup_reason(x->rq->publisher, &x->match, i);
+        if (served_rules[reason].is_served)
+            x->n_served++;
+        if (reason == REASON_ON_EMPTY)
+            x->is_fallback = true;
     }
-    bool has_none_to_serve = x->n_registered > 0 && x->n_served == 0;
-    bool is_fallback = has_none_to_serve && x->service->policy.on_empty == ON_EMPTY_ALL;
-    x->serves_all = x->match.is_id || x->match.is_peers || is_fallback;
     return n_healthy;
 }
 
@@ -249,7 +229,7 @@ static void write_by_health(struct explanation *x, bool is_healthy, unsigned cou
 static const char *vanishing_reason(const struct alert_event *event)
 {
     if (event->kind == ALERT_EXPIRED)
-        return "its lease was not renewed";
+        return served_rules[REASON_LOST].text;
     if (event->kind == ALERT_CRASHED)
         return "its process ended unexpectedly";
     if (event->reason[0] != '\0')
@@ -273,9 +253,8 @@ static void write_vanished(struct explanation *x)
             continue;
         const struct explain_row row = {.id = event->subject,
                                         .state = alert_kind_name(event->kind),
-                                        .reason = vanishing_reason(event),
-                                        .since_us = event->wall_us,
-                                        .has_vanished = true};
+                                        .cause = vanishing_reason(event),
+                                        .since_us = event->wall_us};
         write_row(x, &row);
     }
 }
@@ -396,7 +375,7 @@ static void describe_match(struct explanation *x, const char *name)
         add_sentence(x,
                      "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
                      x->n_registered, plural, name, with, label);
-    else if (x->serves_all)
+    else if (x->is_fallback)
         add_sentence(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
     else if (x->match.service != NULL)
         add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n_registered, plural, name,
@@ -489,12 +468,20 @@ static const struct service *readable_service(const struct explain_request *rq, 
     return registry_service(rq->registry, name);
 }
 
+/* Returns true if `name` is that of a service that the client may read, and that has lost its last instance. */
+static bool is_vanished_service(const struct explain_request *rq, const char *name)
+{
+    if (service_name_check(name, NULL) != 0 || !access_allows(rq->client, RIGHT_READ, name))
+        return false;
+    return alert_has_vanished(rq->alerts, name);
+}
+
 /* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
  * or ends with a service that is registered or has an alert. Only services that the client may read count. */
 static bool is_relative(const struct explain_request *rq, const char *text)
 {
     const char *dot = strrchr(text, '.');
-    if (dot == NULL || readable_service(rq, text) != NULL)
+    if (dot == NULL || readable_service(rq, text) != NULL || is_vanished_service(rq, text))
         return true;
     const char *last_label = dot + 1;
     if (last_label[0] == '_' || readable_service(rq, last_label) != NULL)
@@ -590,11 +577,14 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_BADARG;
     dns_name_fold_exact(&name);
-    struct explanation x = {.rq = rq, .w = w, .lowest_priority = UINT16_MAX};
+    struct explanation x = {.rq = rq, .w = w};
     (void)publish_strip_own_subdomain(rq->publisher, &name);
     if (look_up(&x, text, &name) != 0)
         w->out->failed = true;
     hide_unreadable(rq->client, &x.match);
+    bool is_unmatched = x.match.service == NULL && !x.match.is_static;
+    if (is_unmatched && is_vanished_service(rq, text)) /* A name with a dot is not the service label of any name. */
+        label_fold(text, x.match.owner);
     x.service = find_service(&x, text);
     if (!may_explain(&x))
         return deny(&x, text, e);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "control/notify/alerts.h"
 #include "model/registry/setting/value.h"
 #include "api/render/render.h"
 
@@ -37,6 +38,8 @@ void render_change(struct writer *w, const struct render_context *context, const
     writer_open_map(w, NULL);
     write_change_fields(w, change_kind_name(c->kind), c);
     render_count_fields(w, registry_service(context->registry, c->service));
+    if (alert_has_vanished(context->alerts, c->service))
+        writer_bool(w, "down", true);
     writer_close_map(w);
 }
 

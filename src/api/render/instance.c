@@ -160,6 +160,39 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         write_resolution(w, context, i);
 }
 
+static void write_record_types(struct writer *w, unsigned records)
+{
+    writer_open_array(w, NULL);
+    for (unsigned bit = 0; listed_record_names[bit] != NULL; bit++)
+        if ((records & 1U << bit) != 0)
+            writer_text(w, NULL, listed_record_names[bit]);
+    writer_close_array(w);
+}
+
+/* Writes whether the instance is served and why, and what each of its names in DNS has of it. */
+static void write_membership(struct writer *w, const struct render_context *context, const struct instance *i)
+{
+    enum served_reason reason = publish_listed(context->publisher, i, LISTED_SERVICE, "").reason;
+    char label[LISTED_LABEL_SIZE];
+
+    writer_bool(w, "served", served_rules[reason].is_served);
+    writer_text(w, "reason", served_rules[reason].name);
+    if (reason != REASON_PASSING)
+        writer_text(w, "reason_text", served_rules[reason].text);
+    writer_number(w, "srv_weight", instance_srv_weight(i));
+    writer_open_map(w, "records");
+    for (size_t name = 0; name < listed_count(i->spec); name++) {
+        if (!listed_label(i->spec, name, label))
+            continue;
+        const struct publish_membership m = publish_listed(context->publisher, i, name, label);
+        if (m.is_published) {
+            writer_key(w, label);
+            write_record_types(w, m.records);
+        }
+    }
+    writer_close_map(w);
+}
+
 static void write_instance_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -168,7 +201,7 @@ static void write_instance_fields(struct writer *w, const struct render_context 
     writer_text(w, "address", spec_address(i->spec, address));
     writer_number(w, "port", i->spec->port);
     writer_text(w, "state", instance_state_name(i->state));
-    writer_bool(w, "served", instance_is_served(i));
+    write_membership(w, context, i);
     writer_bool(w, "draining", i->is_draining);
     writer_number(w, "state_remaining_ms", render_remaining_ms(context, instance_state_end_ms(i)));
     write_lease(w, context, i);

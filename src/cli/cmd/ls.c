@@ -12,6 +12,7 @@
 #include "cli/owners.h"
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
+#include "model/registry/served.h"
 
 enum { KEY_HOST = 1, KEY_OVERRIDES };
 
@@ -105,8 +106,8 @@ static void write_endpoint(const struct reply *i, struct buf *out)
     screen_endpoint(out, reply_field_text(i, "address", "?"), reply_field_number(i, "port", 0));
 }
 
-/* Writes the instance's state and its remaining time, if known. Adds "served" if protection mode serves an unhealthy
- * instance, "unresolved" if the host name has no addresses, and "incomplete" if an alias has reached a limit. */
+/* Writes the instance's state and its remaining time, if known. Adds the server's reason if the state does not tell
+ * whether the instance is in DNS, and "incomplete" if an alias has reached a limit. */
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
@@ -115,12 +116,11 @@ static void write_state(const struct reply *i, struct buf *out)
     buf_puts(out, state);
     if (remaining_ms > 0)
         buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(remaining_ms), text));
-    bool is_healthy = strcmp(state, "passing") == 0 || strcmp(state, "warning") == 0;
-    if (!is_healthy && reply_field_is_true(i, "served"))
+    const char *reason = reply_field_text(i, "reason", state);
+    if (strcmp(reason, served_rules[REASON_PROTECTED].name) == 0)
         buf_puts(out, ", served");
-    const struct reply *resolved = reply_field(i, "resolved");
-    if (resolved != NULL && resolved->n == 0)
-        buf_puts(out, ", unresolved");
+    else if (strcmp(reason, state) != 0)
+        buf_printf(out, ", %s", reason);
     if (reply_field(i, "incomplete") != NULL)
         buf_puts(out, ", incomplete");
 }

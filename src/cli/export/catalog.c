@@ -12,6 +12,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/xalloc.h"
 
 #define BATCH_SIZE      64   /* pipelined LIST requests; few enough to fit into any socket buffer */
 #define ITEMS_MAX       1024 /* items per list attribute; a REGISTER cannot have more arguments */
@@ -190,24 +191,59 @@ static enum instance_state state_of(const char *name)
     return STATE_NONE;
 }
 
+/* Returns the enum listed_record flags for a list of record types. */
+static uint8_t parse_record_types(const struct reply *types)
+{
+    uint8_t flags = 0;
+    for (size_t i = 0; types->type == REPLY_LIST && i < types->n; i++)
+        for (unsigned bit = 0; listed_record_names[bit] != NULL; bit++)
+            if (strcmp(text_of(&types->items[i]), listed_record_names[bit]) == 0)
+                flags |= (uint8_t)(1U << bit);
+    return flags;
+}
+
+/* Sets i->records from the field "records", which is NULL if the server lacks it. */
+static void parse_records(const struct reply *field, struct catalog_instance *i)
+{
+    char label[LISTED_LABEL_SIZE];
+    i->records = xmalloc(listed_count(i->spec));
+    memset(i->records, i->is_served ? CATALOG_ALL_RECORDS : 0, listed_count(i->spec));
+    for (size_t name = 0; name < listed_count(i->spec); name++) {
+        if (!listed_label(i->spec, name, label))
+            continue;
+        const struct reply *types = field != NULL ? reply_field(field, label) : NULL;
+        if (types != NULL)
+            i->records[name] = parse_record_types(types);
+        if (types != NULL || field == NULL)
+            i->records[name] |= CATALOG_PUBLISHED;
+    }
+}
+
 int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,
                   struct err *e)
 {
     struct err cause = {.code = 0};
-    struct catalog_scratch *p = malloc(sizeof(*p));
-    if (p == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    struct catalog_scratch *p = xmalloc(sizeof(*p));
     collect(p, map, resolves_hosts, ordinal);
     int rc = spec_new(&p->in, &no_limits, &out->spec, &cause);
     free(p);
     if (rc == ERR_NOMEM)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        exit_out_of_memory();
     if (rc != 0)
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
     out->ordinal = ordinal;
     out->is_served = reply_field_is_true(map, "served");
+    int64_t srv_weight = reply_field_number(map, "srv_weight", 0);
+    out->srv_weight = srv_weight > 0 && srv_weight <= UINT16_MAX ? (uint16_t)srv_weight : out->spec->weight;
+    parse_records(reply_field(map, "records"), out);
     return 0;
+}
+
+void catalog_instance_fini(struct catalog_instance *i)
+{
+    spec_unref(i->spec);
+    free(i->records);
 }
 
 /* ── reading a service ── */
@@ -217,20 +253,10 @@ struct collection {
     size_t n, cap;
 };
 
-static int collection_put(struct collection *c, const struct catalog_instance *i)
-{
-    struct catalog_instance *grown = array_reserve(c->items, sizeof(*grown), c->n, &c->cap, 64);
-    if (grown == NULL)
-        return ERR_NOMEM;
-    c->items = grown;
-    c->items[c->n++] = *i;
-    return 0;
-}
-
 static void collection_reset(struct collection *c)
 {
     for (size_t i = 0; i < c->n; i++)
-        spec_unref(c->items[i].spec);
+        catalog_instance_fini(&c->items[i]);
     c->n = 0;
 }
 
@@ -272,8 +298,22 @@ static int receive_list_head(struct client *c, size_t *n, struct err *e)
     return rc;
 }
 
-/* Parses one copy of an item of a LIST reply, and adds it to the collection unless the reader's filter rejects it.
- * Returns 0, ERR_FORMAT or ERR_NOMEM. */
+/* Returns false if the instance lacks the tag. Otherwise gives it the records of the tag's name in the service's name,
+ * because a standby of the whole service may be active among the instances with the tag. */
+static bool narrow_to_tag(struct catalog_instance *i, const char *tag)
+{
+    for (size_t k = 0; k < i->spec->n_tags; k++) {
+        if (!label_equal(i->spec->more->tags[k], tag))
+            continue;
+        i->records[LISTED_SERVICE] &= CATALOG_PUBLISHED;
+        i->records[LISTED_SERVICE] |= i->records[LISTED_FIRST_TAG + k] & CATALOG_ALL_RECORDS;
+        return true;
+    }
+    return false;
+}
+
+/* Parses one copy of an item of a LIST reply, and adds it to the collection unless the reader rejects it.
+ * Returns 0 or ERR_FORMAT. */
 static int add_copy(const struct reply *item, unsigned ordinal, const char *service,
                     const struct catalog_reader *reader, struct collection *into, struct err *e)
 {
@@ -282,19 +322,18 @@ static int add_copy(const struct reply *item, unsigned ordinal, const char *serv
     int rc = catalog_parse(item, reader->resolves_hosts, ordinal, &i, &cause);
     if (rc != 0)
         return err_set(e, rc, "cannot read service %.62s: %s", service, cause.text);
-    if (!reader->filter(reader->arg, &i)) {
-        spec_unref(i.spec);
+    bool has_tag = reader->tag == NULL || narrow_to_tag(&i, reader->tag);
+    if (!has_tag || !reader->filter(reader->arg, &i)) {
+        catalog_instance_fini(&i);
         return 0;
     }
-    rc = collection_put(into, &i);
-    if (rc == 0)
-        return 0;
-    spec_unref(i.spec);
-    return err_set(e, rc, "out of memory");
+    into->items = xcheck(array_reserve(into->items, sizeof(i), into->n, &into->cap, 64));
+    into->items[into->n++] = i;
+    return 0;
 }
 
 /* Adds an item of a LIST reply to the collection, once for each address of its host name if the reader needs addresses.
- * Returns 0, ERR_FORMAT or ERR_NOMEM. */
+ * Returns 0 or ERR_FORMAT. */
 static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
                         struct collection *into, struct err *e)
 {
@@ -355,20 +394,14 @@ static void name_list_fini(struct name_list *names)
     free(names->items);
 }
 
-/* Appends a copy of a service name. Returns 0, ERR_FORMAT if the name is invalid, or ERR_NOMEM. */
+/* Appends a copy of a service name. Returns 0, or ERR_FORMAT if the name is invalid. */
 static int names_put(struct name_list *names, const char *name, struct err *e)
 {
     int rc = service_name_check(name, e);
     if (rc != 0)
         return ERR_FORMAT;
-    char **grown = array_reserve(names->items, sizeof(*grown), names->n, &names->cap, 256);
-    if (grown == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
-    names->items = grown;
-    names->items[names->n] = strdup(name);
-    if (names->items[names->n] == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
-    names->n++;
+    names->items = xcheck(array_reserve(names->items, sizeof(*names->items), names->n, &names->cap, 256));
+    names->items[names->n++] = xstrdup(name);
     return 0;
 }
 

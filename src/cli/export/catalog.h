@@ -11,13 +11,28 @@
 #include "base/err.h"
 #include "client/client.h"
 #include "model/registry/registry.h"
+#include "model/spec/listed_names.h"
+
+#define CATALOG_ALL_RECORDS (LISTED_ADDRESSES | LISTED_SRV)
+#define CATALOG_PUBLISHED   8 /* A flag beside those of enum listed_record: DNS has the name. */
 
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served;   /* included in the service's DNS responses */
+    bool is_served; /* healthy, or served by protection mode */
+    uint16_t srv_weight;
+    /* Owned. For each of the spec's listed names, the flags of the records that the server gives the instance there.
+     * Where the server does not say, as in version 1.0 or for a name that is not published, a served instance has
+     * all. */
+    uint8_t *records;
     unsigned ordinal; /* numbers the copies of an instance whose host name has several addresses, from 0 */
 };
+
+/* Returns true if the service's name has the instance, at least as a standby. */
+static inline bool catalog_is_in_service(const struct catalog_instance *i)
+{
+    return (i->records[LISTED_SERVICE] & LISTED_SRV) != 0;
+}
 
 struct catalog_service {
     const char *name;                         /* spelled as the caller requested it, or else as the server lists it */
@@ -29,6 +44,7 @@ struct catalog_service {
 struct catalog_reader {
     /* Replace an instance that has a host name with one copy per pair of an IPv4 and an IPv6 address of that name. */
     bool resolves_hosts;
+    const char *tag; /* If not NULL, reads only instances with this tag, whose name then stands in for the service's. */
     bool (*filter)(void *arg, const struct catalog_instance *i); /* returns false to omit the instance */
     /* Called for each service; `s` is valid only during the call. A nonzero result aborts the read. */
     int (*on_service)(void *arg, const struct catalog_service *s, struct err *e);
@@ -39,7 +55,7 @@ struct catalog_reader {
 
 /* Reads the named services, or all if n_names is 0, sorted and without duplicates. An unknown service has no instances.
  * An error closes the connection. Returns 0, an error from client_call or on_service, ERR_NOAUTH or ERR_UNAVAILABLE if
- * the server rejects a request, ERR_FORMAT for invalid data, or ERR_NOMEM. */
+ * the server rejects a request, or ERR_FORMAT for invalid data. */
 int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
                  struct err *e) MUST_CHECK;
 
@@ -47,8 +63,9 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
 int catalog_reply_error(const struct reply *r, struct err *e) MUST_CHECK;
 
 /* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`, and catalog_instance for
- * `ordinal`. The caller owns out->spec. Returns 0, ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
+ * `ordinal`. Returns 0, or ERR_FORMAT for an invalid instance. */
 int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,
                   struct err *e) MUST_CHECK;
+void catalog_instance_fini(struct catalog_instance *i);
 
 #endif

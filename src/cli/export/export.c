@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/xalloc.h"
 #include "cli/child.h"
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"
@@ -33,26 +34,14 @@ struct export_job {
     uint64_t served_counts[EXPORT_MINIMUMS_MAX];
 };
 
-static bool has_tag(const struct instance_spec *spec, const char *tag)
-{
-    char folded[TAG_MAX + 1], other[TAG_MAX + 1];
-    label_fold(tag, folded);
-    for (size_t i = 0; i < spec->n_tags; i++)
-        if (strcmp(label_fold(spec->more->tags[i], other), folded) == 0)
-            return true;
-    return false;
-}
-
-/* Returns true if the instance is exported: it is served or the export includes unserved ones, it has the --tag, and it
- * has the port that the format needs. Counts the instances that lack a main port in job->n_without_port. */
+/* Returns true if the instance is exported: the service's name has it or the export includes unserved ones, and it has
+ * the port that the format needs. Counts the instances that lack a main port in job->n_without_port. */
 static bool select_instance(void *arg, const struct catalog_instance *i)
 {
     struct export_job *job = arg;
     const struct export *x = job->x;
     bool wants_unserved = x->options.is_all || x->format->is_full_dump || x->format->needs_unserved;
-    if (!i->is_served && !wants_unserved)
-        return false;
-    if (x->tag != NULL && !has_tag(i->spec, x->tag))
+    if (!catalog_is_in_service(i) && !wants_unserved)
         return false;
     bool needs_port = (x->format->takes & FORMAT_TAKES_PORT) != 0;
     if (!needs_port || format_port(i->spec, x->options.port) != 0)
@@ -80,13 +69,24 @@ static void count_served(struct export_job *job, const struct catalog_service *s
         job->n_services++;
 }
 
+/* Returns why DNS has no name of the service, or NULL. */
+static const char *why_not_in_dns(const struct catalog_service *s)
+{
+    if (!service_name_is_in_dns(s->name))
+        return "a name with a dot is not served in DNS";
+    if (s->n > 0 && (s->instances[0].records[LISTED_SERVICE] & CATALOG_PUBLISHED) == 0)
+        return "the server's zone file defines its name";
+    return NULL;
+}
+
 /* Called for each service read. Formats and counts it, appends the text to the temporary file, and updates the progress
- * display. Formats with DNS names skip a service whose name has a dot, with a warning. Returns 0 or ERR_NOMEM. */
+ * display. Formats with DNS names skip a service that is not in DNS, with a warning. Returns 0. */
 static int write_service(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct export_job *job = arg;
-    if ((job->x->format->takes & FORMAT_TAKES_DOMAIN) != 0 && !service_name_is_in_dns(s->name)) {
-        format_warn(&job->run, "%s: the service is omitted because a name with a dot is not served in DNS", s->name);
+    const char *reason = why_not_in_dns(s);
+    if ((job->x->format->takes & FORMAT_TAKES_DOMAIN) != 0 && reason != NULL) {
+        format_warn(&job->run, "%s: the service is omitted because %s", s->name, reason);
         return 0;
     }
     if (job->n_without_port > 0)
@@ -95,8 +95,8 @@ static int write_service(void *arg, const struct catalog_service *s, struct err 
     job->n_without_port = 0;
     count_served(job, s);
     job->x->format->service(&job->run, s);
-    if (job->text.failed || job->warnings.failed)
-        return err_set(e, ERR_NOMEM, "out of memory");
+    xbuf_check(&job->text);
+    xbuf_check(&job->warnings);
     output_write(&job->output, job->text.data, job->text.len);
     buf_reset(&job->text);
     if (job->run.n_instances < job->x->expected)
@@ -199,6 +199,7 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
 {
     const struct format *format = job->x->format;
     const struct catalog_reader reader = {.resolves_hosts = !format->is_full_dump,
+                                          .tag = job->x->tag,
                                           .filter = select_instance,
                                           .on_service = write_service,
                                           .arg = job,
@@ -213,9 +214,8 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
     screen_progress(job->x->expected, job->x->expected); /* finish the display even if the actual count differs */
     if (format->end != NULL)
         format->end(&job->run);
+    xbuf_check(&job->text);
     output_write(&job->output, job->text.data, job->text.len);
-    if (job->text.failed)
-        return err_set(e, ERR_NOMEM, "out of memory");
     return 0;
 }
 

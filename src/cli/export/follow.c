@@ -1,8 +1,8 @@
 /* Keeps a file up to date for `rollcall export --watch`.
  *
  * One connection runs WATCH from the revision in INFO, which avoids a snapshot. A second one reads the registry. A
- * change marks the file stale, and it is rewritten at most once per --interval. WATCH reports neither the end of
- * protection mode nor a service added by a reload, so the client also polls INFO when idle.
+ * change marks the file stale, and it is rewritten at most once per --interval. WATCH does not report the effects
+ * of a reload, of protection mode and of resolved host names, so the client also polls INFO when idle.
  *
  * If the connection fails or INFO times out, the file is kept. The client reconnects with backoff and rewrites the
  * file, because it may have missed changes. Too few instances or a write error are reported once and retried after the
@@ -28,7 +28,8 @@
 
 /* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
-    uint64_t services, n_protected, protected_total;
+    uint64_t services, n_protected, protected_total; /* A server of version 1.0 has only these. */
+    uint64_t quiet_changes;
 };
 
 struct export_watcher {
@@ -64,6 +65,7 @@ static bool update_counters(struct export_watcher *watcher, const char *text)
     watcher->counters.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
     watcher->counters.n_protected = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
     watcher->counters.protected_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
+    watcher->counters.quiet_changes = strtoull(info_digits(text, "\nquiet_changes_total:"), NULL, 10);
     return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }
 

@@ -1,4 +1,5 @@
-/* The output formats of `rollcall export`. Each converts services to text and performs no I/O. */
+/* The output formats of `rollcall export`. Each converts services to text and performs no I/O. The server
+ * decides which instances a name has (catalog_instance.records); a format must not derive that. */
 #ifndef CLI_EXPORT_FORMAT_H
 #define CLI_EXPORT_FORMAT_H
 
@@ -52,6 +53,8 @@ extern const struct format *const format_table[]; /* NULL-terminated */
 #define FORMAT_NAMES "services, hosts, zone, prometheus, haproxy or nginx"
 const struct format *format_find(const char *name); /* returns NULL for an unknown format */
 
+/* Returns the enum listed_record flags of the records to export for the instance in one of its listed names. */
+unsigned format_records(const struct format_run *f, const struct catalog_instance *i, size_t name);
 /* Appends a line to f->warnings. */
 void format_warn(struct format_run *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Starts the line of an instance in a JSON array, and counts the instance. */

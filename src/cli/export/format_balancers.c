@@ -1,20 +1,21 @@
 /* Load balancer formats: an HAProxy `backend` or an nginx `upstream` for each service.
  *
- * Weights are exported, and instances with a priority above the lowest become backup servers. Empty services stay in
- * the file, because a configuration that refers to them would otherwise be rejected. The output contains only validated
- * names, addresses and numbers, so it needs no escaping. */
+ * The servers are the SRV records of the service's name, with their weights. A balancer is their client, so it prefers
+ * the lowest priority value among those that it can use (RFC 2782), and the others are backup servers. Empty services
+ * stay in the file, because a configuration that refers to them would otherwise be rejected. The output contains only
+ * validated names, addresses and numbers, so it needs no escaping. */
 #include "base/minmax.h"
 #include "cli/export/format.h"
 
 #define HAPROXY_WEIGHT_MAX 256
 
-/* Returns the lowest priority value among the served instances, or UINT16_MAX if none is served. */
+/* Returns the lowest priority value among the usable instances, or UINT16_MAX if there is none. */
 static uint16_t lowest_priority(const struct catalog_service *s)
 {
     uint16_t lowest = UINT16_MAX;
     for (size_t i = 0; i < s->n; i++) {
         const struct catalog_instance *instance = &s->instances[i];
-        if (instance->is_served && instance->spec->priority < lowest)
+        if (catalog_is_in_service(instance) && instance->spec->priority < lowest)
             lowest = instance->spec->priority;
     }
     return lowest;
@@ -41,9 +42,9 @@ static uint16_t max_weight(const struct catalog_service *s, uint16_t lowest, boo
 {
     uint16_t weight = 1;
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *spec = s->instances[i].spec;
-        if ((spec->priority > lowest) == is_backup && spec->weight > weight)
-            weight = spec->weight;
+        const struct catalog_instance *instance = &s->instances[i];
+        if ((instance->spec->priority > lowest) == is_backup)
+            weight = MAX(weight, instance->srv_weight);
     }
     return weight;
 }
@@ -74,10 +75,10 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
             buf_printf(f->out, ".%u", s->instances[i].ordinal);
         buf_printf(f->out, " %s ", endpoint);
         if (spec->priority > lowest)
-            buf_printf(f->out, "weight %u check backup", haproxy_weight(spec->weight, largest_backup));
+            buf_printf(f->out, "weight %u check backup", haproxy_weight(s->instances[i].srv_weight, largest_backup));
         else
-            buf_printf(f->out, "weight %u check", haproxy_weight(spec->weight, largest_primary));
-        if (!s->instances[i].is_served)
+            buf_printf(f->out, "weight %u check", haproxy_weight(s->instances[i].srv_weight, largest_primary));
+        if (!catalog_is_in_service(&s->instances[i]))
             buf_puts(f->out, " disabled");
         buf_putc(f->out, '\n');
         f->n_instances++;
@@ -100,10 +101,10 @@ static void nginx_service(struct format_run *f, const struct catalog_service *s)
         const struct instance_spec *spec = s->instances[i].spec;
         char endpoint[FORMAT_ENDPOINT_MAX];
         format_endpoint(spec, format_port(spec, f->options->port), endpoint);
-        buf_printf(f->out, "    server %s weight=%u", endpoint, spec->weight);
+        buf_printf(f->out, "    server %s weight=%u", endpoint, s->instances[i].srv_weight);
         if (spec->priority > lowest)
             buf_puts(f->out, " backup");
-        if (!s->instances[i].is_served)
+        if (!catalog_is_in_service(&s->instances[i]))
             buf_puts(f->out, " down");
         buf_puts(f->out, ";\n");
         f->n_instances++;

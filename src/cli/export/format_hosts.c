@@ -1,25 +1,27 @@
-/* The hosts(5) format. Each line has an address, the instance's name (the canonical name) and the service's name. A
- * service name that contains '_' is listed in both spellings, with '-' and with '_'. */
+/* The hosts(5) format. Each line has an address, the instance's name (the canonical name) and, unless the address is a
+ * standby, the service's name. A service name that contains '_' is listed in both spellings, with '-' and with '_'. */
 #include <string.h>
 
 #include "cli/export/format.h"
 
-/* Writes the line for one address, with the instance's name and the service's name, the latter in both spellings if it
- * contains '_'. Does nothing if `address` is NULL. */
+/* Writes the line for one address. Does nothing if `address` is NULL. */
 static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
-                       const char *address)
+                       const char *address, bool has_service_name)
 {
     char id[INSTANCE_ID_MAX + 1], lower[FORMAT_TEXT_MAX];
     const char *domain = f->options->domain;
-    if (address == NULL)
+    /* NAME.node.DOMAIN may be a cluster node, which takes precedence in DNS but would not in a hosts file. */
+    bool has_own_name = strcmp(s->folded, "node") != 0;
+    if (address == NULL || !(has_own_name || has_service_name))
         return;
     buf_printf(f->out, "%s\t", address);
-    /* NAME.node.DOMAIN may be a cluster node, which takes precedence in DNS but would not in a hosts file. */
-    if (strcmp(s->folded, "node") != 0)
-        buf_printf(f->out, "%s.%s.%s ", label_fold(spec->id, id), s->folded, domain);
-    buf_printf(f->out, "%s.%s", s->folded, domain);
-    if (strcmp(format_lower(s->name, lower), s->folded) != 0)
-        buf_printf(f->out, " %s.%s", lower, domain);
+    if (has_own_name)
+        buf_printf(f->out, "%s.%s.%s", label_fold(spec->id, id), s->folded, domain);
+    if (has_service_name) {
+        buf_printf(f->out, "%s%s.%s", has_own_name ? " " : "", s->folded, domain);
+        if (strcmp(format_lower(s->name, lower), s->folded) != 0)
+            buf_printf(f->out, " %s.%s", lower, domain);
+    }
     buf_putc(f->out, '\n');
 }
 
@@ -32,8 +34,10 @@ static void service(struct format_run *f, const struct catalog_service *s)
 {
     char address[ADDRESS_TEXT_MAX];
     for (size_t i = 0; i < s->n; i++) {
-        write_line(f, s, s->instances[i].spec, format_v4(s->instances[i].spec, address));
-        write_line(f, s, s->instances[i].spec, format_v6(s->instances[i].spec, address));
+        const struct instance_spec *spec = s->instances[i].spec;
+        unsigned records = format_records(f, &s->instances[i], LISTED_SERVICE);
+        write_line(f, s, spec, format_v4(spec, address), (records & LISTED_A) != 0);
+        write_line(f, s, spec, format_v6(spec, address), (records & LISTED_AAAA) != 0);
         f->n_instances++;
     }
 }

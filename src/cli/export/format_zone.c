@@ -1,7 +1,7 @@
 /* The zone file format: the names that rollcalld currently serves, for use in another name server.
  *
  *     NAME, TAG.NAME               A, AAAA, SRV
- *     all.NAME, all.TAG.NAME       CNAME, because the names above already have all addresses
+ *     all.NAME, all.TAG.NAME       the same with the standby addresses, or a CNAME if there are none
  *     _NAME._tcp, _NAME._udp       SRV
  *     _PORT._tcp.NAME              SRV with the named port; also with _udp
  *
@@ -19,7 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/minmax.h"
+#include "base/xalloc.h"
 #include "cli/export/format.h"
 #include "dns/srv_weights.h"
 
@@ -29,13 +29,20 @@
 #define NAME_TEXT_MAX 253 /* Characters in a name without the final dot (RFC 1035 section 2.3.4). */
 #define OWNER_MAX     (2 * FORMAT_TEXT_MAX + 32)
 
-/* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
+/* An instance in one name. Sorted by label, then by instance order. */
 struct zone_member {
-    char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
-    const char *original;             /* the tag as registered, or NULL for a port */
-    const struct instance_spec *spec;
-    size_t order;
+    char label[LISTED_LABEL_SIZE];
+    const char *original; /* the tag as registered, or NULL */
+    const struct catalog_instance *instance;
     uint16_t port;
+    unsigned records; /* enum listed_record flags */
+};
+
+/* The members of one name. */
+struct zone_group {
+    const struct catalog_service *service;
+    const struct zone_member *members;
+    size_t n;
 };
 
 /* ── records ── */
@@ -45,30 +52,17 @@ static int compare_strings(const void *a, const void *b)
     return strcmp(a, b);
 }
 
-/* Allocates an array. If that fails, marks the output as failed and returns NULL. */
-static void *allocate(struct format_run *f, size_t n, size_t size)
+/* Writes the A or the AAAA records of the members that have the flag `required`, sorted and without duplicates. Sets
+ * f->has_underscore if the owner of a written record contains '_'. */
+static void write_addresses(struct format_run *f, const char *owner, struct zone_group g, bool is_v6, unsigned required)
 {
-    void *array = malloc(MAX(n, 1) * size);
-    if (array == NULL)
-        f->out->failed = true;
-    return array;
-}
-
-/* Writes the A or the AAAA records of the instances, sorted and without duplicates. Sets f->has_underscore if the owner
- * of a written record contains '_'. */
-static void write_addresses(struct format_run *f, const char *owner, const struct instance_spec *const *members,
-                            size_t n, bool is_v6)
-{
-    char(*addresses)[ADDRESS_TEXT_MAX] = allocate(f, n, sizeof(*addresses));
-    if (addresses == NULL)
-        return;
+    char(*addresses)[ADDRESS_TEXT_MAX] = xcalloc(g.n, sizeof(*addresses));
     size_t n_addresses = 0;
-    for (size_t i = 0; i < n; i++) {
-        const char *address;
-        if (is_v6)
-            address = format_v6(members[i], addresses[n_addresses]);
-        else
-            address = format_v4(members[i], addresses[n_addresses]);
+    for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
+        if ((m->records & required) == 0)
+            continue;
+        char *next = addresses[n_addresses];
+        const char *address = is_v6 ? format_v6(m->instance->spec, next) : format_v4(m->instance->spec, next);
         if (address != NULL)
             n_addresses++;
     }
@@ -90,21 +84,19 @@ static const char *reserved_prefix_of(const char *tag_or_id)
     return "";
 }
 
-/* Writes an SRV RRset whose targets are the instances' own names. The record for specs[i] has the port of ports[i] or,
- * if `ports` is NULL, the instance's main port. */
-static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct instance_spec *const *specs, const struct zone_member *ports, size_t n)
+/* Writes an SRV RRset whose targets are the instances' own names. */
+static void write_srv(struct format_run *f, const char *owner, struct zone_group g)
 {
     char id[INSTANCE_ID_MAX + 1];
     struct srv_weights all = {0};
-    for (size_t i = 0; i < n; i++)
-        srv_weights_add(&all, specs[i]->weight);
-    for (size_t i = 0; i < n; i++) {
-        const struct instance_spec *spec = specs[i];
-        uint16_t port = ports != NULL ? ports[i].port : spec->port;
-        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, spec->priority,
-                   srv_weights_scale(&all, spec->weight), port, reserved_prefix_of(spec->id), label_fold(spec->id, id),
-                   s->folded);
+    for (size_t i = 0; i < g.n; i++)
+        srv_weights_add(&all, g.members[i].instance->srv_weight);
+    for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
+        const struct instance_spec *spec = m->instance->spec;
+        if (m->instance->ordinal == 0)
+            buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, spec->priority,
+                       srv_weights_scale(&all, m->instance->srv_weight), m->port, reserved_prefix_of(spec->id),
+                       label_fold(spec->id, id), g.service->folded);
     }
 }
 
@@ -114,29 +106,48 @@ static bool name_fits(const struct format_run *f, size_t owner_len)
     return owner_len + strlen(".") + strlen(f->options->domain) <= NAME_TEXT_MAX;
 }
 
-/* Writes all.OWNER as a CNAME for the owner, unless that name would be too long. */
-static void write_all_alias(struct format_run *f, const char *owner)
+static void write_a_aaaa_srv(struct format_run *f, const char *owner, struct zone_group g)
 {
-    if (name_fits(f, strlen("all.") + strlen(owner)))
-        buf_printf(f->out, "all.%s\tIN\tCNAME\t%s\n", owner, owner);
+    write_addresses(f, owner, g, false, LISTED_A);
+    write_addresses(f, owner, g, true, LISTED_AAAA);
+    write_srv(f, owner, g);
 }
 
-static void write_a_aaaa_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                             const struct instance_spec *const *members, size_t n)
+/* Returns true if a member has an address that the name's A and AAAA records omit. */
+static bool has_standby(struct zone_group g)
 {
-    write_addresses(f, owner, members, n, false);
-    write_addresses(f, owner, members, n, true);
-    write_srv(f, s, owner, members, NULL, n);
+    for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
+        if (m->instance->spec->has_v4 && (m->records & LISTED_A) == 0)
+            return true;
+        if (m->instance->spec->has_v6 && (m->records & LISTED_AAAA) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Writes all.PARENT, which has the addresses of all SRV targets, unless it would be empty or its name too long. */
+static void write_all(struct format_run *f, const char *parent, struct zone_group g)
+{
+    char owner[OWNER_MAX];
+    int len = snprintf(owner, sizeof(owner), LABEL_ALL ".%s", parent);
+    if (g.n == 0 || !name_fits(f, (size_t)len))
+        return;
+    if (!has_standby(g)) {
+        buf_printf(f->out, "%s\tIN\tCNAME\t%s\n", owner, parent);
+        return;
+    }
+    write_addresses(f, owner, g, false, LISTED_SRV);
+    write_addresses(f, owner, g, true, LISTED_SRV);
+    write_srv(f, owner, g);
 }
 
 /* Writes the A, AAAA and SRV records of peers.PARENT, unless that name would be too long. */
-static void write_peers(struct format_run *f, const struct catalog_service *s, const char *parent,
-                        const struct instance_spec *const *members, size_t n)
+static void write_peers(struct format_run *f, const char *parent, struct zone_group g)
 {
     char owner[OWNER_MAX];
     int len = snprintf(owner, sizeof(owner), LABEL_PEERS ".%s", parent);
     if (name_fits(f, (size_t)len))
-        write_a_aaaa_srv(f, s, owner, members, n);
+        write_a_aaaa_srv(f, owner, g);
 }
 
 /* Escapes the contents of a quoted character-string, using \DDD for unprintable bytes (RFC 1035 section 5.1). */
@@ -175,20 +186,14 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
 
 /* ── groups ── */
 
-/* Returns true if the instance belongs in the names that depend on health: it is served, or --all was given. */
-static bool is_included(const struct format_run *f, const struct catalog_instance *i)
-{
-    return i->is_served || f->options->is_all;
-}
-
-/* Orders members by group name, and within a group by the position of their instance. */
+/* Orders members by label, and within a name by the position of their instance. */
 static int compare_members(const void *a, const void *b)
 {
     const struct zone_member *x = a, *y = b;
-    int by_name = strcmp(x->name, y->name);
-    if (by_name != 0)
-        return by_name;
-    return (x->order > y->order) - (x->order < y->order);
+    int by_label = strcmp(x->label, y->label);
+    if (by_label != 0)
+        return by_label;
+    return (x->instance > y->instance) - (x->instance < y->instance);
 }
 
 static int compare_id(const void *key, const void *item)
@@ -204,122 +209,84 @@ static bool is_id(const struct catalog_service *s, const char *folded)
     return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
 }
 
-static bool has_group(const struct zone_member *members, size_t n, const char *name)
+static struct zone_member member_of(const struct catalog_instance *i, unsigned records)
 {
-    for (size_t i = 0; i < n; i++)
-        if (strcmp(members[i].name, name) == 0)
-            return true;
-    return false;
+    return (struct zone_member){.instance = i, .port = i->spec->port, .records = records};
 }
 
-/* Stores a member in `out` for each distinct tag of instance `at` that gets a name in the zone: it must be a valid host
- * name, and must not equal an instance ID. Returns their number. */
-static size_t collect_tags(const struct catalog_service *s, size_t at, struct zone_member *out)
-{
-    const struct instance_spec *spec = s->instances[at].spec;
-    size_t n = 0;
-    for (size_t i = 0; i < spec->n_tags; i++) {
-        const char *tag = spec->more->tags[i];
-        /* BIND rejects a zone in which the owner of an address record is not a host name. */
-        if (!tag_is_name(tag) || strpbrk(tag, TAG_SYMBOLS) != NULL)
-            continue;
-        struct zone_member member = {.original = tag, .spec = spec, .order = at};
-        label_fold(tag, member.name);
-        if (is_id(s, member.name)) /* An instance ID takes precedence. */
-            continue;
-        if (!has_group(out, n, member.name)) /* A repeated tag must not repeat the records. */
-            out[n++] = member;
-    }
-    return n;
-}
-
-/* Stores a member in `out` for each named port of instance `at`. Returns their number. */
-static size_t collect_ports(const struct catalog_service *s, size_t at, struct zone_member *out)
-{
-    const struct instance_spec *spec = s->instances[at].spec;
-    for (size_t i = 0; i < spec->n_ports; i++) {
-        const struct named_port *port = &spec->more->ports[i];
-        out[i] = (struct zone_member){.spec = spec, .order = at, .port = port->number};
-        snprintf(out[i].name, sizeof(out[i].name), "_%s.%s", port->name, port->is_udp ? "_udp" : "_tcp");
-    }
-    return spec->n_ports;
-}
-
-struct group_kind {
-    size_t (*collect)(const struct catalog_service *s, size_t at, struct zone_member *out);
-    void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct zone_member *m,
-                  const struct instance_spec *const *specs, size_t n);
-    bool includes_unserved;
-};
-
-/* Writes the A, AAAA and SRV records of TAG.SERVICE (`owner`), and the CNAME all.TAG.SERVICE. For a reserved tag, the
- * records themselves go under the second name. Omits a name that is too long. */
-static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
+/* Writes the A, AAAA and SRV records of TAG.SERVICE (`owner`), and all.TAG.SERVICE. A reserved tag has only the second
+ * name. Omits a name that is too long. */
+static void write_tag(struct format_run *f, const char *owner, struct zone_group g)
 {
     char name[OWNER_MAX];
     int len = snprintf(name, sizeof(name), "%s%s", reserved_prefix_of(owner), owner);
     if (name_fits(f, (size_t)len))
-        write_a_aaaa_srv(f, s, name, specs, n);
+        write_a_aaaa_srv(f, name, g);
     if (!label_is_reserved(owner))
-        write_all_alias(f, owner);
-}
-
-/* Writes the SRV records of a named port, whose numbers are in `m`. */
-static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner,
-                       const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
-{
-    write_srv(f, s, owner, specs, m, n);
-}
-
-/* Writes the records of peers.TAG.SERVICE, where `owner` is TAG.SERVICE. */
-static void write_tag_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
-                            const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
-{
-    write_peers(f, s, owner, specs, n);
+        write_all(f, owner, g);
 }
 
 /* Writes the SRV records of _PORT._tcp.peers.SERVICE, where `owner` is _PORT._tcp.SERVICE, and likewise for _udp. Omits
  * a name that is too long. */
-static void write_port_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
-                             const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
+static void write_port_peers(struct format_run *f, const char *owner, struct zone_group g)
 {
     char name[OWNER_MAX];
     const char *service = strrchr(owner, '.');
     int len = snprintf(name, sizeof(name), "%.*s." LABEL_PEERS "%s", (int)(service - owner), owner, service);
     if (name_fits(f, (size_t)len))
-        write_srv(f, s, name, specs, m, n);
+        write_srv(f, name, g);
 }
 
-static const struct group_kind group_kinds[] = {
-    {collect_tags, write_tag, .includes_unserved = false},
-    {collect_ports, write_port, .includes_unserved = false},
-    {collect_tags, write_tag_peers, .includes_unserved = true},
-    {collect_ports, write_port_peers, .includes_unserved = true},
+static const struct group_kind {
+    void (*write)(struct format_run *f, const char *owner, struct zone_group g);
+    bool is_port, is_peers;
+} group_kinds[] = {
+    {write_tag, .is_port = false},
+    {write_srv, .is_port = true},
+    {write_peers, .is_port = false, .is_peers = true},
+    {write_port_peers, .is_port = true, .is_peers = true},
 };
 
-/* Writes the records of GROUP.SERVICE for the `n` instances in `m`, which share a tag or a named port. If the
- * registered spelling of the tag or service contains '_', which the normalized name has as '-', repeats them under that
- * spelling. */
-static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
-                        const struct zone_member *m, size_t n)
+/* Stores a member in `out` for each of the instance's tags or named ports, as `kind` says, that has it in the zone.
+ * Returns their number. */
+static size_t collect_members(const struct format_run *f, const struct catalog_service *s,
+                              const struct catalog_instance *i, const struct group_kind *kind, struct zone_member *out)
 {
-    const struct instance_spec **specs = allocate(f, n, sizeof(*specs));
-    if (specs == NULL)
-        return;
-    for (size_t i = 0; i < n; i++)
-        specs[i] = m[i].spec;
-    char owner[OWNER_MAX];
-    snprintf(owner, sizeof(owner), "%s.%s", m->name, s->folded);
-    kind->write(f, s, owner, m, specs, n);
+    size_t n = 0;
+    for (size_t name = LISTED_FIRST_TAG; name < listed_count(i->spec); name++) {
+        const struct named_port *port = listed_port(i->spec, name);
+        if ((port != NULL) != kind->is_port || (i->records[name] & CATALOG_PUBLISHED) == 0)
+            continue;
+        struct zone_member m = member_of(i, kind->is_peers ? CATALOG_ALL_RECORDS : format_records(f, i, name));
+        if (m.records == 0 || !listed_label(i->spec, name, m.label))
+            continue;
+        if (port != NULL)
+            m.port = port->number;
+        else
+            m.original = i->spec->more->tags[name - LISTED_FIRST_TAG];
+        /* BIND rejects a zone in which the owner of an address record is not a host name. */
+        bool is_host_name = strpbrk(m.label, TAG_SYMBOLS) == NULL;
+        if (is_host_name && !is_id(s, m.label)) /* A server of version 1.0 does not say that an ID takes precedence. */
+            out[n++] = m;
+    }
+    return n;
+}
 
-    char alias[OWNER_MAX], group[FORMAT_TEXT_MAX], service[FORMAT_TEXT_MAX];
-    format_lower(m->original != NULL ? m->original : m->name, group);
-    format_lower(s->name, service);
-    snprintf(alias, sizeof(alias), "%s.%s", group, service);
+/* Writes the records of LABEL.SERVICE for a group that shares a tag or a named port. If the registered spelling of the
+ * tag or service contains '_', which the normalized name has as '-', repeats them under that spelling. */
+static void write_group(struct format_run *f, const struct group_kind *kind, struct zone_group g)
+{
+    const struct zone_member *first = g.members;
+    char owner[OWNER_MAX];
+    snprintf(owner, sizeof(owner), "%s.%s", first->label, g.service->folded);
+    kind->write(f, owner, g);
+
+    char alias[OWNER_MAX], label[FORMAT_TEXT_MAX], service[FORMAT_TEXT_MAX];
+    format_lower(first->original != NULL ? first->original : first->label, label);
+    format_lower(g.service->name, service);
+    snprintf(alias, sizeof(alias), "%s.%s", label, service);
     if (strcmp(alias, owner) != 0)
-        kind->write(f, s, alias, m, specs, n);
-    free(specs);
+        kind->write(f, alias, g);
 }
 
 /* Groups the service's instances by tag or by named port, as `kind` says, and writes the records of each group. Sorting
@@ -328,21 +295,18 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 {
     size_t cap = 0;
     for (size_t i = 0; i < s->n; i++)
-        cap += s->instances[i].spec->n_tags + (size_t)s->instances[i].spec->n_ports;
-    struct zone_member *members = allocate(f, cap, sizeof(*members));
-    if (members == NULL)
-        return;
+        cap += listed_count(s->instances[i].spec) - LISTED_FIRST_TAG;
+    struct zone_member *members = xcalloc(cap, sizeof(*members));
     size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
-        if (kind->includes_unserved || is_included(f, &s->instances[i]))
-            n += kind->collect(s, i, members + n);
+        n += collect_members(f, s, &s->instances[i], kind, members + n);
     qsort(members, n, sizeof(*members), compare_members);
     size_t first = 0;
     while (first < n) {
         size_t end = first + 1;
-        while (end < n && strcmp(members[end].name, members[first].name) == 0)
+        while (end < n && strcmp(members[end].label, members[first].label) == 0)
             end++;
-        write_group(f, s, kind, &members[first], end - first);
+        write_group(f, kind, (struct zone_group){s, &members[first], end - first});
         first = end;
     }
     free(members);
@@ -350,54 +314,54 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 
 /* ── services ── */
 
-/* Writes the records of NAME, all.NAME, _NAME._tcp, _NAME._udp and peers.NAME for one spelling of the service's name.
- * Only peers.NAME always has the instances that are not served. `specs` is scratch space for all instances. */
-static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
-                        const struct instance_spec **specs)
+/* Writes the records of NAME, all.NAME, _NAME._tcp, _NAME._udp and peers.NAME for one spelling of the service's
+ * name. */
+static void write_named(struct format_run *f, const struct catalog_service *s, const char *name)
 {
     char owner[OWNER_MAX];
-    size_t n = 0;
-    for (size_t i = 0; i < s->n; i++)
-        if (is_included(f, &s->instances[i]))
-            specs[n++] = s->instances[i].spec;
-    write_a_aaaa_srv(f, s, name, specs, n);
-    if (n > 0)
-        write_all_alias(f, name);
+    struct zone_member *members = xcalloc(s->n, sizeof(*members));
+    struct zone_group g = {s, members, 0};
+    for (size_t i = 0; i < s->n; i++) {
+        unsigned records = format_records(f, &s->instances[i], LISTED_SERVICE);
+        if (records != 0)
+            members[g.n++] = member_of(&s->instances[i], records);
+    }
+    write_a_aaaa_srv(f, name, g);
+    write_all(f, name, g);
     snprintf(owner, sizeof(owner), "_%s._tcp", name);
-    write_srv(f, s, owner, specs, NULL, n);
+    write_srv(f, owner, g);
     snprintf(owner, sizeof(owner), "_%s._udp", name);
-    write_srv(f, s, owner, specs, NULL, n);
+    write_srv(f, owner, g);
     for (size_t i = 0; i < s->n; i++)
-        specs[i] = s->instances[i].spec;
-    write_peers(f, s, name, specs, s->n);
+        members[i] = member_of(&s->instances[i], CATALOG_ALL_RECORDS);
+    write_peers(f, name, (struct zone_group){s, members, s->n});
+    free(members);
 }
 
 /* Writes the A, AAAA, SRV and TXT records of ID.SERVICE, and counts the instance. */
-static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec)
+static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
-    snprintf(owner, sizeof(owner), "%s%s.%s", reserved_prefix_of(spec->id), label_fold(spec->id, id), s->folded);
+    const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
+    snprintf(owner, sizeof(owner), "%s%s.%s", reserved_prefix_of(i->spec->id), label_fold(i->spec->id, id), s->folded);
     f->n_instances++;
-    write_a_aaaa_srv(f, s, owner, &spec, 1);
-    write_txt(f, owner, spec);
+    write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
+    if (i->ordinal == 0)
+        write_txt(f, owner, i->spec);
 }
 
 /* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
  * ports, and those of its instances. */
 static void service(struct format_run *f, const struct catalog_service *s)
 {
-    const struct instance_spec **specs = allocate(f, s->n, sizeof(*specs));
     char lower[FORMAT_TEXT_MAX];
-    if (specs == NULL)
-        return;
-    write_named(f, s, s->folded, specs);
+    write_named(f, s, s->folded);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
-        write_named(f, s, lower, specs);
+        write_named(f, s, lower);
     for (size_t k = 0; k < sizeof(group_kinds) / sizeof(group_kinds[0]); k++)
         write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
-        write_instance(f, s, s->instances[i].spec);
-    free(specs);
+        write_instance(f, s, &s->instances[i]);
 }
 
 /* Writes the zone's header with the SOA and NS records. Leaves spaces for the serial number, and records their offset

@@ -20,6 +20,13 @@ const struct format *format_find(const char *name)
     return NULL;
 }
 
+unsigned format_records(const struct format_run *f, const struct catalog_instance *i, size_t name)
+{
+    if (f->options->is_all)
+        return CATALOG_ALL_RECORDS;
+    return i->records[name] & CATALOG_ALL_RECORDS;
+}
+
 void format_warn(struct format_run *f, const char *fmt, ...)
 {
     char line[FORMAT_TEXT_MAX];

@@ -18,6 +18,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/xalloc.h"
+
 #define CHUNK_SIZE  65536
 #define SECRET_MODE 0600
 
@@ -30,16 +32,12 @@ static int fail(const struct output *o, const char *operation, struct err *e)
 
 /* ── temporary file ── */
 
-/* Returns an allocated mkstemp template, "directory/.name.XXXXXX", or NULL if out of memory. */
+/* Returns an allocated mkstemp template, "directory/.name.XXXXXX". */
 static char *temporary_name(const char *path)
 {
-    char *directory = strdup(path); /* dirname and basename may modify their argument */
-    char *name = strdup(path);
-    char *template = NULL;
-    if (directory != NULL && name != NULL) {
-        if (asprintf(&template, "%s/.%s.XXXXXX", dirname(directory), basename(name)) < 0)
-            template = NULL;
-    }
+    char *directory = xstrdup(path); /* dirname and basename may modify their argument */
+    char *name = xstrdup(path);
+    char *template = xasprintf("%s/.%s.XXXXXX", dirname(directory), basename(name));
     free(directory);
     free(name);
     return template;
@@ -52,14 +50,10 @@ static int open_temporary(struct output *o, const char *path, struct err *e)
     struct stat st;
     o->path = realpath(path, NULL);
     if (o->path == NULL)
-        o->path = strdup(path);
-    if (o->path == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        o->path = xstrdup(path);
     if (stat(o->path, &st) == 0 && !S_ISREG(st.st_mode))
         return err_set(e, ERR_BADARG, "cannot replace %s: not a regular file; use - for standard output", path);
     o->temporary = temporary_name(o->path);
-    if (o->temporary == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
     int fd = mkostemp(o->temporary, O_CLOEXEC);
     if (fd < 0) {
         int rc = fail(o, "write", e);
@@ -67,11 +61,7 @@ static int open_temporary(struct output *o, const char *path, struct err *e)
         o->temporary = NULL;
         return rc;
     }
-    o->file = fdopen(fd, "w+");
-    if (o->file == NULL) {
-        close(fd);
-        return err_set(e, ERR_NOMEM, "out of memory");
-    }
+    o->file = xcheck(fdopen(fd, "w+"));
     return 0;
 }
 
@@ -207,9 +197,7 @@ static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
 static int sync_directory(const struct output *o, struct err *e)
 {
     static const char operation[] = "sync the directory of";
-    char *copy = strdup(o->path);
-    if (copy == NULL)
-        return fail(o, operation, e);
+    char *copy = xstrdup(o->path);
     int rc = 0;
     int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {

@@ -32,7 +32,7 @@ struct output_serial {
     uint32_t value; /* minimum value; raised if necessary to exceed the old file's serial */
 };
 
-/* Creates the temporary file. Returns 0, ERR_BADARG if `path` is not a regular file, ERR_UNAVAILABLE or ERR_NOMEM. */
+/* Creates the temporary file. Returns 0, ERR_BADARG if `path` is not a regular file, or ERR_UNAVAILABLE. */
 int output_begin(struct output *o, const char *path, struct err *e) MUST_CHECK;
 /* Appends to the temporary file. After a failure, further writes are ignored, and output_commit reports the error. */
 void output_write(struct output *o, const void *data, size_t len);

@@ -153,7 +153,7 @@ static bool collect_instance(struct local_snapshot *s, const struct instance *i)
     struct sqlite_copy_row row = {
         .service = s->service, .spec = i->spec, .state = instance_own_state(i), .is_draining = i->is_draining};
     /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
-    if (instance_is_served(i) && !instance_state_is_served(i->state))
+    if (instance_reason(i, (struct served_name){0}) == REASON_PROTECTED)
         row.state = STATE_PASSING;
     buf_append(&s->rows, &row, sizeof(row));
     if (s->rows.failed)

@@ -154,7 +154,8 @@ static void update_keys(struct export *x, const struct service *service, const c
 /* Makes the instance's keys exist if DNS serves it and it was not imported, and otherwise queues their deletion. */
 static void sync_instance(struct export *x, const struct instance *i)
 {
-    bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
+    enum served_reason reason = instance_reason(i, (struct served_name){.is_hidden = i->service->is_hidden});
+    bool is_exported = served_rules[reason].is_in_name && !import_owns(x->registry, i);
     update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
 }
 

@@ -734,6 +734,27 @@ const struct alert_event *alert_latest(const struct alert_tracker *tracker, cons
     return &alert->newest->event;
 }
 
+const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i)
+{
+    const struct alert_event *latest = alert_latest(tracker, i->service->name, i->spec->id);
+    enum alert_kind kind;
+    if (latest == NULL || !classify_state(i->state, &kind) || latest->kind != kind)
+        return NULL;
+    return latest;
+}
+
+bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i)
+{
+    const struct alert *alert = alerts_find(&tracker->alerts, i->service->name, i->spec->id);
+    return alert != NULL && alert_is_active(alert) && alert_is_looping(alert);
+}
+
+bool alert_has_vanished(const struct alert_tracker *tracker, const char *service)
+{
+    const struct alert *alert = alerts_find(&tracker->alerts, service, NULL);
+    return alert != NULL && alert->left_without_deregistering && !is_registered(tracker, &alert->newest->event);
+}
+
 /* Returns true for an event about an instance of `service` or, if that is NULL, about any whole service. */
 static bool is_in_scope(const struct alert_event *event, const char *service)
 {

@@ -123,6 +123,13 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
+/* Returns the latest event of an instance if it reports the instance's present state, or else NULL. An earlier crash
+ * does not, although its alert may still be active. */
+const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns true if the instance has an active alert for a crash loop. */
+bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns true if the last instance of the service has left the registry without deregistering. */
+bool alert_has_vanished(const struct alert_tracker *tracker, const char *service);
 /* Iterates over the instances of `service` that left the registry without deregistering or, if `service` is NULL, over
  * the services whose last instance did. Returns the latest event of the next one that client `c` may read, or NULL at
  * the end. `service` must be normalised by label_fold. `*at` is the cursor, which starts as NULL and is advanced. */

@@ -68,6 +68,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/resolved.h \
 	src/model/registry/restore.c \
 	src/model/registry/save.c \
+	src/model/registry/served.c \
+	src/model/registry/served.h \
 	src/model/registry/setting/setting.c \
 	src/model/registry/setting/setting.h \
 	src/model/registry/setting/shared_config.c \

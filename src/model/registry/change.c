@@ -50,10 +50,10 @@ struct effect *change_add_local(struct registry *r, struct effects *out, struct 
     return at;
 }
 
-struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
-                               struct effects *out)
+struct effect *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out)
 {
     struct effect *at = effects_add(out, EFFECT_CHANGE);
+    r->counts.quiet_changes++;
     memset(&at->u.change, 0, sizeof(at->u.change));
     at->u.change.kind = kind;
     at->u.change.service = &s->pub;

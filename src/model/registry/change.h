@@ -17,8 +17,7 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
 struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
                                 enum instance_state old);
 /* Appends an EFFECT_CHANGE for a service as a whole, and returns it. The revision does not advance. */
-struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
-                               struct effects *out);
+struct effect *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out);
 
 /* Updates a cluster node's revision before it applies a write that the store committed at `revision`. Watchers need
  * increasing revisions, so the node takes the store's number if it is higher, or the next free one if unstored local

@@ -178,23 +178,6 @@ struct service {
 /* Returns the answer mode in effect: an operator's override, or else that of the policy. */
 enum answer_mode service_answer_mode(const struct service *s);
 
-/* Returns whether the instance is passing or warning and has an address. */
-static inline bool instance_is_healthy(const struct instance *i)
-{
-    return instance_state_is_served(i->state) && !i->is_unresolved;
-}
-/* Returns whether the instance is included in DNS responses, either as healthy or through protection mode. */
-static inline bool instance_is_served(const struct instance *i)
-{
-    return instance_is_healthy(i) || (i->is_failed && i->service->is_protected);
-}
-/* Returns the number of the service's instances that are included in DNS responses. */
-static inline uint32_t service_served_count(const struct service *s)
-{
-    if (s->is_protected)
-        return s->n_served + s->n_failed;
-    return s->n_served;
-}
 /* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
  * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
  * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already

@@ -43,6 +43,7 @@
 #include "model/registry/effects.h"
 #include "model/registry/instance.h"
 #include "model/registry/override/override.h"
+#include "model/registry/served.h"
 #include "model/registry/token/token.h"
 
 #define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
@@ -286,6 +287,7 @@ struct registry_counts {
     uint64_t by_state[STATE_LOST + 1];
     uint64_t registers, renews, deregisters, crashes, expiries, state_changes, store_failures, suppressions;
     uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
+    uint64_t quiet_changes;                    /* Changes that can alter DNS responses, but have no revision. */
 };
 void registry_counts(const struct registry *r, struct registry_counts *out);
 

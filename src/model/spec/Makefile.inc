@@ -11,6 +11,8 @@ libspec_a_SOURCES = \
 	src/model/spec/check_tags.c \
 	src/model/spec/feature.h \
 	src/model/spec/label.c \
+	src/model/spec/listed_names.c \
+	src/model/spec/listed_names.h \
 	src/model/spec/spec.c \
 	src/model/spec/spec.h \
 	src/model/spec/spec_text.c \

@@ -22,6 +22,11 @@ static struct address_policy policy_of_mode(enum answer_mode mode, uint32_t max_
     return (struct address_policy){.standby = STANDBY_OMITTED, .max_answers = max_answers, .is_balanced = true};
 }
 
+bool policy_omits_standby(enum answer_mode mode)
+{
+    return policy_of_mode(mode, 0).standby == STANDBY_OMITTED;
+}
+
 struct address_policy policy_of_service(const struct member_list *list, struct member_filter filter)
 {
     enum answer_mode mode = list->answer;
@@ -32,7 +37,7 @@ struct address_policy policy_of_service(const struct member_list *list, struct m
 
 struct address_policy policy_of_complete_name(const struct member_list *list)
 {
-    if (policy_of_mode(list->answer, 0).standby == STANDBY_OMITTED)
+    if (policy_omits_standby(list->answer))
         return (struct address_policy){.standby = STANDBY_LAST};
     return (struct address_policy){.standby = STANDBY_MIXED};
 }

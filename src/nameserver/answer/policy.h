@@ -1,5 +1,5 @@
-/* Translates a service's `answer` and `max_answers` options into the rules for one A or AAAA RRset. Internal to
- * answer/. */
+/* Translates a service's `answer` and `max_answers` options into the rules for one A or AAAA RRset. Only
+ * answer/ and publish/ use it. */
 #ifndef NAMESERVER_ANSWER_POLICY_H
 #define NAMESERVER_ANSWER_POLICY_H
 
@@ -20,6 +20,8 @@ struct address_policy {
     bool is_balanced;     /* The records are selected for each client (nameserver/answer/db/balance.h). */
 };
 
+/* Returns true if the A and AAAA responses of a service, tag or named port have only the active members. */
+bool policy_omits_standby(enum answer_mode mode);
 /* Returns the policy of a service, tag or named port whose RRset has the members that pass `filter`. ANSWER_AUTO counts
  * as ANSWER_BALANCED if their weights ask for that. */
 struct address_policy policy_of_service(const struct member_list *list, struct member_filter filter);

@@ -105,12 +105,12 @@ static struct address_policy choose_policy(const struct rrset_builder *b, const 
 }
 
 /* Returns true if the AAAA RRset has only standby instances, because the active ones have only IPv4. It must then be
- * omitted, since dual-stack clients would prefer it. */
+ * omitted. */
 static bool is_ipv6_standby(const struct rrset_builder *b, const struct template_set_source *set, uint8_t region)
 {
     if (b->policy.standby != STANDBY_OMITTED || b->type != DNS_AAAA || set->n == 0)
         return false;
-    return region_active_priority(&b->view, region, MEMBER_V6) > region_active_priority(&b->view, region, MEMBER_V4);
+    return region_active_priority(&b->view, region, MEMBER_V6) > region_standby_above(&b->view, region, MEMBER_V6);
 }
 
 /* Makes an address RRset balanced, with an EDE that refers to all.NAME for the omitted addresses. Does nothing if it
@@ -284,7 +284,10 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
         .source = source,
         .name = sel->name,
         .domain = domain_of(resp, sel->node),
-        .view = {.list = list, .regions = resp->snapshot->regions, .client_region = sel->client_region},
+        .view = {.list = list,
+                 .regions = resp->snapshot->regions,
+                 .client_region = sel->client_region,
+                 .states = list->states},
         .type = type,
         .ttl_s = response_ttl_s(resp, list),
     };

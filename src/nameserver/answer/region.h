@@ -1,6 +1,6 @@
 /* The part that regions play in a response: the client's region, the region whose instances it receives, and the
- * addresses under which it reaches them. Region 0 means none for a client and all for instances. Internal to
- * answer/. */
+ * addresses under which it reaches them. Region 0 means none for a client and all for instances. Only
+ * answer/ and publish/ use it. */
 #ifndef NAMESERVER_ANSWER_REGION_H
 #define NAMESERVER_ANSWER_REGION_H
 
@@ -17,6 +17,7 @@ struct member_view {
     const struct member_list *list;
     const struct regions *regions; /* May be NULL if client_region is 0. */
     uint8_t client_region;
+    uint8_t states; /* The member_flag states that count as served. */
 };
 
 /* Returns the member's addresses for the view's clients: those registered for their region, or else those of its host
@@ -51,6 +52,13 @@ region_addresses_of(const struct member_view *view, const struct member *m, stru
 /* Returns the lowest priority value of the served members in a region that have an address of one of `families`
  * (MEMBER_V4, MEMBER_V6), or NO_PRIORITY if there is no such member. */
 uint32_t region_active_priority(const struct member_view *view, uint8_t region, uint8_t families);
+
+/* Returns the priority value above which addresses of a family (MEMBER_V4 or MEMBER_V6) are standby. An IPv6 address
+ * yields to active members of either family, because dual-stack clients would prefer it to them. */
+static inline uint32_t region_standby_above(const struct member_view *view, uint8_t region, uint8_t family)
+{
+    return region_active_priority(view, region, family == MEMBER_V6 ? MEMBER_ANY_FAMILY : MEMBER_V4);
+}
 
 /* Returns true if a served member in the region has an address of one of `families`. */
 static inline bool region_has_address(const struct member_view *view, uint8_t region, uint8_t families)

@@ -4,6 +4,7 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/failed.c \
 	src/nameserver/publish/instances.c \
 	src/nameserver/publish/lookup.c \
+	src/nameserver/publish/membership.c \
 	src/nameserver/publish/metrics.c \
 	src/nameserver/publish/names.c \
 	src/nameserver/publish/nodes.c \

@@ -20,20 +20,6 @@ static uint64_t expiry_of(const struct instance *i)
     return i->deadline_ms;
 }
 
-/* Returns the weight of the instance's SRV record: its registered weight, or its warning weight in the warning state,
- * raised to at least 1. A weight override takes precedence. */
-static uint16_t srv_weight_of(const struct instance *i)
-{
-    uint16_t weight = i->spec->weight;
-    if (i->state == STATE_WARNING)
-        weight = spec_warning_weight(i->spec, weight);
-    if (weight == 0) /* The rotation schedule needs positive weights. */
-        weight = 1;
-    if (i->has_override)
-        return instance_overridden_weight(i, weight);
-    return weight;
-}
-
 /* Returns true if the instance's published member exists and still has its spec, order, priority and `extra` values.
  * `extra` is NULL if the member should have none. */
 static bool has_current_member(const struct instance *i, const struct member_extra *extra)
@@ -54,7 +40,7 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     struct member_extra extra;
     memset(&extra, 0, sizeof(extra)); /* It is compared with memcmp. */
     extra.weight = instance_weight(i);
-    extra.srv_weight = srv_weight_of(i);
+    extra.srv_weight = instance_srv_weight(i);
     extra.is_weight_overridden = i->has_override && instance_overridden_weight(i, 0) != 0;
     extra.addresses = registry_addresses(p->registry, i);
     bool has_extra = extra.addresses != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;

@@ -247,9 +247,9 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     copy_service_label(text, out->owner);
     out->has_static_owner = is_static_name(p, d, "", out->owner) || is_static_name(p, d, "*.", out->owner);
     bool is_srv_name = text[0] == '_';
-    bool is_all_name = strncmp(text, LABEL_ALL ".", strlen(LABEL_ALL ".")) == 0;
+    out->is_all = strncmp(text, LABEL_ALL ".", strlen(LABEL_ALL ".")) == 0;
     lookup_service(p, split_text(text), out);
-    if (is_static || is_srv_name || is_all_name)
+    if (is_static || is_srv_name || out->is_all)
         return 0;
     if (!out->is_peers && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);

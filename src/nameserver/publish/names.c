@@ -152,8 +152,7 @@ static uint64_t upper_case_of(const char *name)
     return mask;
 }
 
-/* Copies what workers need to know about the service into the draft of one of its names. That includes the member
- * states to serve, which depend on protection mode and on_empty. */
+/* Copies what workers need to know about the service into the draft of one of its names. */
 static void set_policy(struct member_list *list, const struct service *s)
 {
     const struct service_policy *policy = &s->policy;
@@ -164,14 +163,8 @@ static void set_policy(struct member_list *list, const struct service *s)
     list->answer = service_answer_mode(s);
     list->order = policy->order;
     list->is_hidden = s->is_hidden;
-    list->states = MEMBER_HEALTHY;
-    list->protection_end_ms = 0;
-    if (s->is_protected) {
-        list->states |= MEMBER_FAILED;
-        list->protection_end_ms = service_protection_end_ms(s);
-    }
-    if (member_list_count_served(list) == 0 && policy->on_empty == ON_EMPTY_ALL)
-        list->states = MEMBER_ANY_STATE;
+    list->states = pub_served_states(list, s);
+    list->protection_end_ms = s->is_protected ? service_protection_end_ms(s) : 0;
 }
 
 /* Returns the member of the instance whose ID equals the label of a tag, or NULL. */

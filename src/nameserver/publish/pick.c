@@ -17,7 +17,7 @@ struct candidates {
     struct pub_name *name;       /* The requested tag's name, or otherwise the service's name. */
     const struct instance *only; /* The instance requested by id, or NULL to consider all instances. */
     const char *port;            /* Normalised name of the requested port, or NULL for the main port. */
-    bool is_all;                 /* No instance is served and on_empty = all, so all instances are eligible. */
+    struct served_name rules;
     const struct regions *regions;
     uint8_t region;               /* Region to pick from, or 0 for all regions. */
     char port_label[TAG_MAX + 1]; /* The storage of `port`. */
@@ -49,7 +49,7 @@ static bool is_in_region(const struct candidates *c, const struct instance *i)
 
 static bool is_candidate(const struct candidates *c, const struct instance *i)
 {
-    bool is_eligible = c->is_all || instance_is_served(i);
+    bool is_eligible = served_rules[instance_reason(i, c->rules)].is_in_name;
     return is_eligible && matches_request(c, i) && is_in_region(c, i);
 }
 
@@ -229,10 +229,9 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);
     collect(&c);
-    if (c.n == 0 && s->policy.on_empty == ON_EMPTY_ALL) {
-        c.is_all = true;
+    c.rules.is_fallback = service_falls_back(s, c.n);
+    if (c.rules.is_fallback)
         collect(&c);
-    }
     if (c.n == 0)
         return no_candidates(&c, rq, e);
     if (c.only == NULL)

@@ -22,7 +22,7 @@ enum pub_layout {
     LAYOUT_KNOWN = 1, /* Cleared to have the nodes installed again. */
     LAYOUT_EXISTS = 2,
     LAYOUT_MEMBERS = 4,   /* The list is not empty. */
-    LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag. */
+    LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag, which loses its SRV alias. */
     LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
     LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
     LAYOUT_ADD_ONLY = 64, /* Only add nodes, because the previous snapshot is still in use. */
@@ -167,6 +167,9 @@ typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slo
 /* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
 int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
+
+/* membership.c: returns the member_flag states that the responses of one of the service's names include. */
+uint8_t pub_served_states(const struct member_list *list, const struct service *s);
 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
  * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */

@@ -15,6 +15,7 @@
 #include "base/metrics.h"
 #include "dns/zone.h"
 #include "model/registry/registry.h"
+#include "model/spec/listed_names.h"
 
 struct publisher;
 
@@ -140,6 +141,7 @@ struct publish_lookup {
     const char *label;             /* The tag, instance id or port name that selects instances, or "". */
     bool is_id;                    /* The name is that of one instance, which is returned whatever its state. */
     bool is_peers;                 /* The name returns all its instances, whatever their state. */
+    bool is_all;                   /* The name starts with "all.", so it includes standby instances. */
     bool is_balanced;              /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;      /* The name is in a local domain; static zone data defines it. */
     bool has_static_owner;         /* Static zone data defines OWNER.DOMAIN or *.OWNER.DOMAIN. */
@@ -155,6 +157,20 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
 void publish_lookup_drop_service(struct publish_lookup *lookup);
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
 const struct instance *publish_lookup_next(struct publish_lookup *lookup);
+/* Returns why the name does or does not have an instance that publish_lookup_next has returned. */
+enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
+                                         const struct instance *i);
+
+/* What a name has of one instance. */
+struct publish_membership {
+    bool is_published; /* False if the service is hidden, or if an instance ID takes precedence over the tag. */
+    enum served_reason reason;
+    unsigned records; /* The enum listed_record flags, for a client without a region and before any load balancing. */
+};
+/* Describes the instance in one of its listed names. `label` is the listed_label of `name`. */
+struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
+                                         const char *label);
+
 /* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and
  * changes nothing, for any other name. */
 bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *name);

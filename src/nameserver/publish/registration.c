@@ -1,5 +1,5 @@
-/* Builds the spec of a new registration, whichever interface it came through, and completes it with what only the server
- * knows: the node to which the instance belongs, and its default region. */
+/* Builds the spec of a new registration, whichever interface it came through, and completes it with what only the
+ * server knows: the node to which the instance belongs, and its default region. */
 #include "nameserver/publish/private.h"
 
 #include <string.h>

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "nameserver/answer/match.h"
+#include "nameserver/answer/policy.h"
 #include "base/hash.h"
 #include "base/must.h"
 #include "dns/wire.h"
@@ -220,14 +221,13 @@ static bool search_members(struct search *s, const struct answer_node *node)
     if (list->owner != NULL)
         return search_instance(s, list->owner->instance);
 
-    enum answer_mode mode = service_answer_mode(service);
     struct instance_filter filter = {
         .has_any_state = node_has_role(node, NODE_PEERS),
-        .has_standby = node_has_role(node, NODE_COMPLETE) || mode == ANSWER_ALL || mode == ANSWER_ONE,
+        .has_standby = node_has_role(node, NODE_COMPLETE) || !policy_omits_standby(service_answer_mode(service)),
     };
     if (search_list(s, list, filter))
         return true;
-    if (service->policy.on_empty == ON_EMPTY_ALL) {
+    if (service_falls_back(service, 0)) {
         filter.has_any_state = true;
         if (search_list(s, list, filter))
             return true;

@@ -82,6 +82,18 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup)
     return NULL;
 }
 
+enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
+                                         const struct instance *i)
+{
+    return instance_reason(i, (struct served_name){0});
+}
+
+struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
+                                         const char *label)
+{
+    return (struct publish_membership){.reason = instance_reason(i, (struct served_name){0})};
+}
+
 /* The stub publisher has no regions configured. */
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {

@@ -3,7 +3,6 @@ unit_tests += \
 	tests/unit/cli/doctor/test_snippet \
 	tests/unit/cli/export/test_catalog \
 	tests/unit/cli/export/test_format \
-	tests/unit/cli/export/test_memory \
 	tests/unit/cli/export/test_output \
 	tests/unit/cli/test_cluster_status \
 	tests/unit/cli/test_documents \
@@ -14,9 +13,6 @@ tests_unit_cli_doctor_test_host_files_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_doctor_test_snippet_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_catalog_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_format_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
-tests_unit_cli_export_test_memory_SOURCES = tests/unit/cli/export/test_memory.c $(heap)
-tests_unit_cli_export_test_memory_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
-tests_unit_cli_export_test_memory_LDFLAGS = $(WRAP_HEAP)
 tests_unit_cli_export_test_output_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_cluster_status_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)

@@ -4,11 +4,11 @@
 
 /* ── the instances of a service ── */
 
-/* For ?passing: returns true for a passing instance, and for one that DNS serves (as in protection mode) unless it is
- * in the warning state. */
+/* For ?passing: returns true for a passing instance, even if its host name has no address, as Consul does, and for
+ * one that protection mode serves. */
 static bool is_passing(const struct instance *i)
 {
-    return i->state == STATE_PASSING || (instance_is_served(i) && i->state != STATE_WARNING);
+    return i->state == STATE_PASSING || instance_reason(i, (struct served_name){0}) == REASON_PROTECTED;
 }
 
 /* Applies ?passing, ?tag, ?node-meta and ?near. */

@@ -135,9 +135,10 @@ struct discovery {
 
 static const char *envoy_health(const struct instance *i)
 {
-    if (instance_is_served(i))
-        return i->state == STATE_WARNING ? "DEGRADED" : "HEALTHY";
-    if (i->is_draining || i->state == STATE_MAINTENANCE)
+    enum served_reason reason = instance_reason(i, (struct served_name){0});
+    if (served_rules[reason].is_served)
+        return reason == REASON_WARNING ? "DEGRADED" : "HEALTHY";
+    if (reason == REASON_DRAINING || reason == REASON_MAINTENANCE)
         return "DRAINING";
     return "UNHEALTHY";
 }

@@ -30,7 +30,12 @@ static const struct api_member instance[] = {
     {"address", "string", "A host name, an IP address, or an IPv4 and an IPv6 address separated by a comma."},
     {"port", "uint16", NULL},
     {"state", "InstanceState", NULL},
-    {"served", "boolean", "Whether DNS returns the instance."},
+    {"served", "boolean", "Whether the instance is healthy, or protection mode serves it."},
+    {"reason", "string", "Why the service's name does or does not have the instance, such as standby."},
+    {"reason_text", "optional string", "The same for people, unless the reason is passing."},
+    {"srv_weight", "uint16", "The weight of the instance's SRV records, before they are scaled."},
+    {"records", "map of array of string",
+     "The instance's record types in each name, by the labels before the service."},
     {"draining", "boolean", NULL},
     {"state_remaining_ms", "integer", "The time until the state held or lost ends, or 0."},
     {"lease_ms", "integer", "The lease duration; 0 for a permanent instance."},
@@ -124,6 +129,7 @@ const struct api_type api_native_types[] = {
     {"PresentEvent", "An instance of the snapshot.", .shared = change},
     {"LiveEvent", "The client is up to date.", .shared = revision},
     {"ChangeEvent", .shared = change, .members = API_MEMBERS(
+        {"down", "optional boolean", "The service has lost its last instance without a deregistration."},
         COUNTS)},
     {"OverrideEvent", .shared = override, .members = API_MEMBERS(
         {"revision", "integer", NULL},
@@ -149,6 +155,7 @@ const struct api_type api_native_types[] = {
     {"Explanation", .shared = explanation},
     {"ExplainedInstance", .members = API_MEMBERS(
         {"id state text", "string", NULL},
+        {"reason", "optional string", "Why the name does or does not have a registered instance."},
         {"served", "boolean", NULL},
         {"since_us", "integer", TIME},
         {"source", "null or string", NULL})},

@@ -113,33 +113,36 @@ const weight = (i) => i.override_weight ?? i.weight ?? 1
 const priority = (i) => i.override_priority ?? i.priority ?? 0
 const meta_text = (i) => Object.entries(i.meta ?? {}).map(([key, value]) => `${key}=${value}`).join(" ")
 
-// Sets `share` on every instance. The served instances with the lowest priority value divide the traffic by weight.
-// Regions are separate pools, which the instances without a region all belong to.
+const is_active = (i) => ["passing", "warning", "protected"].includes(i.reason)
+
+// Sets `share` on the active instances, which divide the traffic by weight. Regions are separate pools, which the
+// instances without a region all belong to.
 function assign_shares(instances) {
-  const served = instances.filter((i) => i.served)
-  for (const region of new Set(served.map((i) => i.in_region))) {
-    const pool = served.filter((i) => !region || !i.in_region || i.in_region === region)
-    const active = pool.reduce((least, i) => Math.min(least, priority(i)), Infinity)
-    const sum = pool.reduce((n, i) => n + (priority(i) === active ? weight(i) : 0), 0)
-    for (const i of pool) if (i.in_region === region) i.share = priority(i) === active ? weight(i) / sum : 0
+  const active = instances.filter(is_active)
+  for (const region of new Set(active.map((i) => i.in_region))) {
+    const pool = active.filter((i) => !region || !i.in_region || i.in_region === region)
+    const sum = pool.reduce((n, i) => n + weight(i), 0)
+    for (const i of pool) if (i.in_region === region) i.share = weight(i) / sum
   }
 }
 
 function share_text(i) {
   const percent = `${Number((100 * i.share).toPrecision(3))} % of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
+  const exclusion = i.served || i.reason === "on_empty" ? i.reason : "not served"
   return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, "override_weight" in i && "overridden",
           "host_drain" in i && `host drained${i.host_drain ? ` (${i.host_drain})` : ""}`,
-          i.share ? percent : i.served ? "standby" : "not served", i.unresolved].filter(Boolean).join(", ")
+          i.share ? percent : exclusion, i.unresolved].filter(Boolean).join(", ")
 }
 
 function fill(row, i) {
   const before = JSON.stringify([row.instance?.tags, row.instance?.checks.map((c) => [c.check, c.status, c.output])])
   const now = JSON.stringify([i.tags, i.checks.map((c) => [c.check, c.status, c.output])])
   row.instance = i
-  const is_unresolved = i.resolved?.length === 0
+  const is_unresolved = i.reason === "unresolved"
   row.element.dataset.state = is_unresolved ? "critical" : i.state
   row.element.dataset.id = i.id
   setText(row.state, is_unresolved ? "unresolved" : i.state)
+  row.state.title = row.share.title = i.reason_text ?? ""
   setText(row.id, i.id)
   setText(row.address, i.address.split(",").map((a) => `${a.includes(":") ? `[${a}]` : a}:${i.port}`).join(", "))
   setText(row.share, share_text(i))

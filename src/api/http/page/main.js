@@ -80,10 +80,8 @@ let newest = 0 // revision of the newest change that is shown
 // Updates the instance counts of a service from an event.
 function update_counts(c) {
   const s = services.get(fold(c.service))
-  const has_crashed = c.kind === "crashed" && c.old !== "maintenance"
-  const has_failed = has_crashed || c.kind === "removed" || (c.kind === "expired" && c.old !== "draining")
   if (c.registered === 0 && !c.kind) return // the removal of the last instance has its own event
-  if (c.registered === 0 && !has_failed) services.delete(fold(c.service))
+  if (c.registered === 0 && !c.down) services.delete(fold(c.service))
   else if (s) Object.assign(s, {name: c.service, registered: c.registered, served: c.served, states: c.states})
   else services.set(fold(c.service), {name: c.service, registered: c.registered, served: c.served, states: c.states})
   draw_soon(!s || c.registered === 0)

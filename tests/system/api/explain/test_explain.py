@@ -145,6 +145,31 @@ def test_only_the_third_crash_is_a_loop(server):
     assert [event["reason"] or "" for event in events if event["event"] == "crashed"] == ["", "", "3 times in a row"]
 
 
+@pytest.mark.parametrize("n_crashes", [1, 3])
+def test_state_after_a_crash_is_dated_from_its_own_change(server, n_crashes):
+    s = server()
+
+    def since_us():
+        return json.loads(http_request(s, "GET", "/v1/explain/web")[2])["instances"][0]["since_us"]
+
+    for _ in range(n_crashes):
+        register(s, "web", "a")
+        s.call("DEREGISTER", "web", "a", "CRASHED")
+    register(s, "web", "a", "CHECK", "ttl 1h")
+    for command in ("REPORT", "web", "a", "CRITICAL"), ("DRAIN", "web", "a"):
+        before_us = since_us()
+        s.call(*command)
+        assert since_us() > before_us
+
+
+def test_dotted_service_without_instances_is_down(server):
+    s = server()
+    register(s, "a.b", "x")
+    s.call("DEREGISTER", "a.b", "x", "CRASHED")
+    summary, row = explain(s, "a.b")
+    assert "The service a.b is down" in summary and "x is excluded, crashed" in row
+
+
 def test_expiry_during_maintenance_is_remembered_without_an_alert(server):
     s = server()
     s.call("HOST", "10.0.0.5", "DRAIN")

@@ -45,7 +45,18 @@ static void minimal_instance_is_parsed(void **state)
     assert_int_equal(i.state, STATE_WARNING);
     assert_int_equal(i.spec->weight, 1);
     assert_int_equal(i.spec->lease_ms, 0);
-    spec_unref(i.spec);
+    catalog_instance_fini(&i);
+}
+
+/* A server of version 1.0 sends neither "records" nor "srv_weight". */
+static void served_instance_of_an_older_server_has_all_records(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*14\r\n" HEAD "+served\r\n#t\r\n+weight\r\n:7\r\n+tags\r\n*1\r\n+v2\r\n", &i, NULL), 0);
+    assert_int_equal(i.srv_weight, 7);
+    assert_int_equal(i.records[LISTED_SERVICE], CATALOG_PUBLISHED | CATALOG_ALL_RECORDS);
+    assert_int_equal(i.records[LISTED_FIRST_TAG], CATALOG_PUBLISHED | CATALOG_ALL_RECORDS);
+    catalog_instance_fini(&i);
 }
 
 static void all_attributes_are_parsed(void **state)
@@ -68,7 +79,7 @@ static void all_attributes_are_parsed(void **state)
     assert_int_equal(spec_extra(d)->n_addresses, 1);
     assert_string_equal(spec_extra(d)->addresses[0].region, "office");
     assert_true(d->more->ports[0].is_udp && d->more->ports[0].number == 9 && !d->more->ports[1].is_udp);
-    spec_unref(i.spec);
+    catalog_instance_fini(&i);
 }
 
 /* A check inherited from the service is not exported, because importing it would turn it into an instance-level
@@ -79,11 +90,11 @@ static void service_level_check_is_omitted(void **state)
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+service\r\n", &i, NULL), 0);
     assert_int_equal(i.spec->n_checks, 0);
-    spec_unref(i.spec);
+    catalog_instance_fini(&i);
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+instance\r\n", &i, NULL), 0);
     assert_int_equal(i.spec->n_checks, 1);
-    spec_unref(i.spec);
+    catalog_instance_fini(&i);
 }
 
 static void assert_rejected(const char *resp, const char *reason)
@@ -107,6 +118,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(minimal_instance_is_parsed),
+        cmocka_unit_test(served_instance_of_an_older_server_has_all_records),
         cmocka_unit_test(all_attributes_are_parsed),
         cmocka_unit_test(service_level_check_is_omitted),
         cmocka_unit_test(injection_attempts_are_rejected),

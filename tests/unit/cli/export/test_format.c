@@ -8,6 +8,7 @@
 #include <cmocka.h>
 #include <string.h>
 
+#include "base/xalloc.h"
 #include "cli/export/format.h"
 
 #define INSTANCES_MAX 8
@@ -44,6 +45,9 @@ static void add(struct format_fixture *b, enum instance_state state, const struc
     i->is_served = instance_state_is_served(state);
     if (spec_new(in, &limits, &i->spec, &e) != 0)
         fail_msg("%s", e.text);
+    i->srv_weight = i->spec->weight;
+    i->records = xmalloc(listed_count(i->spec));
+    memset(i->records, CATALOG_PUBLISHED | (i->is_served ? CATALOG_ALL_RECORDS : 0), listed_count(i->spec));
 }
 
 /* Exports the instances added so far as the service `name`, then releases them. */
@@ -54,7 +58,7 @@ static void service(struct format_fixture *b, const char *name)
     b->service.instances = b->instances;
     b->format->service(&b->run, &b->service);
     while (b->service.n > 0)
-        spec_unref(b->instances[--b->service.n].spec);
+        catalog_instance_fini(&b->instances[--b->service.n]);
 }
 
 static void expect_output(struct format_fixture *b, const char *expected, const char *warnings)

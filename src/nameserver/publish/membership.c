@@ -1,0 +1,105 @@
+/* Says what a DNS name has of one instance, for LIST and EXPLAIN. It asks the rules that workers apply
+ * (nameserver/answer), but of the latest members and policy, which may not be published yet. The result therefore
+ * always agrees with the states that a client reads with it. */
+#include "nameserver/publish/private.h"
+
+#include "nameserver/answer/policy.h"
+#include "nameserver/answer/region.h"
+
+uint8_t pub_served_states(const struct member_list *list, const struct service *s)
+{
+    uint8_t states = MEMBER_HEALTHY;
+    uint32_t n_served = list->n_healthy;
+    if (s->is_protected) {
+        states |= MEMBER_FAILED;
+        n_served += list->n_failed;
+    }
+    if (service_falls_back(s, n_served))
+        return MEMBER_ANY_STATE;
+    return states;
+}
+
+/* Returns the types of the address records that the instance's default addresses yield. */
+static unsigned address_types(const struct publisher *p, const struct instance *i)
+{
+    bool has_v4 = i->spec->has_v4;
+    bool has_v6 = i->spec->has_v6;
+    const struct address_set *resolved = i->spec->has_host ? registry_addresses(p->registry, i) : NULL;
+    if (resolved != NULL) {
+        has_v4 = resolved->n_v4 > 0;
+        has_v6 = resolved->n_v6 > 0;
+    }
+    return (has_v4 ? LISTED_A : 0) | (has_v6 ? LISTED_AAAA : 0);
+}
+
+/* Removes from `types` those for which the instance is a standby among the members of a region (0 for all). */
+static unsigned active_types(const struct member_view *view, uint8_t region, const struct instance *i, unsigned types)
+{
+    uint16_t priority = instance_priority(i);
+    if (priority == 0) /* Saves the search for most instances. */
+        return types;
+    if ((types & LISTED_A) != 0 && priority > region_standby_above(view, region, MEMBER_V4))
+        types &= ~(unsigned)LISTED_A;
+    if ((types & LISTED_AAAA) != 0 && priority > region_standby_above(view, region, MEMBER_V6))
+        types &= ~(unsigned)LISTED_AAAA;
+    return types;
+}
+
+/* Completes `name` from its members, and decides. `list` is NULL for an instance name, or after a lack of memory. */
+static struct publish_membership judge(const struct publisher *p, const struct instance *i,
+                                       const struct member_list *list, struct served_name name, bool has_standby)
+{
+    unsigned types = address_types(p, i);
+    unsigned active = types;
+    if (list != NULL) {
+        const struct member_view view = {.list = list, .states = pub_served_states(list, i->service)};
+        name.is_fallback = view.states == MEMBER_ANY_STATE;
+        if (!has_standby && policy_omits_standby(service_answer_mode(i->service))) {
+            active = active_types(&view, 0, i, types);
+            /* The clients of its own region receive an instance that only other regions outrank. */
+            name.is_outranked = types != 0 && active_types(&view, pub_region_of(p->regions, i->spec), i, types) == 0;
+        }
+    }
+    struct publish_membership m = {.reason = instance_reason(i, name)};
+    if (served_rules[m.reason].is_in_name && types != 0)
+        m.records = active | LISTED_SRV;
+    return m;
+}
+
+/* Returns the latest members of one of the instance's listed names, or NULL. `label` is its listed_label. */
+static const struct member_list *listed_members(const struct publisher *p, const struct instance *i, size_t name,
+                                                const char *label)
+{
+    const struct pub_name *n = i->service->publish;
+    const struct named_port *port = listed_port(i->spec, name);
+    char folded[PORT_NAME_MAX + 1];
+    if (n != NULL && port != NULL)
+        n = pub_name_find(p, n, port->is_udp ? NAME_UDP_PORT : NAME_TCP_PORT, label_fold(port->name, folded));
+    else if (n != NULL && name != LISTED_SERVICE)
+        n = pub_name_find(p, n, NAME_LABEL, label);
+    if (n == NULL)
+        return NULL;
+    return pub_latest_list(n);
+}
+
+struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
+                                         const char *label)
+{
+    bool is_port = listed_port(i->spec, name) != NULL;
+    bool is_tag = name != LISTED_SERVICE && !is_port;
+    bool is_taken_by_id = is_tag && registry_instance(i->service, label) != NULL;
+    bool is_only_below_all = is_tag && label_is_reserved(label); /* all.TAG.NAME has the standby instances. */
+    const struct served_name rules = {.is_hidden = i->service->is_hidden || is_taken_by_id};
+    struct publish_membership m = judge(p, i, listed_members(p, i, name, label), rules, is_only_below_all);
+    m.is_published = !rules.is_hidden;
+    if (is_port)
+        m.records &= LISTED_SRV;
+    return m;
+}
+
+enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
+                                         const struct instance *i)
+{
+    const struct served_name rules = {.is_hidden = name->is_static, .ignores_health = name->is_id || name->is_peers};
+    return judge(p, i, name->at.list, rules, name->is_all || name->is_peers).reason;
+}

@@ -1,0 +1,183 @@
+"""The exports contain what DNS serves, because the server alone decides what a name contains."""
+
+import collections
+import random
+import signal
+
+import dns.zone
+
+from cli_process import CliProcess
+from http_client import register as register_with_consul
+from waiting import wait_until
+
+DOMAIN = "service.local"
+TAGS = ("blue", "green", "primary", "all", "i0")  # `primary` comes from a check, `all` is reserved, and i0 is an ID.
+ROUNDS_MAX = 400  # Queries within which a balanced name must have returned each of its addresses.
+
+
+def register(s, service, one, address, *more):
+    s.call("REGISTER", service, address, 80, "ID", one, "TTL", 0, *more)
+
+
+def export(s, form, *args):
+    return s.cli("export", "--format", form, *args).stdout
+
+
+def parse_zone(text):
+    return dns.zone.from_text(text, origin=DOMAIN, relativize=False)
+
+
+def zone_records(zone, name, kind):
+    alias = zone.get_rdataset(f"{name}.{DOMAIN}.", "CNAME")
+    owner = alias[0].target if alias else f"{name}.{DOMAIN}."
+    return {r.to_text() for r in zone.get_rdataset(owner, kind) or []}
+
+
+def parse_hosts(text):
+    """Returns {(name, record type): addresses}."""
+    found = collections.defaultdict(set)
+    for address, *names in map(str.split, text.splitlines()[1:]):
+        for name in names:
+            found[name.removesuffix(f".{DOMAIN}"), "AAAA" if ":" in address else "A"].add(address)
+    return found
+
+
+def dns_records(s, name, kind, expected=frozenset()):
+    """Returns the records of one response, or of several while they are a balanced subset of `expected`."""
+    seen = set()
+    for _ in range(ROUNDS_MAX):
+        seen |= set(s.query_records(f"{name}.{DOMAIN}", kind, use_edns=0, payload=1232))
+        if not seen or not seen < expected:
+            break
+    return seen
+
+
+def primary_and_standby(s):
+    register(s, "db", "a", "10.0.0.1")
+    register(s, "db", "b", "10.0.0.2", "PRIORITY", 5, "TAG", "replica")
+
+
+def test_standby_is_not_under_the_name_of_its_service(server):
+    s = server()
+    primary_and_standby(s)
+    zone = parse_zone(export(s, "zone"))
+    assert zone_records(zone, "db", "A") == dns_records(s, "db", "A") == {"10.0.0.1"}
+    assert zone_records(zone, "all.db", "A") == {"10.0.0.1", "10.0.0.2"}
+    assert export(s, "hosts").splitlines()[1:] == [f"10.0.0.1\ta.db.{DOMAIN} db.{DOMAIN}", f"10.0.0.2\tb.db.{DOMAIN}"]
+    assert parse_hosts(export(s, "hosts", "--tag", "replica"))["db", "A"] == {"10.0.0.2"}
+    assert parse_hosts(export(s, "hosts", "--all"))["db", "A"] == {"10.0.0.1", "10.0.0.2"}
+    assert "passing, standby" in s.cli("ls", "db").stdout
+
+
+def test_warning_weight_is_exported(server):
+    s = server()
+    for one, status in ("a", "passing"), ("b", "warning"):
+        register_with_consul(s, "web", ID=one, Weights={"Passing": 10, "Warning": 1},
+                             Check={"TTL": "1h", "Status": status})
+    expected = {f"0 2560 80 a.web.{DOMAIN}.", f"0 256 80 b.web.{DOMAIN}."}
+    assert zone_records(parse_zone(export(s, "zone")), "web", "SRV") == dns_records(s, "web", "SRV") == expected
+    assert "server a 10.0.0.1:80 weight 10 check\n    server b 10.0.0.1:80 weight 1 check\n" in export(s, "haproxy")
+    assert "weight=10;\n    server 10.0.0.1:80 weight=1;" in export(s, "nginx")
+
+
+def test_service_that_the_zone_file_hides_is_only_in_the_balancers(server):
+    s = server(files={"zone": "$TTL 5\nother A 10.9.9.9\n"}, options={"dns.zone_file": "{directory}/zone"})
+    register(s, "db", "a", "10.0.0.1")
+    s.write("zone", "$TTL 5\ndb A 10.9.9.9\n")
+    s.signal(signal.SIGHUP)
+    s.wait_log("event=service_hidden")
+    for form in "zone", "hosts":
+        done = s.cli("export", "--format", form)
+        assert "10.0.0.1" not in done.stdout and "db: the service is omitted" in done.stderr
+    assert "server 10.0.0.1:80 weight=1;" in export(s, "nginx") and "passing, hidden" in s.cli("ls", "db").stdout
+
+
+def test_watch_follows_what_other_instances_and_options_change(server):
+    s = server(config="[service db]\n")
+    primary_and_standby(s)
+    path = s.path("hosts")
+
+    def wait_for(*addresses):
+        def exported():
+            with open(path, encoding="utf-8") as f:
+                return parse_hosts(f.read())["db", "A"]
+        wait_until(lambda: exported() == set(addresses))
+
+    with CliProcess(s, "export", "--watch", "--interval", "50ms", "--timeout", "500ms", "--format", "hosts", "-o", path,
+                    "db") as p:
+        p.wait_line("wrote")
+        s.call("DRAIN", "db", "a")
+        wait_for("10.0.0.2")
+        s.call("DRAIN", "db", "a", "OFF")
+        wait_for("10.0.0.1")
+        s.call("OVERRIDE", "db", "ANSWER", "all")
+        wait_for("10.0.0.1", "10.0.0.2")
+        s.call("OVERRIDE", "db", "RESET")
+        wait_for("10.0.0.1")
+        s.write("rollcalld.conf", "[service db]\nanswer = all\n")
+        s.signal(signal.SIGHUP)
+        wait_for("10.0.0.1", "10.0.0.2")
+        assert p.terminate() == 0
+
+
+# ── random registries ──
+
+def random_section(service):
+    return (f"[service {service}]\nanswer = {random.choice(['auto', 'auto', 'all', 'one', 'balanced'])}\n"
+            f"on_empty = {random.choice(['nodata', 'nxdomain', 'all', 'all'])}\n"
+            f"protect_threshold = {random.choice([0, 0, 90])}\n")
+
+
+def random_address(earlier_services):
+    n = random.randrange(1, 30)  # Some instances share an address.
+    if earlier_services and random.random() < 0.15:
+        return f"{random.choice(['', 'all.'])}{random.choice(earlier_services)}.{DOMAIN}"
+    return random.choice([f"10.0.0.{n}", f"10.0.0.{n}", f"2001:db8::{n}", f"10.0.0.{n},2001:db8::{n}"])
+
+
+def add_random_instance(s, service, one, earlier_services):
+    options = ["PRIORITY", random.choice([0, 0, 1, 5]), "WEIGHT", random.choice([1, 1, 2, 3]),
+               "CHECK", "ttl 1h", "CHECK", "ttl 1h tag=primary"]
+    for tag in random.sample([t for t in TAGS if t != "primary"], random.randrange(3)):
+        options += ["TAG", tag]
+    if random.random() < 0.4:
+        options += ["PORT", "admin", 81]
+    if random.random() < 0.4:
+        options += ["META", "consul-warning-weight", random.choice([0, 1, 7])]
+    register(s, service, one, random_address(earlier_services), *options)
+    for status in random.choice([[], ["PASSING"], ["PASSING"], ["WARNING"], ["CRITICAL"], ["PASSING", "CRITICAL"]]):
+        s.call("REPORT", service, one, status)
+    if random.random() < 0.3:
+        s.call("REPORT", service, one, "PASSING", "CHECK", 2)
+    if random.random() < 0.1:
+        s.call("DRAIN", service, one)
+    if random.random() < 0.2:
+        s.call("OVERRIDE", service, one, "WEIGHT", random.choice([1, 4]), "PRIORITY", random.choice([0, 2]))
+
+
+def names_of(service, ids):
+    labels = [f"{tag}." for tag in TAGS] + [f"{prefix}.{tag}." for tag in TAGS if tag not in ids
+                                            for prefix in ("all", "peers")]
+    labels += ["", "peers.", "_admin._tcp.", "_admin._tcp.peers.", *(f"{one}." for one in ids)]
+    return [f"_{service}._tcp", *(label + service for label in labels)]
+
+
+def test_random_registry_is_exported_as_dns_serves_it(server):
+    services = {f"s{n}": [f"i{k}" for k in random.sample(range(9), random.randrange(1, 7))] for n in range(20)}
+    s = server(config="".join(map(random_section, services)))
+    for n, (service, ids) in enumerate(services.items()):
+        for one in ids:
+            add_random_instance(s, service, one, list(services)[:n])
+        if random.random() < 0.2:
+            s.call("OVERRIDE", service, "ANSWER", random.choice(["auto", "all", "one", "balanced"]))
+    s.call("HOST", f"10.0.0.{random.randrange(1, 30)}", "DRAIN")
+
+    def first_difference():
+        zone, hosts = parse_zone(export(s, "zone")), parse_hosts(export(s, "hosts"))
+        exported = [("hosts", *key, hosts[key]) for key in {*hosts, *((x, k) for x in services for k in ("A", "AAAA"))}]
+        exported += [("zone", name, kind, zone_records(zone, name, kind)) for service, ids in services.items()
+                     for name in names_of(service, ids) for kind in ("A", "AAAA", "SRV")]
+        return next(((form, name, kind, records, served) for form, name, kind, records in exported
+                     if (served := dns_records(s, name, kind, records)) != records), None)
+
+    assert first_difference() is None or first_difference() is None  # Aliases may still be resolving at first.
